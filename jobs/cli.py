@@ -142,8 +142,8 @@ def _add_job(name: str, options: Options) -> None:
         spark = click.get_current_context().obj
         if name in _AUDIT_JOBS:
             config = job.load_config(overrides | {"stage": name}, conf)
-            given = None if conf else overrides
-            return job.run(config, style, wait, spark, given, with_details=with_details)
+            given_options = None if conf else overrides
+            return job.run(config, style, wait, spark, given_options, with_details=with_details)
         config = job.load_config(overrides, conf)
         return job.revisit(name, config, style, wait, spark, with_details=with_details)
 

@@ -150,6 +150,9 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
                 return _show_text_alone(
                     question, _explain_no_match(question, summary, copies, findings)
                 )
+        if copies and copies[0].has_earlier_nights:
+            text = "This answer spans all kept nights of this incremental audit."
+            screen.print_labelled(target, [("Nights", text)])
     else:
         screen.print_labelled(target, run_text.list_possible_hangs(summary))
         heading = f"Findings of run {newest.run_id}: {len(findings) or 'none'}"

@@ -33,6 +33,11 @@ PAGE = Path(__file__).with_name("questions.md")
 """A link to docs/sql.md, so that a wheel carries it."""
 _QUERY = re.compile(r"^## (\d+)\. .*?^```sql\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _TITLE = re.compile(r"^## (\d+)\. (.+)", re.MULTILINE)
+_HINTS = {
+    "42P01": 'To list the tables, run the query "show views".',
+    "42703": 'To list the columns of a table, run a query such as "describe gold_finding".',
+}
+"""By the SQLSTATE of an unknown table and of an unknown column."""
 
 
 class ChosenRun(NamedTuple):
@@ -155,7 +160,10 @@ def explain_errors() -> Iterator[None]:
         is_mistake = (error.getSqlState() or "").startswith(("21", "22", "42"))
         if not is_mistake and not isinstance(error, errors.AnalysisException):
             raise
-        raise UsageError(sanitise(str(error).strip().partition("\n")[0])) from None
+        message = sanitise(str(error).strip().partition("\n")[0])
+        if hint := _HINTS.get(error.getSqlState() or ""):
+            message = f"{message.rstrip(';.')}. {hint}"
+        raise UsageError(message) from None
 
 
 @contextmanager

@@ -48,12 +48,12 @@ def is_whole(copy: CopyTables, topic: str) -> bool:
     if not replicas or any(is_partly_read(copy, row) for row in replicas.values()):
         return False
     # A broker's checkpoints also list the partitions whose directories were not copied.
-    known = {row["partition"] for row in copy.read(bronze.SIDECAR, topic=[topic])}
-    known.update(
+    listed_partitions = {row["partition"] for row in copy.read(bronze.SIDECAR, topic=[topic])}
+    listed_partitions.update(
         number for doubt in copy.doubts for name, number in doubt.partitions if name == topic
     )
-    is_counted = bool(known) or len(replicas) > 1
-    return is_counted and known | set(range(max(replicas))) <= replicas.keys()
+    is_counted = bool(listed_partitions) or len(replicas) > 1
+    return is_counted and listed_partitions | set(range(max(replicas))) <= replicas.keys()
 
 
 def answer_absent(copy: CopyTables, name: str, *, is_group: bool) -> Iterator[Part]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pipeline.answers.answer import Cause
 from pipeline.answers.error_page import ClientError, define_traced, define_unless
 
+_SLOW_POLL = "poll timeout has expired|poll interval .{0,20}exceeded|max_poll_exceeded"
 _ALLOW_GAPS = (
     "The reader must accept gaps between offsets. For Spark Streaming (DStreams), set "
     "spark.streaming.kafka.allowNonConsecutiveOffsets=true. For Structured Streaming, use Spark 2.4 or later."
@@ -40,7 +41,7 @@ ERRORS = (
         "or has begun a new generation without this consumer.",
         causes=(
             define_unless(
-                "poll timeout has expired|poll interval .{0,20}exceeded|max_poll_exceeded",
+                _SLOW_POLL,
                 "membership_changed",
                 "Another member joined or left the group. That is normal during a deployment.",
             ),
@@ -50,7 +51,7 @@ ERRORS = (
                 "Lower max.poll.records, or raise max.poll.interval.ms.",
             ),
             define_unless(
-                "poll timeout has expired|poll interval .{0,20}exceeded|max_poll_exceeded",
+                _SLOW_POLL,
                 "no_heartbeat",
                 "The consumer sent no heartbeat for session.timeout.ms, for example during a long pause.",
             ),

@@ -46,8 +46,8 @@ class Contents:
 
     def merge(self, other: Contents) -> None:
         self.counts.update(other.counts)
-        found = filter(None, (self.next_data, other.next_data))
-        self.next_data = min(found, key=lambda data: data[0], default=None)
+        candidates = filter(None, (self.next_data, other.next_data))
+        self.next_data = min(candidates, key=lambda data: data[0], default=None)
 
 
 def describe_contents(counts: Counter[Content]) -> str:

@@ -99,6 +99,11 @@ class CopyTables:
         """The partitions whose oldest rows have expired with earlier runs of an incremental audit."""
         return self._rows.history.list_expired()
 
+    @property
+    def has_earlier_nights(self) -> bool:
+        """Whether the run is an incremental audit that continued from an earlier one."""
+        return any(row.previous_run_id for row in self._rows.history.progress.values())
+
     def get_kept_offset(self, key: TopicPartition) -> int:
         """Returns the offset below which the rows of a partition have expired, or 0."""
         history = self._rows.history

@@ -67,7 +67,7 @@ def describe_rewinds(copy: CopyTables, group: str, generations: Sequence[Row]) -
     ):
         key = row["topic"], row["partition"]
         counts[key] += 1
-        latest[key] = max(row, latest.get(key, row), key=lambda each: each["record_offset"])
+        latest[key] = max(row, latest.get(key, row), key=lambda commit: commit["record_offset"])
     rows = sorted(latest.values(), key=lambda row: -row["record_offset"])
     for row in rows[:MAX_NAMED]:
         yield _describe_rewind(copy, row, counts[row["topic"], row["partition"]], generations)

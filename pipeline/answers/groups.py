@@ -96,11 +96,13 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
     positions = _locate(copy, commits)
     outcomes = copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[group])
     troubles = {
-        key: found for key, at in positions.items() if (found := _check_position(copy, group, at))
+        key: trouble
+        for key, position in positions.items()
+        if (trouble := _check_position(copy, group, position))
     }
     parts: list[Part] = [
         *_describe_blocks(copy, group, commits),
-        *(part for parts in list(troubles.values())[:MAX_NAMED] for part in parts),
+        *(part for trouble in list(troubles.values())[:MAX_NAMED] for part in trouble),
         *describe_removals(copy, group, commits),
         *_list_doubts(copy, group, commits, outcomes["undecided"]),
         *describe_rewinds(copy, group, generations),
@@ -138,8 +140,14 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
         )
         yield Fact("Aborted", text)
     yield from describe_expired(copy, cut_logs)
-    yield from describe_counted_logs(copy, {key: at.offset for key, at in positions.items()})
-    free = [at for key, at in positions.items() if key not in troubles and key not in copy.blockers]
+    yield from describe_counted_logs(
+        copy, {key: position.offset for key, position in positions.items()}
+    )
+    free = [
+        position
+        for key, position in positions.items()
+        if key not in troubles and key not in copy.blockers
+    ]
     if not any(fact.label in ("BLOCKED", "UNKNOWN") for fact in objections):
         yield from _explain_lag(group, free)
 
@@ -155,11 +163,14 @@ def _check_rebalances(
     copy: CopyTables, group: str, generations: Sequence[Row], positions: dict[Key, _Position]
 ) -> Iterator[Part]:
     since_ms = max(
-        [copy.end_ms - _STORM_MS, *(at.commit["append_ms"] or 0 for at in positions.values())]
+        [
+            copy.end_ms - _STORM_MS,
+            *(position.commit["append_ms"] or 0 for position in positions.values()),
+        ]
     )
     recent = sum((row["max_timestamp_ms"] or 0) > since_ms for row in generations)
     if recent >= _STORM_REBALANCES and any(
-        at.left.counts[Content.READABLE] for at in positions.values()
+        position.left.counts[Content.READABLE] for position in positions.values()
     ):
         text = (
             f"Group {group} has records to read, but it rebalanced {recent:,} times in the last hour without a "
@@ -188,37 +199,38 @@ def _describe_without_members(commits: dict[Key, Row], *, needs_cause: bool) -> 
 
 def _explain_lag(group: str, positions: Sequence[_Position]) -> Iterator[Part]:
     """Explains the lag of the partitions in which nothing else stands in the group's way."""
-    done = [at for at in positions if at.is_done]
-    if names := [name_partition(at.replica) for at in done if at.lag]:
+    done = [position for position in positions if position.is_done]
+    if names := [name_partition(position.replica) for position in done if position.lag]:
         yield weigh(
             f"a lag remains in {join_some(names)}", SMALL_LAG_CAUSES, Lag(has_records=False)
         )
-    behind = [at for at in positions if at.left.counts[Content.READABLE]]
-    if behind and all(at.is_at_last_record for at in behind):
-        names = [name_partition(at.replica) for at in behind]
+    behind = [position for position in positions if position.left.counts[Content.READABLE]]
+    if behind and all(position.is_at_last_record for position in behind):
+        names = [name_partition(position.replica) for position in behind]
         text = (
             f"In {join_some(names)}, the committed offset is that of the last record. That is a readable record, "
             "not a marker."
         )
         yield Fact("Lag", text, "last_record_left")
-        is_next = any(at.offset > 0 for at in done)
+        is_next = any(position.offset > 0 for position in done)
         yield weigh(
             "one record is left",
             SMALL_LAG_CAUSES,
             Lag(has_records=True, commits_next_offset=is_next),
         )
     elif behind:
-        for at in [at for at in behind if _is_before_aborts(at)][:MAX_NAMED]:
+        for position in list(filter(_is_before_aborts, behind))[:MAX_NAMED]:
+            following = describe_next_data(position.replica, position.offset, position.left)
             text = (
-                f"{name_partition(at.replica)}: {describe_next_data(at.replica, at.offset, at.left)} A consumer "
+                f"{name_partition(position.replica)}: {following} A consumer "
                 "gets there only if it keeps polling after an empty poll."
             )
             yield Fact("Following", text, "stretch")
         yield NextStep(
             "check_consumer",
             "No transaction holds back the records that are left in "
-            f"{join_some([name_partition(at.replica) for at in behind])}. If the lag does not shrink, check that "
-            "the consumers run and have partitions:",
+            f"{join_some([name_partition(position.replica) for position in behind])}. If the lag does not shrink, "
+            "check that the consumers run and have partitions:",
             make_command(
                 "kafka-consumer-groups.sh",
                 "--describe --members --verbose",

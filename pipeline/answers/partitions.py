@@ -132,7 +132,7 @@ def _count_records(copy: CopyTables, replicas: Sequence[Row]) -> Fact:
     counts = count_contents(
         copy, {row["replica_id"]: find_stable_range(copy, row) for row in replicas}
     )
-    contents = describe_contents(sum((each.counts for each in counts.values()), Counter[Content]()))
+    contents = describe_contents(sum((log.counts for log in counts.values()), Counter[Content]()))
     return Fact("Records", f"For read_committed consumers, the logs hold {contents}.")
 
 

@@ -38,7 +38,7 @@ def answer_text(copies: Sequence[CopyTables], text: str) -> list[Answer]:
     result = questions.answer_timeouts(copies, subjects)
     for answer in chain.from_iterable(sorted(answers.values(), key=_is_ordinary)):
         # The total above includes the timeouts of each id, and a step needs to be given only once.
-        given = [step for earlier in result for step in earlier.steps]
+        earlier_steps = [step for earlier in result for step in earlier.steps]
         is_totalled = any(fact.label == "Timeouts" for earlier in result for fact in earlier.facts)
         answer.facts = [
             fact for fact in answer.facts if not (is_totalled and fact.label == "Timeouts")
@@ -46,7 +46,8 @@ def answer_text(copies: Sequence[CopyTables], text: str) -> list[Answer]:
         answer.steps = [
             step
             for step in answer.steps
-            if step not in given and (step.kind != "ask_group" or step.question not in answers)
+            if step not in earlier_steps
+            and (step.kind != "ask_group" or step.question not in answers)
         ]
         result.append(answer)
     result += answer_errors(text, _collect_clues(copies[0], answers, mentions))
@@ -99,9 +100,13 @@ def _answer_absent(copies: Sequence[CopyTables], subject: str, mentions: Mention
 def _add_findings(copy: CopyTables, answers: Mapping[str, list[Answer]]) -> None:
     """Names the findings about each subject that no answer names yet, and leads to their details."""
     cited = {
-        fact.finding_id for each in answers.values() for answer in each for fact in answer.facts
+        fact.finding_id
+        for subject_answers in answers.values()
+        for answer in subject_answers
+        for fact in answer.facts
     }
-    for subject, (answer, *_) in ((subject, each) for subject, each in answers.items() if each):
+    for subject in filter(answers.get, answers):
+        answer = answers[subject][0]
         exact, related = questions.match_findings(copy.findings, subject)
         findings = [finding for finding in exact + related if finding.finding_id not in cited]
         answer.add(cite_finding("Finding", finding) for finding in findings[:MAX_NAMED])
@@ -145,7 +150,7 @@ def _list_unanswered(
 ) -> Iterator[Part]:
     if rest := subjects[MAX_QUESTIONS:]:
         yield Fact("More", f"The text also names {join_some(rest)}. Ask for them by name.")
-    if absent := [subject for subject, each in answers.items() if not each]:
+    if absent := [subject for subject, subject_answers in answers.items() if not subject_answers]:
         yield Fact("UNKNOWN", f"The run has nothing about {', '.join(absent)}.", "not_in_run")
         yield from describe_expired(copy, copy.expired_partitions)
         if advice := mentions.advise_copy(answered=set(subjects).difference(absent)):

@@ -7,6 +7,8 @@ from pipeline.answers.error_page import ClientError, define_traced, define_unles
 
 _SEND = r"error encountered sending record|partition was not added|got error produce response"
 _COMMIT = r"endtxn|(failed|unable) to commit|trying to commit|kafkacommitter"
+_CHECK_OUTCOME = "Before you send anything again, find out how the transaction ended."
+_HARMLESS_ONCE = "If this happens once, you do not have to do anything."
 _TIMED_OUT = define_traced(
     "timeout",
     "The transaction was open for longer than transaction.timeout.ms, so the coordinator aborted it.",
@@ -44,7 +46,7 @@ ERRORS = (
         "reports ids whose producers fence each other again and again.",
         steps=(
             "Close this producer. It cannot be used any more.",
-            "Before you send anything again, find out how the transaction ended.",
+            _CHECK_OUTCOME,
         ),
         codes=(90, -144),
     ),
@@ -145,7 +147,7 @@ ERRORS = (
         log="They show a new producer id and the removal of an id from `__transaction_state`, until that topic "
         "is compacted. The detector `id_hygiene` reports ids that expired.",
         steps=(
-            "Before you send anything again, find out how the transaction ended.",
+            _CHECK_OUTCOME,
             "Create a new producer and call initTransactions. Java clients from 2.5 to 3.9 can also abort and "
             "continue.",
             "Continue from the committed offsets, because another producer may have done the same work in the "
@@ -205,7 +207,7 @@ ERRORS = (
         "or aborted.",
         log="They show how and when the transaction ended, and who ended it.",
         steps=(
-            "Before you send anything again, find out how the transaction ended.",
+            _CHECK_OUTCOME,
             "Create a new producer.",
         ),
         codes=(48,),
@@ -330,7 +332,8 @@ ERRORS = (
                 "The topic was created again, or a new leader did not have the producer's records.",
             ),
         ),
-        data="The refused batch is not in the log. Records that were acknowledged before it are not affected.",
+        data="The refused batch is not in the log. This error removes no earlier record. But if the topic was "
+        "created again or a new leader lacked the records, acknowledged records are lost.",
         log="They show where the log begins, and which producers the newest snapshot still knows.",
         steps=(
             "In a transaction, abort it and send its records again.",
@@ -391,7 +394,7 @@ ERRORS = (
         "duplicated.",
         log="They show how the transaction ended, and whether the changelog lost its last records "
         "(`replica_divergence`).",
-        steps=("If this happens once, you do not have to do anything.",),
+        steps=(_HARMLESS_ONCE,),
     ),
     ClientError(
         ("TaskMigratedException",),
@@ -409,7 +412,7 @@ ERRORS = (
         ),
         data="With exactly-once, the open transaction is aborted. The next owner of the task reads its input again.",
         log="They show how the transaction ended, and the rebalances of the group.",
-        steps=("If this happens once, you do not have to do anything.",),
+        steps=(_HARMLESS_ONCE,),
     ),
     ClientError(
         ("Flink: possible data loss", "possible data loss"),

@@ -38,11 +38,11 @@ from pipeline.report.words import Row, name_partition
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, ControlType
 
-_GAP_CAUSES: tuple[Cause[tuple[Row, int]], ...] = (
+_GAP_CAUSES: tuple[Cause[bool], ...] = (
     Cause(
         "compaction",
         "Compaction removed it. It removes aborted records, markers and the older values of a key.",
-        condition=lambda at: decide(proven=at[1] < (at[0]["cleaner_offset"] or 0)),
+        condition=lambda is_cleaned: decide(proven=is_cleaned),
     ),
     Cause(
         "not_copied",
@@ -50,7 +50,7 @@ _GAP_CAUSES: tuple[Cause[tuple[Row, int]], ...] = (
         "Copy the whole directory of the partition, and audit again.",
     ),
 )
-"""The evidence is the replica and the offset."""
+"""The evidence is whether the offset lies below the cleaner's checkpoint."""
 
 
 def find_batch(copy: CopyTables, replica: Row, offset: int) -> Row | None:
@@ -157,7 +157,8 @@ def _describe_absence(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
         yield Fact("UNKNOWN", text, "before_copy")
         yield weigh("the offset is missing", BELOW_START_CAUSES, LogStart(is_known=False))
     else:
-        explanation = weigh("the offset is missing", _GAP_CAUSES, (replica, offset))
+        is_cleaned = offset < (replica["cleaner_offset"] or 0)
+        explanation = weigh("the offset is missing", _GAP_CAUSES, is_cleaned)
         text = f"{place} is in a gap of the log, so its outcome is unknown."
         if explanation.is_proven:
             text += f" The log was compacted up to offset {replica['cleaner_offset']}."

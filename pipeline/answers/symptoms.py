@@ -125,7 +125,13 @@ SYMPTOMS = (
                 "The consumer has crashed, has no partitions, or is in one rebalance after another.",
             ),
         ),
-        (_BLOCKED, _AUDIT._replace(text=f"If nothing hangs, a{_AUDIT.text[1:]}"), _GROUP),
+        (
+            _BLOCKED,
+            _AUDIT._replace(
+                text="If nothing hangs, audit the cluster. For copied log directories, use --input instead:"
+            ),
+            _GROUP,
+        ),
     ),
     Symptom(
         "offsets went back",

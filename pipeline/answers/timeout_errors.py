@@ -5,6 +5,11 @@ from __future__ import annotations
 from pipeline.answers.answer import Cause
 from pipeline.answers.error_page import ClientError, Clues, define_traced, define_unless
 
+_SHOW_OUTCOME = "They show whether the transaction was committed, was aborted or is still open."
+_AFTER_RESTART = (
+    "If the application has restarted since, find out how the transaction ended before you send "
+    "anything again."
+)
 _NO_COORDINATOR: tuple[Cause[Clues], ...] = (
     Cause(
         "small_cluster",
@@ -42,14 +47,13 @@ ERRORS = (
         ),
         happened="No answer came in time. This text does not say which call timed out, or what the broker did.",
         data="A send or a commit that timed out may still have been carried out.",
-        log="They show whether the transaction was committed, was aborted or is still open.",
+        log=_SHOW_OUTCOME,
         steps=(
             "Find the call in the stack trace.",
             "If it was a send in a transaction, abort the transaction and send all its records again.",
             "If it was initTransactions, a commit or an abort, repeat the same call.",
             "If it was a consumer's call, nothing was written. Ask show for its group or partition.",
-            "If the application has restarted since, find out how the transaction ended before you send anything "
-            "again.",
+            _AFTER_RESTART,
         ),
         codes=(7, -185, -166),
     ),
@@ -64,12 +68,11 @@ ERRORS = (
         happened="The end of the transaction was not confirmed in time. It may still have been carried out.",
         data="After a commit that timed out, the application cannot know whether the records are committed, "
         "aborted or still open.",
-        log="They show whether the transaction was committed, was aborted or is still open.",
+        log=_SHOW_OUTCOME,
         steps=(
             "Repeat the same call, or close the producer. It is safe to call commitTransaction again. After a "
             "commit that timed out, the producer cannot abort any more.",
-            "If the application has restarted since, find out how the transaction ended before you send anything "
-            "again.",
+            _AFTER_RESTART,
         ),
         replaces=("TimeoutException",),
     ),

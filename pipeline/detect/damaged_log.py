@@ -140,7 +140,8 @@ _TITLES = {
     "gap_between_segments": "A segment is missing",
 }
 _NORMAL_IN_A_COPY = (
-    "There is nothing to do. This is normal in a copy of a broker that was running or had crashed."
+    "This is normal in a copy of a broker that was running or had crashed, and there is then nothing to do. If the "
+    "broker was stopped cleanly, or the report says that the copy lacks a part of this log, copy the partition again."
 )
 _ADVICE = {
     "index_mismatch": Advice("Fetches may begin at the wrong place.", REBUILD_INDEXES),

@@ -44,9 +44,10 @@ FIXED_IN = "This is not a defect of Kafka."
 _NOTHING = "If the abort was intended, there is nothing to do."
 _SEND_AGAIN = Advice(
     "This abort may have hidden committed records whose COMMIT marker was lost.",
+    Step("Check in the application's log whether it committed the records."),
     Step(
-        "If you have not done so yet, send those records again. If the partition belongs to __consumer_offsets, "
-        "set the group's offsets again instead."
+        "If it did, and nobody has sent those records again, do so now. If the partition belongs to "
+        "__consumer_offsets, set the group's offsets again instead."
     ),
 )
 

@@ -316,7 +316,8 @@ def _describe_difference(
     advice = Advice(
         _ADVICE.get(label)
         or Advice(
-            f"The files of broker {other_broker} hold acknowledged records that the leader has lost.",
+            f"The files of broker {other_broker} hold acknowledged records that broker {broker} lacks or has with "
+            "other bytes.",
             Step(
                 f"Save the folder {name} of broker {other_broker} before that broker runs again. As a follower, it "
                 "truncates the records that differ."
@@ -325,7 +326,9 @@ def _describe_difference(
                 "From the saved files, write the committed records again, unless their producer has already sent "
                 "them again."
             ),
-            Step("Set unclean.leader.election.enable=false."),
+            Step(
+                "If unclean leader elections are allowed, set unclean.leader.election.enable=false."
+            ),
         )
     )
     if cause and label == "uncommitted_tail":

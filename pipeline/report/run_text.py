@@ -99,12 +99,13 @@ def _describe_failure(summary: Summary) -> str:
         reasons.append(f"Committed records break {format_count(count, 'rule')} of gate.records.")
     if count := broken["suites"]:
         reasons.append(f"The tables break {format_count(count, 'expectation')} of gate.suites.")
+    if effects:
+        problems = format_count(failing - effects, "problem")
+        reasons.append(f"{problems} caused {format_count(failing, 'finding')}.")
+    elif failing:
+        reasons.append(f"{format_count(failing, 'finding fails', 'findings fail')} the run.")
     if failing:
-        problems, findings = (
-            format_count(failing - effects, "problem"),
-            format_count(failing, "finding"),
-        )
-        reasons += [f"{problems} caused {findings}.", *_describe_excused(summary)]
+        reasons += _describe_excused(summary)
     if reasons:
         return " ".join(reasons)
     if {check["name"] for check in _select_checks(summary, "failed")} == {"gate.freshness"}:

@@ -90,7 +90,7 @@ def build_trend(summary: Summary, earlier_runs: Sequence[Row]) -> Trend | None:
     topics = _find_topics(summary)
     if topics not in map(_find_topics, summaries):
         topics = None
-    runs = [_describe_run(each, topics) for each in (*summaries, summary)]
+    runs = [_describe_run(run, topics) for run in (*summaries, summary)]
     return Trend(runs, len(earlier_runs) - len(summaries), is_of_topics=topics is not None)
 
 
@@ -101,8 +101,8 @@ def _find_topics(summary: Summary) -> _Topics | None:
         summary["input"].get("only_some_topics") and not read
     ):
         return None
-    given = filter(None, (read, summary.get("selection", {}).get("topics")))
-    return {frozenset(split(patterns)) for patterns in given} or None
+    pattern_lists = filter(None, (read, summary.get("selection", {}).get("topics")))
+    return {frozenset(split(patterns)) for patterns in pattern_lists} or None
 
 
 def _describe_run(summary: Summary, topics: _Topics | None) -> TrendRun:
@@ -123,12 +123,12 @@ def _describe_run(summary: Summary, topics: _Topics | None) -> TrendRun:
 def _list_limiting_options(summary: Summary) -> list[str]:
     """`--topics` of the audit limits what was read, so it still counts after `gate` has judged without it."""
     if "selection" in summary:
-        given = {_OPTIONS.get(name) for name in summary["selection"]}
+        used_options = {_OPTIONS.get(name) for name in summary["selection"]}
     else:
-        given = {*recover_options(summary)}
+        used_options = {*recover_options(summary)}
     if summary["input"].get("only_some_topics"):
-        given.add(_OPTIONS["topics"])
-    return [option for option in _OPTIONS.values() if option in given]
+        used_options.add(_OPTIONS["topics"])
+    return [option for option in _OPTIONS.values() if option in used_options]
 
 
 def _list_remarks(summary: Summary) -> Iterator[str]:

@@ -9,6 +9,7 @@ from pyspark.sql import Row, SparkSession
 
 from jobs import sql
 from pipeline import catalog
+from pipeline.model.errors import UsageError
 from pipeline.settings.sections import Health
 from tests.notebooks.conftest import NOW
 from tests.recordings import recording
@@ -85,3 +86,17 @@ def test_queries_about_fences_and_live_copies(spark: SparkSession, tmp_path: Pat
     assert sum(fenced.values()) == 3
     live = _run_queries(spark, "11a", tmp_path / "live")
     assert {row["is_one_instant"] for row in live[15]} == {False}
+
+
+@pytest.mark.parametrize(
+    ("query", "name"),
+    [("select 1 from gold_nothing", "gold_finding"), ("select nothing from gold_finding", "title")],
+)
+def test_an_unknown_name_leads_to_a_query_that_lists_the_names(
+    spark: SparkSession, output: Path, query: str, name: str
+) -> None:
+    catalog.open_tables(spark, str(output))
+    with pytest.raises(UsageError) as raised:
+        sql.collect_cells(spark, query)
+    listing = str(raised.value).split('"')[-2]
+    assert any(name in row for row in sql.collect_cells(spark, listing))

@@ -253,10 +253,10 @@ def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
     return f"The deadline of the transaction {verb} {day} {time}Z, {format_span(timeout_ms)} after it began."
 
 
-def rate_open_transaction(judgement: str | None, reason: Reason | None = None) -> tuple[str, str]:
+def rate_open_transaction(judgement: str | None, reason_code: str | None = None) -> tuple[str, str]:
     """Gives the severity and the certainty of whatever an open transaction holds up."""
     if judgement == LATE:
         return MAJOR, CONSISTENT_WITH
-    if reason == Reason.BROKEN_LOG:
+    if reason_code == Reason.BROKEN_LOG:
         return INFO, CONSISTENT_WITH
     return CRITICAL if judgement in HANGING else INFO, PROVEN
