@@ -14,13 +14,25 @@ from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 
 WIDTH = 80
+TERMS = {
+    "new": "The status of a finding that this run found for the first time.",
+    "open": 'The status of a finding that an earlier run found too. Reports print it as "seen before". It '
+    "does not mean that a transaction is open.",
+    "resolved": "The status of a finding whose fault has ended, as this run shows.",
+    "not_seen": "The status of a finding that an earlier run found, and that this run could not check. The fault "
+    "may still exist.",
+    "suppressed": "The status of a finding that you have accepted in a suppression. It does not fail the run.",
+    "superseded": "The outcome of a transactional offset commit that never took effect, because a later commit or "
+    "a deletion replaced it first.",
+}
+"""Values that reports and tables print, with their meanings as in the glossary."""
 _ITEM = re.compile(r"\n(?=\* |\d\. )")
 
 
 def run(name: str | None) -> int:
     """Prints the page for a name, or without a name the list of detectors.
 
-    The name is a detector, a class, `detector/class`, a symptom, or an exception.
+    The name is a detector, a class, `detector/class`, a key of `TERMS`, a symptom, or an exception.
     An exception may stand alone or in a line of an application's log.
     """
     if name is None:
@@ -39,6 +51,8 @@ def run(name: str | None) -> int:
             _print_page(PAGES[code])
         if symptom := find_symptom(name):
             _print_page(f"If you meant the symptom, run `explain {symptom.name}`.")
+    elif word in TERMS:
+        _print_page(f"{word}: {TERMS[word]}")
     elif errors := client_errors.find_errors(name):
         for error in errors:
             _print_page(client_errors.render_page(error, name))
@@ -65,7 +79,7 @@ def run(name: str | None) -> int:
 def _print_symptom(symptom: Symptom) -> None:
     _print_page(f"{symptom.name.capitalize()}: {symptom.meaning}")
     _print_page(client_errors.render_causes(symptom.causes))
-    print("To find out which one it is:")
+    print("These steps narrow down the cause. The logs may leave several causes open.")
     for number, step in enumerate(symptom.steps, 1):
         _print_wrapped(f"{number}. {step.text}", 3)
         print(f"     {step.command}")
@@ -89,9 +103,10 @@ def _list_detectors() -> None:
     _print_page(
         "`explain` accepts:\n"
         "* A detector from the list above, or a class of its findings.\n"
+        f"* One of these words from the reports: {', '.join(TERMS)}.\n"
         "* A client's exception, as in `explain ProducerFencedException`, or a whole line from a log. It then "
         "says what the error means for your records.\n"
-        "* A symptom. It then lists the possible causes, and the commands that decide between them. The symptoms "
+        "* A symptom. It then lists the possible causes, and the commands that narrow them down. The symptoms "
         f"are: {', '.join(symptom.name for symptom in SYMPTOMS)}."
     )
 

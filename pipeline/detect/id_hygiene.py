@@ -284,7 +284,8 @@ def _describe_above_max(facts: Facts, timeouts: _LongTimeouts) -> Finding:
         title=f"The brokers allow transactions to stay open for up to {longest}",
         explanation=f"{format_count(timeouts.transaction_count, 'transaction')} of "
         f"{format_count(timeouts.id_count, 'id')} had a timeout above "
-        f"{format_span(config.transaction_max_timeout_ms)}. The longest timeout is {longest}, used by {name} in "
+        f"{format_span(config.transaction_max_timeout_ms)}, which is the audit's setting "
+        f"transaction_max_timeout_ms. The longest timeout is {longest}, used by {name} in "
         f"application {identify_application(name, config.health.application_pattern)}. So the brokers' "
         "transaction.max.timeout.ms was at least that long. If such a producer dies, read_committed consumers may "
         "have to wait that long.",

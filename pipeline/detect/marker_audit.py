@@ -194,6 +194,7 @@ class _Obstacle(NamedTuple):
     why: str
     detail: str
     advice: Advice
+    refuted_by: str
 
 
 _OBSTACLES = {
@@ -206,6 +207,7 @@ _OBSTACLES = {
             Step("Compare the brokers' clocks, and synchronise them if they differ."),
             Step("Set clock_skew_ms above the difference, and run the audit again."),
         ),
+        "measurements which show that the brokers' clocks agreed within clock_skew_ms and did not jump",
     ),
     "ambiguous": _Obstacle(
         "each fits two transactions",
@@ -215,6 +217,8 @@ _OBSTACLES = {
             "There is nothing to do. If the brokers' clocks agree closely, a smaller clock_skew_ms lets the audit "
             "check more of these markers."
         ),
+        "an audit in which each marker fits only one transaction, with a smaller clock_skew_ms that still covers "
+        "the real difference between the brokers' clocks",
     ),
 }
 
@@ -373,7 +377,7 @@ def _describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
         explanation=f"The audit could not check {subject}, at offsets "
         f"{markers.first_offset}..{markers.last_offset}. {obstacle.detail}.",
         advice=Advice(obstacle.advice),
-        refuted_by="clocks that were never further apart than clock_skew_ms",
+        refuted_by=obstacle.refuted_by,
         places=[
             Place(
                 markers.topic,

@@ -293,13 +293,14 @@ def _describe_slow(slow: _Slow, subject: str, limits: Health) -> Finding:
         fault = f"stayed open for more than {format_span(limits.long_running_ms)}"
         if slowest.is_open and -margin_ms > _NEVER_ENDED_MS:
             ending += (
-                " It is still open, and its coordinator did not end it. One possible cause is KAFKA-8803. "
+                " Its coordinator did not end it at that timeout. One possible cause is KAFKA-8803. "
                 "Brokers before 2.5.0 forget the timeout of a transaction that began while their clock went back. The "
                 "id then stays blocked until the coordinator's broker restarts."
             )
-    times = f"It took {longest}"
+    took = f"is still open after {longest}" if slowest.is_open else f"took {longest}"
+    times = f"The transaction {took}"
     if slow.transaction_count > 1:
-        times = f"Half of them took {format_span(int(slow.median_ms))} or more, and the longest took {longest}"
+        times = f"Half of them lasted {format_span(int(slow.median_ms))} or more, and the longest {took}"
     application = identify_application(name, limits.application_pattern)
     explanation = f"{subject} in application {application} {fault}. {times}{ending}"
     return _describe(slow, title, explanation, "first record of the slowest transaction")

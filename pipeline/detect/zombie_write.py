@@ -122,8 +122,9 @@ def _advise_on_txn(txn: PartitionTxn) -> Advice:
         records = f"The fenced records are those of producer {txn.producer_id} at {offsets}."
     else:
         records = (
-            f"The fenced records are only those of epoch {txn.min_epoch}. The producer's other records at {offsets} "
-            "have a later epoch. The timeline of this finding shows the epoch of each batch."
+            f"The producer used more than one epoch within {offsets}. Only its records of epoch {txn.min_epoch} "
+            "are the fenced ones, and the rest have a later epoch. The timeline of this finding shows the "
+            "epoch of each batch."
         )
     marker = f"marker at offset {txn.marker_offset}"
     if txn.marker_type == ControlType.COMMIT:

@@ -84,7 +84,7 @@ def render(
     faults = [finding for finding in current if do_notes_fail or finding.severity != "info"]
     headline, failing = run_text.describe_verdict(summary), summary["gate"]["failing"]
     if 0 < failing < len(faults) and not summary.get("shown"):
-        rest = format_count(len(faults) - failing, "other finding does", "other findings do")
+        rest = format_count(len(current) - failing, "other finding does", "other findings do")
         headline += f" {rest} not fail the run."
     if selection := run_text.describe_selection(summary):
         headline += f" The verdict covers only {selection}."

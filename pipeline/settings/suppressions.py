@@ -32,6 +32,10 @@ _ENTRY_KEYS = (
     "Each entry needs the keys code, scope, reason, owner and expires. The code is the name of a detector, such as "
     "duplicate_batch. To accept one finding, write scope: {finding_id: ID}"
 )
+_FILE_SHAPE = (
+    "the key suppressions with a list of entries. To accept one finding, write suppressions: "
+    "[{code: DETECTOR, scope: {finding_id: ID}, reason: TEXT, owner: NAME, expires: YYYY-MM-DD}]"
+)
 FindingId = Annotated[
     str,
     require_format(
@@ -106,7 +110,7 @@ class _SuppressionFile(Strict):
 
 def load(path: str, codes: Collection[str] = ()) -> tuple[Suppression, ...]:
     """Reads a file of suppressions. `codes` and errors are as in `pipeline.settings.config.load`."""
-    file = yaml_file.read(path)
+    file = yaml_file.read(path, _FILE_SHAPE)
     file.values["suppressions"] = file.values.get("suppressions") or ()
     try:
         entries = _SuppressionFile.model_validate(file.values, context=codes).suppressions
@@ -115,6 +119,8 @@ def load(path: str, codes: Collection[str] = ()) -> tuple[Suppression, ...]:
         mistake = pick_mistake(error)
         if len(mistake["loc"]) == 3 and mistake["type"] in ("missing", "extra_forbidden"):
             message = f"{message}. {_ENTRY_KEYS}"
+        elif len(mistake["loc"]) == 1:
+            message = f"{message.rstrip('.')}. The file must contain {_FILE_SHAPE}"
         # The line number identifies an entry better than its position in the list.
         raise ConfigError(re.sub(r" suppressions\.\d+\.", " ", message, count=1)) from None
     for number, entry in enumerate(entries):

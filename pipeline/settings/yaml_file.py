@@ -58,6 +58,7 @@ _HINTS = {
     "mapping values are not allowed": "Look for an extra colon, or for indentation that differs from the line above.",
 }
 """Advice to add to messages of the YAML library."""
+_SETTINGS_SHAPE = "settings of the form NAME: VALUE, with a space after the colon."
 
 
 class YamlFile(NamedTuple):
@@ -78,8 +79,8 @@ class YamlFile(NamedTuple):
         return self.locate(*keys[:-1]) if keys else ""
 
 
-def read(path: str) -> YamlFile:
-    """Reads a file that holds one mapping.
+def read(path: str, shape: str = _SETTINGS_SHAPE) -> YamlFile:
+    """Reads a file that holds one mapping. `shape` tells the user what it must contain, if it holds something else.
 
     Raises:
         ConfigError: The file is unreadable or too large, is not a YAML mapping, or sets a key twice.
@@ -112,10 +113,7 @@ def read(path: str) -> YamlFile:
     if values is None or isinstance(values, Blank):
         values = {}
     if not isinstance(values, dict) or not all(isinstance(key, str) for key in values):
-        raise ConfigError(
-            odd_space
-            or f"{shown}: the file must contain settings of the form NAME: VALUE, with a space after the colon."
-        )
+        raise ConfigError(odd_space or f"{shown}: the file must contain {shape}")
     return YamlFile(path, values, lines, odd_space)
 
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from pipeline.gold.figure_queries import compute_figures
-from pipeline.gold.figures import store_figures
+from pipeline.gold.figures import read_figures, store_figures
 from pipeline.model.finding import Finding
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
@@ -267,8 +267,9 @@ def test_five_thousand_partitions_fit_one_page(browser: Any, tmp_path: Path) -> 
     ]
     doubts = [f"{name}-0: __transaction_state-3 was not copied" for name in names]
     page = _write_page(tmp_path, findings, rows=rows, could_not_judge=doubts)
-    text = page.read_text(encoding="utf-8")
-    assert "5,000 partitions are behind" in text
+    figures = read_figures(str(tmp_path), RUN_ID)
+    assert figures is not None
+    assert figures.lag.partitions_behind == 5_000
     assert page.stat().st_size < 10_000_000
     browser.get(page.as_uri())
     _choose(browser, "by-topic", names[17])

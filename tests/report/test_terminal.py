@@ -94,6 +94,13 @@ def test_only_details_wait_for_a_request(with_details: bool) -> None:
     assert (RUN_ID in text) == with_details
 
 
+def test_the_headline_counts_info_among_the_findings_that_do_not_fail() -> None:
+    run = change_summary(verdict="failed", gate={"failing": 1})
+    notes = [make_finding(severity="info", partition=number) for number in (5, 6)]
+    headline = render_screen(run, [HANGING, PINNED, *notes]).partition("\n\n")[0]
+    assert re.findall(r"\d+", headline)[-1] == "3"
+
+
 @pytest.mark.parametrize("failing", [1, 2])
 def test_the_threshold_is_named_if_a_listed_finding_does_not_fail(failing: int) -> None:
     run = change_summary(verdict="failed", gate={"failing": failing})

@@ -146,6 +146,23 @@ def test_a_mistake_is_one_line_with_its_place(tmp_path, wrong, right, message):
     assert "\n" not in str(raised.value)
 
 
+@pytest.mark.parametrize(
+    "text", ["- id: ead85241eac4", "id: ead85241eac4", "suppressions: {id: ead85241eac4}"]
+)
+def test_a_file_of_another_shape_gets_an_example_that_works(tmp_path, text):
+    file = tmp_path / "s.yaml"
+    file.write_text(text)
+    with pytest.raises(ConfigError) as raised:
+        load_suppressions(str(file), CODES)
+    example = "".join(str(raised.value).rpartition("suppressions: [")[1:])
+    values = {"DETECTOR": CODES[0], "ID": "ead85241eac4", "YYYY-MM-DD": "2027-01-31"}
+    for placeholder, value in values.items():
+        example = example.replace(placeholder, value)
+    file.write_text(example)
+    (entry,) = load_suppressions(str(file), CODES)
+    assert entry.scope.finding_id == "ead85241eac4"
+
+
 def test_the_path_starts_at_the_settings_file(tmp_path):
     (tmp_path / "accepted.yaml").write_text(_GOOD)
     settings = tmp_path / "audit.yaml"

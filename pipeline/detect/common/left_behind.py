@@ -46,7 +46,7 @@ class LeftBehind(NamedTuple):
             Step(
                 "You can end the transaction before its deadline. This aborts its records permanently, as the "
                 "deadline would, so they are lost unless the job wrote them again. First make sure that the id "
-                f"belongs to a Flink job, and check that it is still Ongoing with start time {self.start_ms}:",
+                f"belongs to a Flink job, and that the transaction is still Ongoing with start time {self.start_ms}:",
                 make_command(_TOOL, "describe", f"--transactional-id={name}").command,
             ),
             Step(

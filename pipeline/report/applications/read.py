@@ -191,9 +191,9 @@ class _Context:
             finding.label == "without_plus_one" and finding.record_count for finding in findings
         ):
             yield (
-                "The input counts each record once, and only below the committed offsets. If these are one too low, "
-                "the application has also processed the record at each committed offset. The finding counts only "
-                "the records that it processed a second time."
+                "If the committed offsets are one too low, the input count leaves out two things. One is the "
+                "duplicates, which the finding counts. The other is the last processed record of each partition, "
+                "because the group has not committed past it."
             )
 
     def _choose_caveat(self, name: str) -> str:
