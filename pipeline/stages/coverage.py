@@ -84,7 +84,7 @@ def measure_coverage(
         replicas,
     )
     coverage = read_ranges.compute_coverage(
-        plan, replicas, newest, counts, config, longest_ms, before
+        plan, replicas, newest, counts, config, longest_ms, before, unreadable=ingested.unreadable
     )
     logged = {copy for copy, log in plan.histories.items() if log.count_partitions(TXN_TOPIC)}
     unproven = {
