@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from tests.builders import ABORT, COMMIT
 from tests.property import model_faults, model_hardships
@@ -17,12 +17,16 @@ LIFE_MS = 150_000
 
 
 class Fault(NamedTuple):
-    """A planted fault. Its producer is None if that is not known."""
+    """A planted fault. Its partition and producer are None if they are not known.
+
+    Attributes:
+        prepare_ms: For a fault of a marker, the time of the decision that the marker should carry.
+    """
 
     kind: str
     name: TopicPartition
     producer_id: int | None
-    true_ms: int
+    prepare_ms: int | None = None
 
 
 class BusyCluster(Model):
@@ -30,11 +34,13 @@ class BusyCluster(Model):
 
     Args:
         fault_share: This share of the markers is lost, is wrong, is repeated late or precedes a late write.
+        kind: The `version` and `moving` of the model. By default, the seed decides them.
     """
 
-    def __init__(self, seed: int, fault_share: float = 0.0) -> None:
+    def __init__(self, seed: int, fault_share: float = 0.0, **kind: Any) -> None:
         rng = random.Random(f"busy {seed}")
-        super().__init__(seed, version=rng.choice([0, 2]), brokers=3, moving=rng.random() < 0.5)
+        kind = {"version": rng.choice([0, 2]), "moving": rng.random() < 0.5} | kind
+        super().__init__(seed, brokers=3, **kind)
         self.fault_share = fault_share
         self.faults: list[Fault] = []
         self.data_partitions = [("a", 0), ("a", 1)]
@@ -67,7 +73,7 @@ class BusyCluster(Model):
             with suppress(model_faults.NoPlaceError):
                 found = model_faults.FAULTS[name](self)[0]
                 log = found.get("topic"), found.get("partition")
-                self.faults.append(Fault(name, log, found.get("producer_id"), self.now))
+                self.faults.append(Fault(name, log, found.get("producer_id")))
         return self
 
     def write_marker(
@@ -83,7 +89,9 @@ class BusyCluster(Model):
         is_faulty = rng.random() < self.fault_share / (8 if is_steady else 1)
         fault = rng.choice(["lost", "lost", "wrong", "again", "late"]) if is_faulty else None
         if fault:
-            self.faults.append(Fault(fault, name, producer_id, self.now))
+            records = reversed(txn.home.entries)
+            prepare = next(row for row in records if row.transactional_id == txn.transactional_id)
+            self.faults.append(Fault(fault, name, producer_id, prepare.time_ms))
         if fault == "lost":
             return True
 

@@ -143,7 +143,7 @@ class Alignment:
             return
         index = TimeIndex(markers, self.expected, self.skew_ms)
         rest = rest[index.session[rest] >= 0]
-        keys = (markers.leader_epoch, markers.coordinator_partition, markers.coordinator_epoch)
+        keys = markers.get_clocks()
         groups = [rest[group] for group in group_row_numbers(*(key[rest] for key in keys))]
         if not groups:
             return

@@ -2,9 +2,9 @@
 
 Clocks drift, and NTP steps them, so no single number holds for the whole life of a leader. The number that most markers
 of a group vote for (`marker_time`) holds only where the markers around agree. Elsewhere it is estimated again, stretch
-by stretch. Where that fails too, only the configured clock skew is known, or not even that. A marker is a misfit only
-if no single difference explains it and its neighbours. Markers newer than the copied coordinator log are never
-reported, so they may belong to any transaction within the skew.
+by stretch, and once more after a step inside a stretch. Where that fails too, only the configured clock skew is known,
+or not even that. A marker is a misfit only if no single difference explains it and its neighbours. Markers newer than
+the copied coordinator log are never reported, so they may belong to any transaction within the skew.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import numpy as np
+from numpy.lib.stride_tricks import sliding_window_view
 
 from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.markers.intervals import Candidates
@@ -28,8 +29,10 @@ _AROUND = 4
 """The number of markers on each side of a marker that have to confirm its clock."""
 _AGREEING = 2 / 3
 """If fewer of the markers around fit, a misfit is put down to the clocks."""
+_SHARED = 0.8
+"""Such a share of a few voters has to agree on a difference before it replaces that of their stretch."""
 _MAX_STRETCHES = 64
-_MIN_STRETCH_VOTERS = 32
+_STRETCH_VOTERS = 32
 _MAX_DRIFT = 5e-4
 """NTP corrects a clock no faster than this, and quartz is ten times as good."""
 _WIDE_REACHES_MS = (60_000, 93_600_000)
@@ -90,7 +93,7 @@ class _Refinement(NamedTuple):
                 vote = self._vote(stretch_voters, skew_ms)
                 low_ms[stretch], high_ms[stretch] = vote.low_ms, vote.high_ms
                 is_vague[stretch] = (vote.low_ms, vote.high_ms) == (-skew_ms, skew_ms)
-        fits = self._check_fit()
+        fits = self._follow_steps(is_vague)
         is_doubtful = self._find_doubtful(fits) | is_vague
         low_ms[is_doubtful], high_ms[is_doubtful] = -skew_ms, skew_ms
         if is_doubtful.any():
@@ -100,10 +103,47 @@ class _Refinement(NamedTuple):
             is_unknown |= is_doubtful & self._fits_by_chance(voters[is_doubtful[voters]])
         is_unknown |= self._fits_better_beyond_skew(fits[voters])
         is_misfit[voters] = ~fits[voters] & ~is_doubtful[voters]
+        voted_ms = np.stack((low_ms, high_ms))
         self._widen_misfits(voters[fits[voters]])
+        self._allow_either_clock(voted_ms)
         is_unexplained = ~self._check_fit()
         is_unexplained[voters] = False
         low_ms[is_unexplained], high_ms[is_unexplained] = -skew_ms, skew_ms
+
+    def _follow_steps(self, is_vague: Mask) -> Mask:
+        """Gives a row of misfits the difference that they share with the voters after them, or before them.
+
+        A clock was then stepped inside a stretch. Returns which markers fit afterwards.
+        """
+        fits, skew_ms = self._check_fit(), self.times.skew_ms
+        is_odd = (self._find_doubtful(fits) & ~fits & ~is_vague)[self.voters]
+        odd = np.flatnonzero(is_odd)
+        rows = np.split(odd, np.flatnonzero(np.diff(odd) > _AROUND) + 1) if len(odd) else []
+        for first, last in ((row[0], row[-1]) for row in rows[: 2 * _MAX_STRETCHES]):
+            for before, after in ((0, 0), (0, 2 * _AROUND), (2 * _AROUND, 0)):
+                vote = self._vote(self.voters[max(first - before, 0) : last + after + 1], skew_ms)
+                is_shared = vote.agreeing >= max(2 * _AROUND, _SHARED * vote.voting)
+                if is_shared and vote.high_ms - vote.low_ms < skew_ms:
+                    part = slice(self.voters[first], self.voters[last] + 1)
+                    self.clock.low_ms[part], self.clock.high_ms[part] = vote.low_ms, vote.high_ms
+                    break
+        return self._check_fit() if rows else fits
+
+    def _allow_either_clock(self, voted_ms: Longs) -> None:
+        """Widens the bounds of each marker to those that were voted for its neighbours (two rows: low and high).
+
+        Nothing shows exactly between which two markers a clock was stepped. Under the wrong one of the two
+        differences, a marker may fit the transaction next to its own by chance, and its own would seem to have none.
+        A misfit at such a place may show a further step, so only the skew limits it.
+        """
+        low_ms, high_ms, _, is_misfit = self.clock
+        padded = np.pad(voted_ms, ((0, 0), (_AROUND, _AROUND)), mode="edge")
+        lows_ms, highs_ms = sliding_window_view(padded, 2 * _AROUND + 1, axis=1)
+        np.minimum(low_ms, lows_ms.min(axis=1), out=low_ms)
+        np.maximum(high_ms, highs_ms.max(axis=1), out=high_ms)
+        misfits = np.flatnonzero(is_misfit)
+        at_steps = misfits[lows_ms[misfits].max(axis=1) > highs_ms[misfits].min(axis=1)]
+        low_ms[at_steps], high_ms[at_steps] = -self.times.skew_ms, self.times.skew_ms
 
     def _vote(self, voters: Longs, reach_ms: int) -> Vote:
         return self.times.vote([self.markers[voters]], reach_ms)[0]
@@ -121,7 +161,8 @@ class _Refinement(NamedTuple):
     def _split_into_stretches(self) -> Iterator[tuple[slice, Longs]]:
         """Yields consecutive stretches of markers, each with its voters."""
         voters = self.voters
-        size = max(_MIN_STRETCH_VOTERS, -(-len(voters) // _MAX_STRETCHES))
+        count = min(-(-len(voters) // _STRETCH_VOTERS), _MAX_STRETCHES)
+        size = -(-len(voters) // count)  # A short last stretch would have too few voters.
         for first in range(0, len(voters), size):
             end = voters[first + size] if first + size < len(voters) else None
             yield slice(voters[first] if first else 0, end), voters[first : first + size]

@@ -103,6 +103,8 @@ class MarkerJudge(NamedTuple):
             return "ongoing", None
         if self.expected.is_doubtful:
             return "ambiguous", "a marker fits this transaction and another one"
+        if self.expected.prepare_ms is None and self.expected.complete_offset is not None:
+            return "ambiguous", "its Prepare* is not in the log, so no marker can be matched to it"
         if not self.partition.is_copied:
             return "not_copied", "no replica of the partition is in the copy"
         if not self._did_partition_exist():

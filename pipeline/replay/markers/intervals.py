@@ -31,6 +31,10 @@ class Markers(NamedTuple):
     coordinator_epoch: Longs
     coordinator_partition: Longs
 
+    def get_clocks(self) -> Sequence[Longs]:
+        """Returns the columns that are equal for markers of the same leader and the same coordinator."""
+        return self.leader_epoch, self.coordinator_partition, self.coordinator_epoch
+
     def get_keys(self, rows: Longs) -> Sequence[Longs]:
         """Returns the producer id, producer epoch and type of some markers."""
         return self.producer_id[rows], self.producer_epoch[rows], self.type[rows]

@@ -104,9 +104,13 @@ class TimeIndex:
         best = np.flatnonzero(totals == most[points // width])
         first = best.searchsorted(starts)
         last = np.append(first[1:], len(best)) - 1
-        is_clear = (most >= MIN_VOTERS) & (best[last] - best[first] == last - first)
         low_ms = points[best[first]] - zeros - _ROUNDING_MS
         high_ms = points.take(best[last] + 1, mode="clip") - 1 - zeros + _ROUNDING_MS
+        # Drift and small steps give several winners close together. Regular transactions give them far apart.
+        is_one_range = (best[last] - best[first] == last - first) | (
+            high_ms - low_ms < self.skew_ms // 4
+        )
+        is_clear = (most >= MIN_VOTERS) & is_one_range
         columns = (
             np.where(is_clear, low_ms, -reach_ms),
             np.where(is_clear, high_ms, reach_ms),

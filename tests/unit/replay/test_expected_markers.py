@@ -67,7 +67,10 @@ COMPLETE_CASES = {
         "its start has no time": {"expected": COMPLETE._replace(added_ms=None, prepare_ms=None)},
     },
     "not_copied": {"plain": {"partition": NOT_COPIED}},
-    "ambiguous": {"plain": {"expected": COMPLETE._replace(is_doubtful=True)}},
+    "ambiguous": {
+        "plain": {"expected": COMPLETE._replace(is_doubtful=True)},
+        "its Prepare* is lost": {"expected": ENDED["expected"]._replace(prepare_ms=None)},
+    },
 }
 
 
