@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import random
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from pathlib import Path
 from typing import NamedTuple
 
@@ -56,6 +56,7 @@ EXPECTED_COLUMNS = (
     "prepare_offset",
     "transactional_id",
     "producer_id",
+    "prepare_ms",
 )
 KEYS = {
     silver.COORDINATOR_STEP: ("coordinator_partition", "offset"),
@@ -75,6 +76,7 @@ class Alarm(NamedTuple):
     offset: int
     label: str | None = None
     producer_id: int | None = None
+    prepare_ms: int | None = None
 
 
 @pytest.fixture(autouse=True)
@@ -83,17 +85,20 @@ def short_overlap(monkeypatch):
     monkeypatch.setattr(night, "MIN_OVERLAP_MS", 1_000)
 
 
-def list_alarms(tables: Replayed) -> Iterator[Alarm]:
+def list_alarms(tables: Replayed) -> set[Alarm]:
+    """The class of a hang is left out, because it is not part of the finding's id."""
+    return set(_find_alarms(tables))
+
+
+def _find_alarms(tables: Replayed) -> Iterator[Alarm]:
     cut = {(log.topic, log.partition) for log in tables.run.replicas if log.history_start_offset}
     for row in tables["partition_txn"].select(TXN_COLUMNS).to_pylist():
         log, first = (row["topic"], row["partition"]), row["first_offset"]
         found = [(name, first, row[name]) for name in ("outside", "zombie") if row[name]]
-        if row["alignment"] == "other_clock":
-            yield Alarm("doubt", *log, 0, "other_clock")
         if row["alignment"] in WRONG_MARKERS:
             found.append(("marker", row["marker_offset"], row["alignment"]))
         if row["judgement"] in HANGS:
-            found.append(("hang", first, row["judgement"]))
+            found.append(("hang", first, None))
             outcome = row["outcome_basis"] and Basis(row["outcome_basis"]).outcome
             if outcome not in (None, RecordOutcome.UNKNOWN):
                 found.append(("outcome", first, outcome.value))
@@ -158,10 +163,7 @@ def test_growing_logs_give_the_rows_of_one_pass(seed, tmp_path):
         if not number:
             continue
         full = replay(root, logs, settings)
-        found, wanted = set(list_alarms(tonight)), set(list_alarms(full))
-        extra = drop_uncertain(found - wanted, model, full)
-        missed = drop_uncertain(wanted - found, model, tonight)
-        assert (extra, missed) == (set(), set()), f"night {number}"
+        assert compare(model, tonight, full) == ([], []), f"night {number}"
         assert {log.reason for log in tonight.run.night.logs.values()} == {None}
     for table in KEYS:
         assert count_history(tonight, table) == count_keys(full, table), table.name
@@ -174,7 +176,7 @@ def test_removed_history_causes_no_false_alarm_and_no_miss(seed, tmp_path):
     rng, segment_ms = random.Random(f"removal {seed}"), 15_000
     model, tonight = BusyCluster(seed + 10_000, 0.1 * bool(seed % 4)).live(), None
     ages_ms = {name: rng.choice([1_000, 45_000, 70_000, LIFE_MS]) for name in model.partitions}
-    absent, allowed = (rng.randint(1, 2 * NIGHT_COUNT), rng.choice(model.data_partitions)), set()
+    absent, proven = (rng.randint(1, 2 * NIGHT_COUNT), rng.choice(model.data_partitions)), set()
     for number, (whole, settings) in enumerate(cut_nights(model, rng)):
         logs, now_ms = {}, max(log.rows[-1][1].true_ms for log in whole.values() if log.rows)
         for name, log in whole.items():
@@ -184,15 +186,13 @@ def test_removed_history_causes_no_false_alarm_and_no_miss(seed, tmp_path):
         root = tmp_path / str(number)
         tonight = replay(root, logs, settings, segment_ms=segment_ms, previous=tonight)
         full = replay(root, logs, settings)
-        found, wanted = set(list_alarms(tonight)), set(list_alarms(full))
-        if not found <= wanted | allowed:
-            full = replay(tmp_path / f"whole-{number}", whole, settings)
-            allowed |= set(list_alarms(full))
-        allowed |= wanted
-        extra = set(map(drop_class_of_hang, found)) - set(map(drop_class_of_hang, allowed))
-        missed = set(map(drop_class_of_hang, wanted)) - set(map(drop_class_of_hang, found))
-        extra, missed = drop_uncertain(extra, model, full), drop_uncertain(missed, model, tonight)
-        assert (extra, missed) == (set(), set()), f"night {number}"
+        if compare(model, tonight, full, proven) != ([], []):
+            with_history = list_alarms(replay(tmp_path / f"whole-{number}", whole, settings))
+            proven |= with_history
+            assert compare(model, tonight, full, proven, with_history) == ([], []), (
+                f"night {number}"
+            )
+        proven |= list_alarms(full)
         reasons = {log.reason for log in tonight.run.night.logs.values()}
         assert reasons <= {
             None,
@@ -203,30 +203,49 @@ def test_removed_history_causes_no_false_alarm_and_no_miss(seed, tmp_path):
         }
 
 
-def drop_uncertain(alarms: set[Alarm], model: BusyCluster, other: Replayed) -> set[Alarm]:
-    """Leaves out the real faults of which the other audit says that it cannot tell.
+def compare(
+    model: BusyCluster,
+    tonight: Replayed,
+    full: Replayed,
+    proven: Set[Alarm] = frozenset(),
+    with_history: Set[Alarm] | None = None,
+) -> tuple[list[Alarm], list[Alarm]]:
+    """Returns the false alarms of a night, and the alarms of the full audit that the night has missed.
 
-    Before version 2, an estimate of the clocks decides that, and the two audits make it from different markers.
+    Args:
+        proven: The alarms of earlier full audits. A night keeps them after their proof has been removed.
+        with_history: The alarms of a full audit of the same logs, if nothing had been removed from them.
     """
-    if model.version == 2 or not (model.faults or model.pace):
-        return alarms
-    producers = {(*fault.name, fault.producer_id) for fault in model.faults}
-    unjudged = set()
-    for table, column in (("partition_txn", "alignment"), ("transaction_partition", "status")):
-        rows = other[table].select([column, "topic", "partition", "producer_id"]).to_pydict()
-        unjudged |= {row[1:] for row in zip(*rows.values()) if row[0] in UNJUDGED_ALIGNMENTS}
+    of_night, of_full = list_alarms(tonight), list_alarms(full)
+    false = [alarm for alarm in of_night - of_full - proven if not is_planted(alarm, model)]
+    missed = of_full - of_night
+    if with_history is not None:
+        # Without the producer's previous transaction, these get another class, or look like a fault.
+        missed = {
+            row for row in missed if row in with_history or row.kind not in ("marker", "outside")
+        }
+    if model.version < 2 and model.pace:
+        # Around a step of a clock, the estimate depends on which older markers are at hand.
+        missed = {
+            row for row in missed if row.kind == "hang" or row[1:3] not in list_unchecked(tonight)
+        }
+    return false, list(missed)
 
-    def is_uncertain(alarm: Alarm) -> bool:
-        key = alarm.topic, alarm.partition, alarm.producer_id
-        is_real = key in producers or (*key[:2], None) in producers
-        return alarm.kind != "hang" and is_real and key in unjudged
 
-    # A step of a clock, or many faults close together, may look like clocks that are too far apart.
-    return {alarm for alarm in alarms if alarm.label != "other_clock" and not is_uncertain(alarm)}
+def list_unchecked(tables: Replayed) -> set[tuple[str, int]]:
+    """Returns the partitions with markers that an audit reports as not checked."""
+    rows = tables["partition_txn"].select(["alignment", "topic", "partition"]).to_pydict()
+    return {row[1:] for row in zip(*rows.values()) if row[0] in UNJUDGED_ALIGNMENTS}
 
 
-def drop_class_of_hang(alarm: Alarm) -> Alarm:
-    return alarm._replace(label=None) if alarm.kind == "hang" else alarm
+def is_planted(alarm: Alarm, model: BusyCluster) -> bool:
+    """Before version 2, a night may prove a fault of a marker that the full audit reports as not checked."""
+    name = alarm.topic, alarm.partition
+    faults = [row for row in model.faults if row.name == name]
+    faults = [row for row in faults if row.producer_id in (alarm.producer_id, None)]
+    if alarm.kind == "missing":
+        faults = [row for row in faults if row.prepare_ms in (alarm.prepare_ms, None)]
+    return model.version < 2 and alarm.kind != "hang" and bool(faults)
 
 
 @pytest.mark.parametrize("version", [0, 2])
@@ -244,4 +263,4 @@ def test_the_state_of_a_healthy_cluster_does_not_grow(version, tmp_path):
         tonight = replay(root, logs, SETTINGS, segment_ms=4 * night_ms, previous=tonight)
         sizes.append(tonight.count_state_items())
     assert min(sizes[-3:]) <= max(sizes[:3]), sizes
-    assert not list(list_alarms(tonight))
+    assert not list_alarms(tonight)

@@ -18,7 +18,7 @@ import pyarrow as pa
 
 from pipeline.coverage.log_coverage import ALWAYS, NEVER
 from pipeline.coverage.night import MAX_AGE_MS, Night, NightLog
-from pipeline.replay.columns import Longs, Mask
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.markers.alignment import ABORT
 from pipeline.replay.markers.intervals import NONE, OPEN_END
 from pipeline.replay.markers.partition import NEAR, Partition
@@ -81,6 +81,8 @@ def select_rows(
     is_lacking &= ~_find_overtaken(partition, groups, is_unusual, recent_ms)
     is_unflushed = (partition.txns.marker_type == ABORT) & (ends >= log.flushed_offset)
     is_waiting = groups.select(is_unusual, is_lacking | standing.is_delivered_again)[groups.of_txns]
+    # If a marker turns out to be missing, the producer's next one has ended the records of two transactions.
+    is_waiting |= np.roll(groups.select(np.zeros_like(is_unusual), is_lacking), 1)[groups.of_txns]
     is_waiting |= np.append(is_lacking | standing.is_delivered_again, False)[judged.matches]
     is_provisional |= is_unusual
     is_provisional |= (
@@ -181,7 +183,8 @@ def _find_unusual_txns(txns: pa.Table, judged: Judged, partition: Partition, nig
     is_unusual = (alignments != "aligned") & (alignments != "none")
     is_context, is_not_copied = alignments == "context", alignments == "not_copied"
     is_harmless = (alignments == "resent") & (columns.first_offset == NONE)
-    is_unusual &= ~((is_harmless | (alignments == "ambiguous")) & find_settled(partition, night))
+    is_harmless |= (alignments == "ambiguous") & ~_find_awaiting_voters(partition)
+    is_unusual &= ~(is_harmless & find_settled(partition, night))
     for number in np.unique(columns.coordinator_partition[is_context | is_not_copied]).tolist():
         is_own = columns.coordinator_partition == number
         # Such a marker is settled only if no run can ever read its transaction.
@@ -194,6 +197,14 @@ def _find_unusual_txns(txns: pa.Table, judged: Judged, partition: Partition, nig
     epochs = columns.marker_coordinator_epoch
     is_stale = (epochs != NONE) & (epochs < to_longs(txns["coordinator_epoch_before"], NONE))
     return np.asarray(is_unusual | is_stale)
+
+
+def _find_awaiting_voters(partition: Partition) -> Mask:
+    """Flags the partition transactions with the last markers of each pair of clocks. Later ones may decide them."""
+    is_awaiting = np.zeros(len(partition.txns.producer_id), np.bool_)
+    for group in group_row_numbers(*partition.markers.get_clocks()):
+        is_awaiting[partition.txn_of_marker[group[-_VOTERS:]]] = True
+    return is_awaiting
 
 
 def _find_lacking_markers(partition: Partition, open_producer_ids: Longs) -> Mask:

@@ -18,6 +18,7 @@ from pipeline.replay.markers.partition import Partition
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import Judgement
 from pipeline.silver.ledger_links import has_value
+from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
 from schemas import silver
@@ -34,10 +35,14 @@ _FOREIGN = (Reason.LATE_COPY, Reason.SKIPPED, Reason.ABORTED_BY_HAND)
 
 
 def list_verdicts(txns: pa.Table, columns: Mapping[str, Any], is_settled: Mask) -> pa.Table:
-    """Returns the verdicts on some markers, for the next run. `columns` are `Judged.txn_columns`."""
+    """Returns the verdicts on those of some markers that were checked, for the next run. `columns` are `Judged.txn_columns`."""
     rows = _build_verdicts(txns, columns).filter(is_settled)
     return pa.table(
-        rows.filter(~has_value(rows["alignment"], "in_flight", "context", "not_copied"))
+        rows.filter(
+            ~has_value(
+                rows["alignment"], "in_flight", "context", "not_copied", *UNJUDGED_ALIGNMENTS
+            )
+        )
     )
 
 
