@@ -83,5 +83,5 @@ def _describe_night(run: Run, night: Night) -> NightFacts:
         "lacks_coordinator": any(
             log.is_proven_incomplete for log in run.coverage.everything.values()
         ),
-        "rows": count_rows(run.output, run.run_id),
+        "rows": count_rows(run.output)[run.run_id],
     }

@@ -14,7 +14,7 @@ from pipeline.model.version import VERSION
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.storage import parquet, store, stored
-from pipeline.storage.nights import History, TopicPartition, is_intact
+from pipeline.storage.nights import History, TopicPartition, count_rows, is_intact
 from schemas import bronze, gold, nights
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 
@@ -60,7 +60,8 @@ def find_previous_night(
     if summary["night"]["settings_hash"] != hash_state_settings(config):
         return FullRead.SETTINGS_CHANGED
     previous_id = earlier_runs[-1]["run_id"]
-    if not is_intact(config.output, earlier_runs[-1]) or _lacks_files(config.output, previous_id):
+    has_rows = is_intact(earlier_runs[-1], count_rows(config.output))
+    if not has_rows or _lacks_files(config.output, previous_id):
         return FullRead.TABLES_LOST
     history = History(config.output, previous_id, ignored=run_id)
     if history.continues_from(run_id):

@@ -7,12 +7,14 @@ in full, or at one that has expired or lost rows.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping
 from copy import copy
 from typing import Any, NamedTuple
 
 from pipeline.model.summary import parse_summary
 from pipeline.storage import commits, stored
+from pipeline.storage.parquet import RUN
 from schemas import applications, bronze, nights, silver
 from schemas.table import IS_CARRIED, IS_PROVISIONAL, Table
 
@@ -59,22 +61,22 @@ def read_progress(output: str, run_id: str) -> dict[TopicPartition, Progress]:
     return {(row["topic"], row["partition"]): Progress(**row) for row in rows}
 
 
-def count_rows(output: str, run_id: str) -> dict[str, int]:
-    """Counts the rows that later runs rely on. Only the logs of the Delta tables are read."""
-    return {
-        f"{table.layer}.{table.name}": sum(
-            file.row_count if file.live_rows is None else file.live_rows.true_count
-            for file in stored.list_files(table, output, run_id)
-        )
-        for table in _COUNTED
-    }
+def count_rows(output: str) -> defaultdict[str, dict[str, int]]:
+    """Counts, for each run, the rows that later runs rely on. Only the logs of the Delta tables are read."""
+    names = {table: f"{table.layer}.{table.name}" for table in _COUNTED}
+    counts: defaultdict[str, dict[str, int]] = defaultdict(lambda: dict.fromkeys(names.values(), 0))
+    with stored.refuse_tables({}):  # Those are the lost tables of one run only.
+        for table, name in names.items():
+            for file in stored.list_files(table, output):
+                live = file.row_count if file.live_rows is None else file.live_rows.true_count
+                counts[file.partition[RUN]][name] += live
+    return counts
 
 
-def is_intact(output: str, run: Mapping[str, Any]) -> bool:
-    """Whether a row of `gold.run` is that of an incremental audit whose tables have lost no rows."""
+def is_intact(run: Mapping[str, Any], counts: Mapping[str, dict[str, int]]) -> bool:
+    """Whether a row of `gold.run` is that of an incremental audit that still has its rows in `count_rows`."""
     night = parse_summary(run["summary"]).get("night")
-    with stored.refuse_tables({}):  # Those are the lost tables of another run.
-        return night is not None and night["rows"] == count_rows(output, run["run_id"])
+    return night is not None and night["rows"] == counts[run["run_id"]]
 
 
 class History:
@@ -94,9 +96,10 @@ class History:
         later = {key: row for key, row in self.progress.items() if row.previous_run_id}
         completed = stored.read_completed_runs(output) if later else []
         runs = {run["run_id"]: run for run in completed if run["run_id"] not in (run_id, ignored)}
+        counts = count_rows(output) if later else {}
         while later:
             run = runs.pop(next(iter(later.values())).previous_run_id, None)
-            if run is None or not is_intact(output, run):
+            if run is None or not is_intact(run, counts):
                 break
             earlier = {
                 key: row
