@@ -8,10 +8,14 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import shutil
 import statistics
 import subprocess
 import time
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+from multiprocessing import get_context
 from pathlib import Path
 from typing import NamedTuple
 
@@ -129,6 +133,29 @@ def audit_night(copy: Path, output: Path, number: int, *, is_timed: bool) -> Nig
     return Night(seconds, measure_bytes(copy, "*.log"), measure_bytes(output) - bytes_before)
 
 
+def run_night(
+    cluster: Path,
+    shares: list[float],
+    folder: Path,
+    number: int,
+    first: Night | None,
+    *,
+    is_timed: bool,
+) -> Night:
+    """Lets the copy in a folder grow, audits it, and prints the cost beside that of the first night."""
+    grow_copy(cluster, folder / "copy", shares[number])
+    os.sync()
+    night = audit_night(folder / "copy", folder / "output", number, is_timed=is_timed)
+    first = first or night
+    took = f"{night.seconds:6.1f} s ({night.seconds / first.seconds:.3f})"
+    print(
+        f"night {number:2}  input {night.input_bytes / 1e9:.3f} GB  {took if is_timed else 'not timed':16}  "
+        f"added {night.added_bytes / 1e6:7.2f} MB ({night.added_bytes / first.added_bytes:.2%})",
+        flush=True,
+    )
+    return night
+
+
 def main() -> None:
     """Run from the command line."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -147,28 +174,30 @@ def main() -> None:
         parser.error(f"{args.folder} exists")
     if args.first * (1 + args.growth * args.nights) >= 1:
         parser.error("CLUSTER is too short for so many nights")
-    copy, output = (args.folder.absolute() / name for name in ("copy", "output"))
-    nights: list[Night] = []
-    for number in range(args.nights + 1):
-        grow_copy(args.cluster, copy, args.first * (1 + args.growth * number))
-        is_timed = number <= args.timed or number > args.nights - args.timed
-        nights.append(night := audit_night(copy, output, number, is_timed=is_timed))
-        took = (
-            f"{night.seconds:6.1f} s ({night.seconds / nights[0].seconds:.3f})"
-            if is_timed
-            else "not timed"
+    late, early = args.folder.absolute() / "late", args.folder.absolute() / "early"
+    shares = [args.first * (1 + args.growth * number) for number in range(args.nights + 1)]
+    run = partial(run_night, args.cluster, shares)
+    first = run(late, 0, None, is_timed=True)
+    shutil.copytree(late, early)
+    last_begin = args.nights - args.timed + 1
+    # The session of the untimed nights ends with its process, so that it takes nothing from the timed ones.
+    with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:
+        for number in range(1, last_begin):
+            pool.submit(run, late, number, first, is_timed=False).result()
+    # The first and the last nights take turns, so that a change in the machine's speed affects both alike.
+    pairs = [
+        (
+            run(early, 1 + number, first, is_timed=True),
+            run(late, last_begin + number, first, is_timed=True),
         )
-        print(
-            f"night {number:2}  input {night.input_bytes / 1e9:.3f} GB  {took:16}  "
-            f"added {night.added_bytes / 1e6:7.2f} MB ({night.added_bytes / nights[0].added_bytes:.2%})",
-            flush=True,
-        )
-    for name, some in (("first", nights[1 : args.timed + 1]), ("last", nights[1:][-args.timed :])):
+        for number in range(args.timed)
+    ]
+    for name, some in zip(("first", "last"), zip(*pairs), strict=True):
         seconds = statistics.median(night.seconds for night in some)
         added = statistics.median(night.added_bytes for night in some)
         print(
-            f"median of the {name} {args.timed}: {seconds / nights[0].seconds:.3f} of the time, "
-            f"{added / nights[0].added_bytes:.2%} of the bytes"
+            f"median of the {name} {args.timed}: {seconds / first.seconds:.3f} of the time, "
+            f"{added / first.added_bytes:.2%} of the bytes"
         )
 
 
