@@ -151,7 +151,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
                     question, _explain_no_match(question, summary, copies, findings)
                 )
         if copies and copies[0].has_earlier_nights:
-            text = "This answer spans all kept nights of this incremental audit."
+            text = "This answer covers the kept nights since each partition was last read in full."
             screen.print_labelled(target, [("Nights", text)])
     else:
         screen.print_labelled(target, run_text.list_possible_hangs(summary))

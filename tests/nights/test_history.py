@@ -14,6 +14,7 @@ import pyarrow.parquet as pq
 import pytest
 
 import kafka_transaction_audit as kta
+from jobs import cli
 from pipeline.answers import questions
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.expired_rows import EXPIRED
@@ -223,6 +224,14 @@ def test_a_record_that_has_left_the_log_keeps_its_outcome(last_night):
         ("Earlier", "earlier_night"),
     ]
     assert ("History", "compacted_since") in list_facts(copy, "orders-0")
+
+
+def test_show_says_that_it_covers_several_nights(last_night, full, capsys):
+    def has_line(run: kta.Run) -> bool:
+        assert cli.run(["show", "orders-0", "--output", run.output]) == 0
+        return any(line.startswith("Nights ") for line in capsys.readouterr().out.splitlines())
+
+    assert (has_line(last_night), has_line(full)) == (True, False)
 
 
 def test_an_expired_offset_is_unknown(expired):
