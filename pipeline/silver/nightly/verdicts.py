@@ -35,7 +35,7 @@ _FOREIGN = (Reason.LATE_COPY, Reason.SKIPPED, Reason.ABORTED_BY_HAND)
 
 
 def list_verdicts(txns: pa.Table, columns: Mapping[str, Any], is_settled: Mask) -> pa.Table:
-    """Returns the verdicts on those of some markers that were checked, for the next run. `columns` are `Judged.txn_columns`."""
+    """Returns the verdicts on some checked markers, for the next run. `columns` are `Judged.txn_columns`."""
     rows = _build_verdicts(txns, columns).filter(is_settled)
     return pa.table(
         rows.filter(
