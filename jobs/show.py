@@ -51,6 +51,9 @@ CONTEXT_EVENTS = 12
 """How many events follow an answer that has no finding, or a finding that points at no record."""
 APPLICATIONS = "applications"
 """This question lists all applications, unless the run has something of that name."""
+ASK_BY_PSEUDONYM = (
+    "The run is redacted, so ask for ids, groups and Streams topics by their pseudonyms"
+)
 MAX_TEXT_BYTES = 16 << 20
 _ID = re.compile(rf"[0-9a-f]{{{MIN_ID_LENGTH},64}}", re.IGNORECASE)
 _NAMES = ("topic", "transactional_id", "group_id", "code", "class")
@@ -351,9 +354,7 @@ def _explain_no_match(
     ):
         message += f". The audit read {OFFSETS_TOPIC}, which holds no group of that name"
     if "redaction" in summary:
-        message += (
-            ". The run is redacted, so ask for ids, groups and Streams topics by their pseudonyms"
-        )
+        message += f". {ASK_BY_PSEUDONYM}"
     if "input" in summary and summary["input"].get("only_some_topics"):
         message += ". The run read only the topics of --topics"
     if parse_place(question) and not mentions.places:

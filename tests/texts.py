@@ -15,6 +15,12 @@ def has_parts(text: str, parts: str) -> bool:
     return re.search(".*".join(map(re.escape, parts.split(" ... "))), text, re.S) is not None
 
 
+def has_facts(text: str, *facts: object) -> bool:
+    """Whether a text has some names and numbers in this order, each as a whole word."""
+    words = (rf"(?<![\w-])(?<!\d[.,]){re.escape(str(fact))}(?![\w-]|[.,]\d)" for fact in facts)
+    return re.search(".*".join(words), text, re.S) is not None
+
+
 class NamesNumbers:
     """Equals every text that names exactly these numbers."""
 

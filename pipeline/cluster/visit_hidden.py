@@ -26,6 +26,7 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 _UNUSED_TOPIC = "0-0-audit-probe"
 _FROM_WILDCARD = re.compile(r"[*?\[].*")
+GRANT_IT = "grant that permission, or "
 _NAME_THE_TOPICS = "list the topics by name in --topics, without wildcards"
 
 
@@ -86,9 +87,7 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
                 "consumer group. That is normal until the first group is used."
             )
     if isinstance(rules, Obstacle):
-        grant = (
-            "grant that permission, or " if rules.refusal and rules.refusal.is_missing_right else ""
-        )
+        grant = GRANT_IT if rules.refusal and rules.refusal.is_missing_right else ""
         notes.append(
             f"a topic that a DENY rule hides from this user would be missed, because {rules.cause}. "
             f"To rule that out, {grant}{_NAME_THE_TOPICS}."

@@ -101,6 +101,7 @@ _ADVICE = {
         ),
     ),
 }
+RESTARTED_AT_RESET = "The count started again where the group's offsets were reset."
 
 
 class Obstacle(Enum):
@@ -154,7 +155,7 @@ def _describe(count: Count, profile: Profile, tally: Tally, label: str, records:
         f"Its declaration asks for {count.application.outputs_per_input} for each input.",
     ]
     if tally.reset_count:
-        sentences.append("The count started again where the group's offsets were reset.")
+        sentences.append(RESTARTED_AT_RESET)
     if tally.loose_records and not records:
         title += f", and {tally.loose_records:,} more in transactions without offsets"
     if left_out := _list_left_out(count):

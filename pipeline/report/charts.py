@@ -27,6 +27,7 @@ LEFT, RIGHT, TOP, BOTTOM = 52.0, 16.0, 28.0, 46.0
 LEGEND = 15.0
 FAR = 4.0
 """A threshold more than this many times above the highest value is named at the edge, not drawn to scale."""
+FAR_ABOVE, FAR_BEYOND = " (far above this chart)", " (far beyond these bars)"
 
 
 class Alert(NamedTuple):
@@ -93,7 +94,7 @@ class _Frame:
 
     def _draw_threshold(self, alert: Alert, is_far: bool) -> None:
         at = TOP - 7 if is_far else self.y(alert.value)
-        words = alert.words + (" (far above this chart)" if is_far else "")
+        words = alert.words + (FAR_ABOVE if is_far else "")
         self.canvas.line(
             LEFT, at, WIDTH - RIGHT, at, stroke=ALERT, stroke_dasharray="5 4", class_="alert"
         )
@@ -199,7 +200,7 @@ def ranking(
         at = name_width + full_length * (1 if is_far else alert.value / top)
         bottom = row_height * len(rows) + 8
         canvas.line(at, 2, at, bottom, stroke=ALERT, stroke_dasharray="5 4", class_="alert")
-        alert_label = alert.words + (" (far beyond these bars)" if is_far else "")
+        alert_label = alert.words + (FAR_BEYOND if is_far else "")
         canvas.text(at, bottom + 14, alert_label, fill=ALERT, anchor="end")
     return canvas.markup()
 

@@ -31,7 +31,7 @@ def load_text(tmp_path, text):
         ("outputs: b, outputs_per_input: 1", "applications.0.group: "),
         ("group: a, outputs: b", "applications.0.outputs_per_input: "),
         ("group: , outputs: b, outputs_per_input: 1", f"group: {EMPTY}"),
-        ("group: a, outputs: b, outputs_per_input: 1, output: c", "(did you mean 'outputs'?)"),
+        ("group: a, outputs: b, outputs_per_input: 1, output: c", "'outputs'"),
         ("group: a, outputs: [], outputs_per_input: 1", "applications.0.outputs: "),
         ("group: a, outputs: b*, outputs_per_input: 1", "'b*'"),
         ("group: a, outputs: __consumer_offsets, outputs_per_input: 1", "outputs: __consumer_offsets"),
@@ -41,7 +41,7 @@ def load_text(tmp_path, text):
         ("group: a, outputs: b, outputs_per_input: [1, 3]", "applications.0.outputs_per_input: "),
         ("group: a, outputs: b, outputs_per_input: {min: 2, max: 1}", "applications.0.outputs_per_input: "),
         ("group: a, outputs: b, outputs_per_input: {min: 0}", "applications.0.outputs_per_input: "),
-        ("group: a, outputs: b, outputs_per_input: {mx: 1}", "(did you mean 'max'?)"),
+        ("group: a, outputs: b, outputs_per_input: {mx: 1}", "'max'"),
     ],
 )  # fmt: skip
 def test_a_mistake_is_refused_with_its_line(tmp_path, entry, message):
@@ -52,9 +52,12 @@ def test_a_mistake_is_refused_with_its_line(tmp_path, entry, message):
 def test_the_example_of_the_manual_loads(tmp_path):
     page = (Path(__file__).parents[2] / "docs" / "declared-applications.md").read_text()
     config = load_text(tmp_path, page.split("```yaml\n")[1].split("```")[0])
-    assert [(entry.outputs, str(entry.outputs_per_input)) for entry in config.applications] == [
-        (("invoices",), "exactly 1"),
-        (("accepted", "refused"), "0 to 1"),
+    assert [
+        (entry.outputs, entry.outputs_per_input.min, entry.outputs_per_input.max)
+        for entry in config.applications
+    ] == [
+        (("invoices",), 1, 1),
+        (("accepted", "refused"), 0, 1),
     ]
 
 

@@ -28,7 +28,7 @@ from tests.applications.ledger_history import (
     History,
 )
 from tests.shared_spark import map_together
-from tests.texts import has_parts
+from tests.texts import has_facts
 
 pytestmark = pytest.mark.spark
 INPUT, OUTPUT = INPUTS[0], OUTPUTS[0]
@@ -404,14 +404,17 @@ def test_show_names_the_input_of_an_output_and_the_output_of_an_input(ledgers, t
     ask, (commit, offset) = _open_answers(ledger, tmp_path), _pick_commit(ledger)
     output, offsets = next(iter(commit.transaction.written.items()))
     consumed = (
-        f"billing ... in-{commit.partition[1]} offsets {commit.first} to {commit.end - 1} ... "
-        f"({ledger.count_consumed(commit)} readable"
+        "billing",
+        f"in-{commit.partition[1]}",
+        commit.first,
+        commit.end - 1,
+        ledger.count_consumed(commit),
     )
-    written = f" {len(offsets)} records ... out-{output[1]} offsets {offsets[0]} to {offsets[-1]}."
+    written = (len(offsets), f"out-{output[1]}", offsets[0], offsets[-1])
     inputs = ask(output, offsets[-1], "Input")
-    assert any(has_parts(text, f"{consumed} ... {MEMBER}") for text in inputs)
-    assert any(has_parts(text, consumed) for text in ask(commit.partition, offset, "Group"))
-    assert any(has_parts(text, written) for text in ask(commit.partition, offset, "Output"))
+    assert any(has_facts(text, *consumed, MEMBER) for text in inputs)
+    assert any(has_facts(text, *consumed) for text in ask(commit.partition, offset, "Group"))
+    assert any(has_facts(text, *written) for text in ask(commit.partition, offset, "Output"))
 
 
 def test_show_says_that_a_group_has_not_come_so_far(ledgers, tmp_path):

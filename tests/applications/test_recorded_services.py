@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from pipeline.detect.declared_application import RESTARTED_AT_RESET
+from schemas.applications import INPUT_REASONS
 from tests import harness
 from tests.applications.service_findings import DETECTORS, judge
 from tests.shared_spark import map_together
@@ -115,8 +117,10 @@ def test_a_right_count_passes_and_says_what_it_does_not_exclude(declared, servic
     judged, group = declared[service["recording"]], service["group"]
     (note,) = (row for row in judged.findings if (row.group_id, row.label) == (group, "counted"))
     assert "same_keys" in str(note.advice)
-    assert "Not checked: " in note.explanation
-    assert ("reset" in note.explanation) == (service["kind"] == "correct_reset_by_operator")
+    assert any(reason in note.explanation for reason in INPUT_REASONS.values())
+    assert (RESTARTED_AT_RESET in note.explanation) == (
+        service["kind"] == "correct_reset_by_operator"
+    )
     assert judged.decide_exit_code(group) == 0
 
 

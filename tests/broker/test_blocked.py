@@ -150,7 +150,7 @@ def test_redaction_hides_ids_and_the_address(planted, tmp_path):
         ((READ, IDS, "deny Describe id payments"), "legal", "unknown", "DENY"),
         (("allow Describe topic *", IDS), "unlisted", "unknown", "Read ... topic"),
         (("allow Read topic legal", IDS), "*", "unknown", "Read ... topic ... `*`"),
-        (("allow Read topic legal", IDS), "legal", "unknown", "offset commits"),
+        (("allow Read topic legal", IDS), "legal", "unknown", "__consumer_offsets"),
         ((READ, IDS, CLUSTER, "deny Describe topic orphan"), "legal,or*", "unknown", "DENY"),
         ((READ, IDS, CLUSTER, "deny Describe topic orph*"), "*a?", "unknown", "DENY"),
         # The DENY rules of the other users hide nothing from this one.

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from pipeline.replay.application import Application, Framework
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab import artifacts
 from tests.lab.broker import HOST, find_free_port
@@ -118,8 +119,8 @@ def test_workers_come_and_go(lab: Lab, workers: list[Worker]) -> None:
     copied = lab.check("beside")
     assert copied.faults == set()
     assert copied.list_applications() == {
-        f"{GROUP} (looks like Connect worker, a guess)",
-        f"{GROUP}-{CONNECTOR}",
+        Application(GROUP, Framework.CONNECT_WORKER),
+        Application(f"{GROUP}-{CONNECTOR}"),
     }
     lab.check_stopped()
 

@@ -12,7 +12,7 @@ import junitparser
 import pytest
 
 from tests.lab import artifacts
-from tests.texts import has_parts
+from tests.texts import has_facts, has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 
@@ -70,4 +70,4 @@ def test_the_correct_application_passes(reader: dict[str, str], tmp_path: Path) 
     (report,) = tmp_path.glob("audit/test_each_order*/runs/*/junit.xml")
     suites = list(junitparser.JUnitXml.fromfile(str(report)))
     assert [(suite.failures, suite.errors) for suite in suites] == [(0, 0)] * len(suites)
-    assert has_parts(report.with_name("summary.md").read_text(), "invoices: ... 48 committed")
+    assert has_facts(report.with_name("summary.md").read_text(), "invoices", 48)

@@ -2,6 +2,7 @@
 
 import os
 import pty
+import re
 import subprocess
 import sys
 import time
@@ -31,6 +32,7 @@ from tests.lab.fetching import SECRET, list_alarms, run_fetch, write_batches
 from tests.lab.lab import wait_until
 from tests.lab.raw import RawProducer, check
 from tests.lab.secured import PASSWORD, run_secured
+from tests.texts import has_facts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 BULK_BATCHES = 200
@@ -100,12 +102,12 @@ def test_one_fetch_decides_every_hang_and_stores_no_payload(lab, tmp_path):
 def test_since_reaches_back_to_open_transactions(lab, tmp_path):
     since_ms = time.time_ns() // 1_000_000
     answer = run_fetch(tmp_path, *_log_in(lab), "--since", str(since_ms))
-    assert f"bulk-0 before offset {16 * BULK_BATCHES}" in answer["notes"][1]
+    assert has_facts(answer["notes"][1], "bulk-0", 16 * BULK_BATCHES)
     audit = harness.read(tmp_path)
     assert (_list_hangs(audit.findings), list_doubts(audit)) == (HANGS, [])
     coverage = summarise_coverage(audit)
     selection.check(Selection(since_ms=since_ms), "", "", coverage)
-    with pytest.raises(kta.UsageError, match="selects nothing"):
+    with pytest.raises(kta.UsageError, match="--since "):
         selection.check(Selection(since_ms=since_ms + 3_600_000), "", "", coverage)
 
 
@@ -178,8 +180,8 @@ def test_a_killed_fetch_showed_its_progress_and_is_continued(lab, tmp_path):
     shown = os.read(screen, 1 << 16).decode()
     os.close(screen)
     os.close(terminal)
-    assert "fetching about 3." in shown
-    assert " s left" in shown
+    assert re.search(r"\b3\.\d+ [kMG]B", shown)
+    assert re.search(r"\d%.*\d s\b", shown)
     assert "copy.json" in " ".join(list_doubts(harness.read(tmp_path)))
     assert 2_000_000 < run_fetch(tmp_path, *options)["fetched_bytes"] < 16_000 * BULK_BATCHES
     (bulk,) = harness.read(tmp_path).list_replayed("bulk")
@@ -212,8 +214,8 @@ def test_the_command_judges_contents_and_leaves_no_secret(lab, tmp_path):
     process = run_module("jobs", *options)
     print(process.stdout)
     assert process.returncode == 1, process.stderr
-    assert process.stderr.startswith("fetching about ")
-    assert "doubled: 20 keys" in process.stdout
+    assert re.match(r".*\d [kMG]B", process.stderr)
+    assert "doubled: 20 " in process.stdout
     assert (
         f"kafka-transactions.sh --bootstrap-server {options[1]} --command-config" in process.stdout
     )

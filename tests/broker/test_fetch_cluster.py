@@ -11,6 +11,7 @@ from kafka.errors import ElectionNotNeededError
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.fetch_batches import NO_LEADER, explain_error
+from pipeline.coverage import fetched_copies
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.settings.config import Config
 from tests import harness
@@ -148,7 +149,8 @@ def test_an_unclean_election_is_noticed(version, tmp_path):
         lab.cluster.wait()
         _elect(lab, UNCLEAN)
         write_batches(lab, "orders", 3)
-        assert "orders-0: truncated" in run_fetch(copy, *address)["notes"][1]
+        note = run_fetch(copy, *address)["notes"][1]
+        assert note.startswith(f"orders-0: {fetched_copies._CHANGES['truncated']}")
         assert [log.log_end_offset for log in _audit_without_alarm(copy).replicas] == [5 * 16]
 
 

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
+from pipeline.detect.common.broker_files import REBUILD_INDEXES
 from tests.broker.conftest import FAULTS, VERSION_PARAMS, run_lab
 from tests.lab.clients import consume_offsets
 from tests.lab.lab import AuditedCopy, Finding, Lab, wait_until
@@ -130,12 +131,12 @@ def _delete_hanging_records(lab: Lab) -> None:
 def _read_file_patterns(finding: Finding) -> list[str]:
     """Reads the files from the first sentence that names indexes.
 
-    If that sentence speaks of a segment, the finding has to name one.
+    If the advice is about the files of one segment, the finding has to name it.
     """
     sentences = re.split(r"(?<=\.)\s+", finding["advice"])
     files = next(sentence for sentence in sentences if " .index" in sentence)
     stem = "*"
-    if "segment" in files:
+    if all(step.text in finding["advice"] for step in REBUILD_INDEXES.paragraphs):
         (stem,) = re.findall(r"\d{20}", finding["title"])
     names = re.findall(r"\.\w+|leader-epoch-checkpoint", files)
     return [stem + name if name.startswith(".") else name for name in names]

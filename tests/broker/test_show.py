@@ -12,6 +12,7 @@ from confluent_kafka import (
 )
 
 from jobs import cli
+from pipeline.answers.contents import Content
 from pipeline.detect.common import left_behind
 from pipeline.storage import stored
 from schemas import gold
@@ -103,6 +104,10 @@ def lab(request, tmp_path_factory):
     yield from run_lab(request.param, tmp_path_factory.mktemp("show") / "lab", settings)
 
 
+def _list_readable_counts(text):
+    return list(map(int, re.findall(rf"(\d+) (?:{'|'.join(Content.READABLE.value)})", text)))
+
+
 def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monkeypatch):
     def show(question, *, is_joined=True):
         capsys.readouterr()
@@ -124,10 +129,8 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
             str(stable),
             str(end),
         ]
-        assert (
-            f" {_count_received(lab, 'reader', topic, partition, OFFSET_BEGINNING)} readable"
-            in text
-        )
+        received = _count_received(lab, "reader", topic, partition, OFFSET_BEGINNING)
+        assert received in _list_readable_counts(text)
 
     table = lab.ask.run_line(f"{TOOL} --all-groups")
     rows = {
@@ -141,7 +144,7 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
     for group, (topic, partition, offset, end, lag) in rows.items():
         assert re.search(rf"{topic}-{partition}:\D+{offset}\D+{end}\D+{lag}\b", answers[group])
         if group != "pending":
-            left = sum(map(int, re.findall(r"(\d+) readable", answers[group])))
+            left = sum(_list_readable_counts(answers[group]))
             assert left == _count_received(lab, group, topic, int(partition), OFFSET_STORED), group
     with (
         _connect(lab, "pending") as consumer,
@@ -149,9 +152,9 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
     ):
         consumer.committed([TopicPartition(TOPIC, 0)], timeout=1)
     assert re.search(r"\b11\D+COMMIT", answers["on-marker"])
-    assert "Committed offset 13 " in answers["deleted"]
-    assert "4 rebalances" in answers["classic"]  # Two members came and went.
-    assert re.search(r"passed\D+14\D+cut-0", show(table))
+    assert re.search(r"(?mi)^REMOVED\D+13\b", answers["deleted"])
+    assert re.search(r"(?m)^Members\D+4\b", answers["classic"])  # Two members came and went.
+    assert re.search(r"\b14\D+cut-0", show(table))
 
     metrics = stored.read_rows(gold.METRIC, str(output), result.summary["run_id"]).to_pylist()
     lags = {row["application"]: row["value"] for row in metrics if row["name"] == "group_lag"}
@@ -163,9 +166,9 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
         r"^ +(kafka-transactions.*)", show("held-0", is_joined=False), re.MULTILINE
     )
     assert any(terminate in finding["advice"] for finding in list_findings(result))
-    assert re.search(r"start time (\d+)", answers["waiting"])[1] in lab.ask.run_line(describe)
+    assert re.search(r"\b(\d{13})\b", answers["waiting"])[1] in lab.ask.run_line(describe)
     if lab.cluster.bumps:
         count = sum(row["value"] for row in rebalances if row["application"] == "consumer")
-        assert f" {count:.0f} rebalances" in show("consumer")
+        assert re.search(rf"(?m)^Members\D+{count:.0f}\b", show("consumer"))
         lab.ask.run_line(terminate)
         wait_until(lambda: _count_received(lab, "reader", "held", 0, OFFSET_BEGINNING) == 9)

@@ -16,12 +16,12 @@ import pytest
 from pipeline.coverage.report import describe_skipped, summarise_remote_history
 from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
-from tests.doubts import list_doubts
+from tests.doubts import extract_facts, list_doubts
 from tests.lab import artifacts, workload
 from tests.lab.clients import consume_offsets, start_producer
 from tests.lab.fetching import run_fetch
 from tests.lab.lab import AuditedCopy, Lab, predict_hang, wait_until
-from tests.texts import has_parts
+from tests.texts import has_facts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -158,7 +158,7 @@ def test_a_slow_remote_read_does_not_end_the_log(
     delay.write_text("800")
     if not version.startswith(("3.6.", "3.7.")):
         (missing,) = run_fetch(copy, *options, exit_code=3)["missing"]
-        assert has_parts(missing, f"2 partitions ... {topic}")
+        assert has_facts(missing, 2, topic)
         threading.Timer(3, delay.write_text, ["0"]).start()
     run_fetch(copy, *options)
     audit = harness.read(copy)
@@ -223,8 +223,8 @@ def _check_remote_history(lab: Lab, topic: str) -> AuditedCopy:
     assert copied.faults == lab.expected[topic]
     assert {offsets.log for offsets in broker_starts.values()} == {0}
     read = harness.read(copied.folder / "logs")
-    assert summarise_remote_history(read.replicas)["remote_history"] == [
-        f"{topic}-{partition} before offset {offsets.local_log}"
+    assert list(map(extract_facts, summarise_remote_history(read.replicas)["remote_history"])) == [
+        [f"{topic}-{partition}", str(offsets.local_log)]
         for partition, offsets in broker_starts.items()
     ]
     return copied

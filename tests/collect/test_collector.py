@@ -4,7 +4,6 @@ import ast
 import errno
 import os
 import random
-import re
 import shutil
 import subprocess
 import sys
@@ -26,6 +25,7 @@ from tests.collect.collecting import (
     write_log_dir,
 )
 from tests.recordings import recording
+from tests.texts import find_numbers
 
 SCRIPT = Path(collect.__file__).read_bytes()
 
@@ -43,7 +43,9 @@ def read_files(copy):
 
 
 def count_read_bytes(capsys):
-    return int(re.findall(r"Read (\S+) bytes", capsys.readouterr().err)[-1].replace(",", ""))
+    """The summary counts the bytes that were read, the bytes of the copy, and its files."""
+    lines = map(find_numbers, capsys.readouterr().err.replace(",", "").splitlines())
+    return int([numbers for numbers in lines if len(numbers) == 3][-1][0])
 
 
 def call_before_writing(monkeypatch, action):

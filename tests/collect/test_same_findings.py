@@ -113,7 +113,7 @@ def test_what_needs_payloads_says_so(states_without_payloads):
     assert states["content_duplicate"].extent is Extent.NOT_ATTEMPTED
     assert "payloads" in states["content_duplicate"].text
     assert states["damaged_log"].extent == "with_exceptions"
-    assert "checksums" in states["damaged_log"].text
+    assert "payloads" in states["damaged_log"].text
 
 
 @shared_fixture

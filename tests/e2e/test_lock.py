@@ -14,6 +14,7 @@ import pytest
 from jobs import lock
 from pipeline.model.errors import OutputLocked
 from pipeline.model.installation import ROOT
+from tests.texts import has_facts
 
 HOLD = """
 import sys, time
@@ -51,7 +52,7 @@ def test_the_second_run_names_the_holder(tmp_path: Path) -> None:
         assert lock.is_held(str(tmp_path))
         with pytest.raises(OutputLocked) as error, lock.hold(str(tmp_path)):
             pass
-        assert f"process {process.pid} on " in str(error.value)
+        assert has_facts(str(error.value), process.pid)
         assert error.value.exit_code == 4
         process.kill()
 
@@ -62,12 +63,12 @@ def test_a_killed_holder_leaves_no_lock(tmp_path: Path) -> None:
         process.wait()
     assert not lock.is_held(str(tmp_path))
     with lock.hold(str(tmp_path)):
-        assert lock.describe_holder(str(tmp_path)).startswith(f"process {os.getpid()} on ")
+        assert has_facts(lock.describe_holder(str(tmp_path)), os.getpid())
 
 
 def test_the_second_run_can_wait(tmp_path: Path) -> None:
     with _start_holder(tmp_path, 0.5), lock.hold(str(tmp_path), 30):
-        assert lock.describe_holder(str(tmp_path)).startswith(f"process {os.getpid()} on ")
+        assert has_facts(lock.describe_holder(str(tmp_path)), os.getpid())
 
 
 def test_never_two_at_once(tmp_path: Path) -> None:

@@ -7,6 +7,7 @@ from pipeline.model.errors import UsageError
 from tests import builders, harness
 from tests.doubts import list_doubts
 from tests.fetch.served import Log, Served
+from tests.texts import has_facts
 
 pytestmark = pytest.mark.spark
 
@@ -24,7 +25,7 @@ def test_a_newer_or_garbled_manifest_is_named(served, tmp_path, version, is_newe
     manifest.write_text(manifest.read_text().replace('"version": 2', f'"version": {version}'))
     with pytest.raises(UsageError, match=r"copy\.json") as raised:
         served.fetch_into(tmp_path)
-    assert ("format 3" in str(raised.value)) == is_newer
+    assert has_facts(str(raised.value), 3) == is_newer
 
 
 def test_the_advice_for_a_garbled_segment_repairs_it(served, tmp_path):

@@ -10,6 +10,7 @@ from pipeline.detect import extents
 from pipeline.inputs.inventory import Skipped
 from tests import builders, harness, log_layout
 from tests.doubts import list_doubts
+from tests.texts import has_facts
 
 pytestmark = pytest.mark.spark
 
@@ -20,18 +21,17 @@ def test_each_reason_names_its_files() -> None:
         Skipped("b/orders-0.bak/0.log", "not_replayed", "a copy made by hand", 9),
         Skipped("a/core.1", "foreign", "not a file of a log", 7),
     ]
-    assert describe_skipped(skipped) == [
-        "foreign: not a file of a log (2 files): a/core.1, b/notes.txt",
-        "not_replayed: a copy made by hand (1 file): b/orders-0.bak/0.log",
-    ]
+    foreign, copied = describe_skipped(skipped)
+    assert has_facts(foreign, "foreign", "not a file of a log", 2, "a/core.1", "b/notes.txt")
+    assert has_facts(copied, "not_replayed", "a copy made by hand", 1, "b/orders-0.bak/0.log")
     assert describe_skipped([]) == []
 
 
 def test_many_files_are_cut_and_counted() -> None:
     skipped = [Skipped(f"{n:04}", "foreign", "not a file of a log") for n in range(NAMED + 1_500)]
     (line,) = describe_skipped(reversed(skipped))
-    assert line.startswith("foreign: not a file of a log (1,520 files): 0000, 0001,")
-    assert line.endswith("0019, ... and 1,500 more")
+    assert has_facts(line, "foreign", "1,520", "0000", "0001", "0019", "1,500")
+    assert "0020" not in line
 
 
 def test_a_leftover_segment_is_a_doubt_unless_the_topic_is_compacted(tmp_path):

@@ -25,6 +25,7 @@ from tests.gate.test_record_formats import ORDER, PROTO, encode_avro, encode_pro
 from tests.gate.test_record_gate import APPLICATION, assert_answer, write_restart
 from tests.log_layout import LogDir
 from tests.report.rendered import list_next_commands
+from tests.texts import has_facts
 
 pytestmark = pytest.mark.spark
 PAGE = Path(__file__).parents[2] / "docs" / "records.md"
@@ -286,8 +287,8 @@ def test_a_teams_suite_is_in_junit_and_data_docs(run):
         case for suite in suites for case in suite if case.name.startswith("suites.team.")
     )
     assert (regex.is_failure, absent.is_error, count.is_passed) == (True, True, True)
-    assert "2 of 2 rows" in regex.result[0].message
-    assert highest.result[0].message.endswith("found 7")
+    assert has_facts(regex.result[0].message, 2, 2)
+    assert highest.result[0].message.endswith(" 7")
     pages = "".join(file.read_text() for file in (folder / "data_docs").rglob("*.html"))
     assert "records.unique.cleaned" in pages
     assert APPLICATION not in pages

@@ -2,6 +2,7 @@
 
 import configparser
 import json
+import re
 from pathlib import Path
 from unittest import mock
 from xml.etree import ElementTree
@@ -10,9 +11,11 @@ import pytest
 
 from jobs import cli
 from pipeline.report.run_text import describe_verdict
+from pipeline.report.words import mention_rest
 from pipeline.storage import stored
 from tests.report.rendered import list_numbers
 from tests.stored_output import finding
+from tests.texts import has_facts
 
 
 @pytest.fixture
@@ -93,14 +96,11 @@ def test_all_outputs_show_the_same_count(output):
     assert page.count('<details class="finding critical ') == 32
     assert "8 hanging_transaction/orphan_producer" in page
     assert verdict in notes
-    assert "... and 8 more in" in notes
+    assert mention_rest(8, "`findings.jsonl`")[0] in notes
     junit = ElementTree.fromstring(output.read("junit.xml"))
     failure = junit.find(".//testcase[@name='hanging_transaction']/failure")
-    assert (
-        failure.get("message")
-        == "orders-0 offset 0: open transaction pins orders-0 (and 39 more findings)"
-    )
-    assert "and 8 more hanging_transaction/orphan_producer" in str(failure.text)
+    assert has_facts(failure.get("message"), "orders-0", 0, finding()["title"], 39)
+    assert has_facts(failure.text.splitlines()[-1], 8, "hanging_transaction/orphan_producer")
     assert len(output.read("findings.jsonl").splitlines()) == 40
 
 
@@ -166,8 +166,8 @@ def test_a_rule_that_lets_a_finding_pass_is_named(output):
 
 def test_show_prints_the_timeline(show):
     printed = show(finding()["finding_id"][:12])
-    assert "> 2026-11-26 02:00:00.000Z  data orders-0 offset 0" in printed
-    assert "COMMIT marker orders-0 offset 1" in printed
+    assert re.search(r"> 2026-11-26 02:00:00.000Z \D*orders-0\D+0\b", printed)
+    assert re.search(r"Z +COMMIT \D*orders-0\D+1\b", printed)
     assert "payments-1: CompleteCommit" in printed
     assert all(len(line) <= 80 or "--start-offset" in line for line in printed.splitlines())
 
@@ -196,7 +196,7 @@ def show(output):
     [["orders-0@0"], ["orders-0 offset 0"], ["orders-0", "at", "offset", "0"], ["payments-1"]],
 )
 def test_show_takes_a_place_and_an_id(show, what):
-    printed, _, others = show(*what).partition("Also there:\n")
+    printed, others = re.split(r"(?m)^(?=  [0-9a-f]{12}  )", show(*what), maxsplit=1)
     assert printed.startswith("COMMITTED ")
     assert "\n\nCRITICAL  hanging_transaction/orphan_producer  orders-0 offset 0" in printed
     assert "lso_pinned/orphan_producer\n" + " " * 26 + "orders-0 offset 0\n" in others
@@ -207,7 +207,7 @@ def test_a_place_without_a_finding_is_not_called_clean(show):
     # The commit's record is in __consumer_offsets, so its finding is not about this offset.
     printed = show("orders-1@0")
     assert printed.startswith("COMMITTED orders-1@0 ")
-    assert "> 2026-11-26 02:00:00.000Z  data orders-1 offset 0" in printed
+    assert re.search(r"> 2026-11-26 02:00:00.000Z \D*orders-1\D+0\b", printed)
     assert "could_not_judge" in printed.splitlines()[-1]
     assert show("orders-1@99").startswith("UNWRITTEN ")
 

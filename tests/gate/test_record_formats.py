@@ -151,7 +151,7 @@ def test_ids_in_avro(tmp_path):
     assert read_ids([frame(5, plain)], schema=str(file), framing="confluent") == [True]
     assert read_ids([frame(1, plain), frame(5, plain), plain], schema=str(tmp_path)) == [
         True,
-        Naming("schema 5"),
+        Naming(" 5"),
         NO_SCHEMA_ID,
     ]
 
@@ -304,9 +304,9 @@ def test_a_file_that_is_no_schema_is_refused(tmp_path, name, words):
     [
         ("[", "line 1 column"),
         ("[]", "'expectations'"),
-        ('[{"type": "expect_nothing"}]', "expectation 1: .*expect_nothing"),
-        ('[{"expectation_type": "expect_column_to_exist"}]', "expectation 1: .*column"),
-        ('[{"type": "x", "kwargs": {"column": "group_id", "regex": "a"}}]', "pseudonyms"),
+        ('[{"type": "expect_nothing"}]', " 1: .*expect_nothing"),
+        ('[{"expectation_type": "expect_column_to_exist"}]', " 1: .*column"),
+        ('[{"type": "x", "kwargs": {"column": "group_id", "regex": "a"}}]', "redact: true"),
     ],
 )
 def test_a_suite_that_cannot_run_is_refused(tmp_path, expectations, words):

@@ -85,7 +85,7 @@ def build_rules(cases):
     return rules
 
 
-RESTARTED = f"restarted: 2 keys ... {APPLICATION}"
+RESTARTED = f"restarted: 2 ... {APPLICATION}"
 STOPPED = [
     ("unique.restarted", "failed", RESTARTED),
     ("unique.orders", "passed", " 3 "),

@@ -14,7 +14,7 @@ from kafka.errors import (
     NotCoordinatorError,
 )
 
-from pipeline.replay.application import identify_application
+from pipeline.replay.application import Application, identify_application
 from pipeline.settings.config import Config
 from schemas import bronze
 from tests import harness
@@ -104,10 +104,10 @@ class AuditedCopy(NamedTuple):
         rows = self.read_tables().read_details(bronze.GROUP_METADATA, "group_id", group)
         return {row["record_type"] for row in rows}
 
-    def list_applications(self) -> set[str]:
+    def list_applications(self) -> set[Application]:
         """Returns the applications of all transactional ids except the lab's own."""
         ids = {row["transactional_id"] for row in self.read_tables().states}
-        return {str(identify_application(name)) for name in ids if not name.startswith("traffic")}
+        return {identify_application(name) for name in ids if not name.startswith("traffic")}
 
 
 class Lab:

@@ -13,6 +13,7 @@ from kafka_transaction_audit.results import convert_rows
 from pipeline.model.installation import ROOT
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.timeline.events import Event
+from pipeline.report.words import format_instant
 from tests.collect import collecting
 from tests.notebooks.conftest import BEFORE, NOW
 
@@ -77,7 +78,7 @@ def test_a_stored_run(output, monkeypatch):
     assert_stays_text(run.findings.assign(title=HOSTILE, advice=HOSTILE))
     answer = run.show("h-topic-1@6")
     assert "<svg" in answer._repr_html_()
-    assert "timeline" in str(answer)
+    assert format_instant(answer.timelines[0].events[0].time_ms) in str(answer)
 
     assert len(run.table("gold.finding")) == len(run.findings)
     rows = run.table("silver.transaction", transactional_id="h-ok")
@@ -86,7 +87,7 @@ def test_a_stored_run(output, monkeypatch):
     with pytest.raises(kta.UsageError, match=r"'silver\.transaction'"):
         run.table("silver.transactions")
     monkeypatch.setattr(runs, "MAX_ROWS", 2)
-    with pytest.raises(kta.UsageError, match=" 2 rows"):
+    with pytest.raises(kta.UsageError, match=" 2 "):
         run.sql(1)
 
 

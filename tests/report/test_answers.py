@@ -13,6 +13,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from jobs import cli, show
+from pipeline.answers import endings
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.pasted_answers import answer_text
 from pipeline.answers.questions import answer
@@ -25,7 +26,7 @@ from tests.recordings import recording
 from tests.report.answered import ask, list_causes, list_codes, list_numbers
 from tests.spark.audits import copy_side_by_side, run_audit
 from tests.storage import released
-from tests.texts import has_parts
+from tests.texts import find_numbers, has_facts
 
 pytestmark = pytest.mark.spark
 SIDE_BY_SIDE = ("05a", "06", "10a", "16a", "20a")
@@ -83,7 +84,7 @@ def _open_copy(output: Path, name: str) -> CopyTables:
         ("s-topic-1", ["BLOCKED", "COMMIT"], {"open_transaction"}),
         ("h-topic", ["BLOCKED", "h-topic-1", "h-topic-2@6, h-topic-3@8, h-topic-5@6"], set()),
         ("424242", ["OPEN", "h-topic-2 offset 6"], {"read_finding"}),
-        ("f-1", ["COMMITTED", "2 committed, 4 aborted", "initTransactions"], set()),
+        ("f-1", ["COMMITTED", " 2 ", " 4 ", "initTransactions"], set()),
         ("o-in [0] offset -1: UNSTABLE_OFFSET_COMMIT", ["BLOCKED", "g-pending", "o-3"], set()),
         ("Was h-topic-3\u00a0offset\u00a06 committed?", ["ABORTED h-topic-3@6"], set()),
         ("g-pending", ["BLOCKED", "o-in-0", "o-3"], {"pending_offsets", "wait"}),
@@ -134,7 +135,8 @@ def test_a_table_of_find_hanging_is_answered(several: Path) -> None:
     text = _read_first_lines(several, "show", "--from", str(table))
     assert all(part in text for part in ("OPEN h-topic-2@6", "producer 424242"))
     text = _read_first_lines(several, "show", "--from", str(table), count=None)
-    assert f"show {text.split('(finding ')[1][:12]} --output {several}" in text
+    finding_id = re.search(r"\b([0-9a-f]{12})\)", text)[1]
+    assert f"show {finding_id} --output {several}" in text
 
 
 def test_every_report_names_the_timeouts(flink: Path) -> None:
@@ -142,14 +144,12 @@ def test_every_report_names_the_timeouts(flink: Path) -> None:
     (summary,) = flink.glob("runs/*/summary.json")
     overview = json.loads(summary.read_text())["overview"]
     sentence = overview["timeouts"]
-    assert all(
-        part in sentence for part in ("2 transactions", "orders-sink", "75 records", "fl-out-0")
-    )
+    assert all(has_facts(sentence, fact) for fact in (2, "orders-sink", 75, "fl-out-0"))
     assert screen.index(sentence) < screen.index(overview["waiting"])
     for name in ("summary.json", "summary.md", "junit.xml", "report.html"):
         assert sentence in summary.with_name(name).read_text()
     page = summary.with_name("report.html").read_text()
-    assert re.search(r'class="answer look">[^<]*</span></td><td>2 transactions', page)
+    assert re.search(r'class="answer look">[^<]*</span></td><td>\D*2 ', page)
 
 
 @pytest.mark.full
@@ -173,8 +173,8 @@ def test_a_record_that_a_timeout_aborted(flink: Path) -> None:
 
 def test_the_timeline_of_a_record_has_the_markers_of_its_transaction(flink: Path) -> None:
     text = _read_first_lines(flink, "show", "fl-out-0@672", count=None)
-    assert "ABORT marker fl-out-0 offset 717" in text
-    assert "ABORT marker fl-out-1 offset 33" in text
+    assert re.search(r"Z ABORT \D*fl-out-0\D+717\b", text)
+    assert re.search(r"Z ABORT \D*fl-out-1\D+33\b", text)
 
 
 def test_the_log_of_the_flink_job_is_answered(flink: Path) -> None:
@@ -186,13 +186,14 @@ def test_the_log_of_the_flink_job_is_answered(flink: Path) -> None:
     assert text.count("ABORTED") == 2
     assert list_causes(*answer_text(_open_copies(flink), "\n".join(log))) == {"proven:timeout"}
     assert "orders-sink-0-6" in text
-    assert has_parts(text, "38 records ... fl-out-0 offsets 671 to 715")
+    assert has_facts(text, 38, "fl-out-0", 671, 715)
 
 
 def test_an_output_of_the_released_version_is_answered(spark: SparkSession, tmp_path: Path) -> None:
     output = Path(released.unpack(tmp_path))
     assert "ABORTED h-topic-1@6" in _read_first_lines(output, "show", "h-topic-1@6")
-    assert "operator" in _read_first_lines(output, "show", "h-topic-1@6", count=None)
+    (by_operator,) = (cause for cause in endings._ABORT_CAUSES if cause.name == "operator")
+    assert by_operator.text in _read_first_lines(output, "show", "h-topic-1@6", count=None)
     assert "2026-11-28 00:03:23Z" in _read_first_lines(output, "report", count=None)
 
 
@@ -205,12 +206,12 @@ def test_two_nights_in_one_redacted_run(
     )
     output = tmp_path / "output"
     waiting = run_audit(spark, logs, output, redact=True).summary["overview"]["waiting"]
-    assert "2 copies" in waiting
-    assert "h-topic-5 at offset 6" in waiting
+    assert find_numbers(waiting)[0] == "2"
+    assert re.search(r"h-topic-5\D+6\b", waiting)
     assert "h-open-legal" not in waiting
     assert cli.run(["show", "h-topic-1@6", "--output", str(output)]) == 0
     text = " ".join(capsys.readouterr().out.split())
-    assert "2 copies" in text[text.index("ABORTED") : text.index("OPEN")]
+    assert re.search(r"Copy \D*2 ", text[text.index("ABORTED") : text.index("OPEN")])
     assert "h-notlisted" not in text
     assert cli.run(["show", "h-notlisted", "--output", str(output)]) == 2
-    assert "pseudonyms" in capsys.readouterr().err
+    assert show.ASK_BY_PSEUDONYM in capsys.readouterr().err

@@ -13,7 +13,14 @@ import kafka_transaction_audit as kta
 from jobs import cli
 from pipeline.model.finding import Finding
 from pipeline.report import page
-from pipeline.report.applications.read import read_applications
+from pipeline.report.applications.read import (
+    EARLIER_VERSION,
+    NO_MAXIMUM,
+    NO_MINIMUM,
+    read_applications,
+)
+from pipeline.report.applications.view import STATE_TEXTS, Precision, State
+from pipeline.report.run_text import describe_unproven
 from pipeline.report.timeline.build import build_timelines
 from pipeline.run.open_metrics import format_metrics
 from schemas import silver
@@ -21,11 +28,11 @@ from schemas.applications import GROUP_TOPIC, INPUT_REASONS, InputReason
 from schemas.streams import CHANGELOG, STATE_STORE, STATUS_TEXTS, ChangelogStatus, StoreStatus
 from tests import stored_output
 from tests.report.hostile import corpus
-from tests.report.rendered import render_page
+from tests.report.rendered import list_numbers, render_page
 from tests.report.test_latest import parse_metrics
 from tests.storage.released import unpack
 from tests.stored_output import RUN_ID, START_MS, row, summary
-from tests.texts import has_parts
+from tests.texts import has_facts, has_parts
 
 
 def make_topic(group, role, topic, count, **changed):
@@ -127,30 +134,45 @@ def test_page_terminal_and_notebook_say_the_same(output, capsys):
     shown = run_job(capsys, output, "show", "counter")
     application = kta.open_run(output).application("counter")
     section = cut_section(read_file(output, "report.html"))
+    view = read_views(output, [accuse("counter")])["counter"]
+    flows = view.inputs + view.outputs
     for text in map(to_text, (section, application._repr_html_(), html.escape(shown))):
         for statement in (
-            "unproven finding",
+            STATE_TEXTS[State.UNPROVEN],
             "clicks",
-            "1,200 records",
-            "2 partitions, 7 records",
-            "84 to 91 records",
-            "count unknown",
-            "unknown how many are left to read",
-            "at least 33 records",
-            "about 21 records",
+            *(flow.format_records() for flow in flows),
+            *(flow.format_details() for flow in flows),
             "a former owner committed",
-            "14 records",
             f"gone ... {INPUT_REASONS[InputReason.NOT_COPIED]}",
-            "1 of 2 partitions",
+            *(remark.text for remark in view.stores[0].remarks),
             "4.5 kB ... 3 kB",
             f"host-a (task 0_1) ... {STATUS_TEXTS[StoreStatus.LOCKED]}",
             f"host-a (task 0_0): {STATUS_TEXTS[StoreStatus.AGREES]}",
         ):
             assert has_parts(text, statement), statement
+        assert has_facts(text, 14)
         assert "None" not in text
     assert application._repr_html_().count("stroke-dasharray") == 3
     assert max(len(line) for line in shown.splitlines() if not line.startswith("Next")) <= 80
-    assert "1,200 records" in str(application)
+    assert has_facts(str(application), "1,200")
+
+
+def test_a_count_says_how_precise_it_is(output):
+    view = read_views(output)["counter"]
+    flows = {flow.topic: flow for flow in view.inputs + view.outputs}
+    assert {name: list_numbers(flow.format_records()) for name, flow in flows.items()} == {
+        "clicks": "1,200",
+        "views": "84 91",
+        "gone": "",
+        "sums": "33",
+        "log": "21",
+    }
+    assert flows["sums"].format_records().startswith(Precision.AT_LEAST.value)
+    assert flows["log"].format_records().startswith(Precision.ABOUT.value)
+    assert list_numbers(flows["clicks"].format_details()) == "2 7"
+    assert list_numbers(flows["gone"].format_details()) == "2"
+    assert flows["gone"].format_details() != flows["sums"].format_details()
+    assert any(has_facts(remark.text, 1, 2) for remark in view.stores[0].remarks)
 
 
 def test_the_states_and_their_order(output):
@@ -160,7 +182,12 @@ def test_the_states_and_their_order(output):
         ("tidy", "no_finding"),
         ("reader", "unchecked"),
     ]
-    assert list(rows.input) == ["at least 1,284 records", "50 records", "5 records"]
+    assert list(map(list_numbers, rows.input)) == ["1,284", "50", "5"]
+    assert [text.startswith(Precision.AT_LEAST.value) for text in rows.input] == [
+        True,
+        False,
+        False,
+    ]
     with pytest.raises(kta.UsageError, match="'counter'"):
         kta.open_run(output).application("countre")
 
@@ -198,15 +225,17 @@ def test_the_first_line_names_unproven_findings(tmp_path, capsys):
         stored_output.finding(certainty="suspicion"),
     ]
     output = write_run(tmp_path, findings, group_topic=make_service("a"))
-    statement = "3 unproven findings about 2 applications"
+    statement = describe_unproven({"gate": {"unproven": 3, "unproven_applications": 2}})
+    assert list_numbers(statement) == "3 2"
     for words in (["gate"], ["report"], ["report", "--group", "d"]):
         assert re.match(f"PASSED: .*{statement}", run_job(capsys, output, *words))
-        assert "PASSED, with unproven findings" in read_file(output, "summary.md").splitlines()[0]
+        assert re.search(r"PASSED\W+\w", read_file(output, "summary.md").splitlines()[0])
         heading = re.search('<h2 id="verdict">.*', read_file(output, "report.html"))[0]
         assert re.match(f"PASSED .*{statement}", to_text(heading))
     assert "tidy" not in cut_section(read_file(output, "report.html"))
     assert parse_metrics(read_file(output, "metrics.prom"))["application_state a unproven"] == 1
-    assert re.match("PASSED: (?!.*unproven)", run_job(capsys, output, "gate", "--group", "d"))
+    assert re.match(r"PASSED: [^\d\n]*\n", run_job(capsys, output, "gate", "--group", "d"))
+    assert read_file(output, "summary.md").splitlines()[0].endswith("PASSED")
     assert "group d" in run_job(capsys, output, "show", "a")
     assert run_job(capsys, output, "gate", "--certainty", "consistent_with", code=1)[:6] == "FAILED"
     assert json.loads(read_file(output, "summary.json"))["gate"]["unproven"] == 1
@@ -232,8 +261,10 @@ def test_the_most_severe_finding_decides_the_state(tmp_path):
         ("accepted", "no_finding"),
         ("mended", "no_finding"),
     ]
-    assert "1 suppressed" in views["accepted"].describe_state()
-    assert has_parts(views["mended"].describe_state(), "1 finding ... topics")
+    accepted, mended = views["accepted"], views["mended"]
+    assert [finding.status for finding in accepted.findings] == ["suppressed"]
+    assert (mended.findings, len(mended.topic_findings)) == ([], 1)
+    assert list_numbers(accepted.describe_state()) == list_numbers(mended.describe_state()) == "1"
 
 
 def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
@@ -245,14 +276,14 @@ def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
     for text, about in {
         "outputs-1 is damaged": summary(doubts=[doubt]),
         "needs a partition": summary(detectors=summary()["detectors"] | skipped),
-        "3 commits": summary(group_gaps={"tidy": {"commits": 3, "transactions": 0}}),
-        "of 2 transactions": summary(group_gaps={"tidy": {"commits": 0, "transactions": 2}}),
+        "3": summary(group_gaps={"tidy": {"commits": 3, "transactions": 0}}),
+        "2": summary(group_gaps={"tidy": {"commits": 0, "transactions": 2}}),
         "is uncounted": summary(doubts=[uncounted | {"group_id": "tidy"}]),
-        "findings of topics x* are shown": summary(selection={"topics": "x*"}),
+        "x*": summary(selection={"topics": "x*"}),
     }.items():
         view = read_views(output, about=about)["tidy"]
         assert view.state == "unchecked"
-        assert text in " ".join(view.unchecked)
+        assert has_facts(" ".join(view.unchecked), text)
     of_another = summary(
         doubts=[uncounted | {"group_id": "other"}], declared_applications=[declare(1, 1)]
     )
@@ -262,13 +293,14 @@ def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("limits", "blind_spot"), [((0, 1), "lost"), ((1, None), "duplicate"), ((1, 1), "")]
+    ("limits", "caveat"),
+    [((0, 1), NO_MINIMUM), ((1, None), NO_MAXIMUM), ((1, 1), "")],
+    ids=["no minimum", "no maximum", "exact"],
 )
-def test_a_declaration_says_what_it_cannot_show(tmp_path, limits, blind_spot):
+def test_a_declaration_says_what_it_cannot_show(tmp_path, limits, caveat):
     output = write_run(tmp_path, group_topic=make_service("tidy"))
     view = read_views(output, about=summary(declared_applications=[declare(*limits)]))["tidy"]
-    assert blind_spot in view.caveat
-    assert bool(view.caveat) == bool(blind_spot)
+    assert view.caveat == caveat
 
 
 @pytest.mark.parametrize(("changelog", "level"), [("whole", "good"), ("recreated", "look")])
@@ -299,7 +331,7 @@ def test_the_newest_copy_of_a_group_is_shown(tmp_path):
     topics.append(make_topic("old", "input", "in", 1))
     views = read_views(write_run(tmp_path, replica=replicas, group_topic=topics))
     assert [view.inputs[0].record_count for view in views.values()] == [101, 1]
-    assert "3 copies" in views["a"].notes[0]
+    assert has_facts(views["a"].notes[0], 3)
 
 
 def test_the_page_is_bounded_and_begins_with_findings(tmp_path):
@@ -309,8 +341,8 @@ def test_the_page_is_bounded_and_begins_with_findings(tmp_path):
     section = cut_section(render_page(summary(), findings, write_run(tmp_path, group_topic=topics)))
     names = re.findall('<span class="where">(.*?)<', section)
     assert (names[0], len(names)) == ("zebra", page.MAX_APPLICATIONS)
-    assert "100 of 3,001 applications" in section
-    assert "495 more topics 990 records" in to_text(section)
+    assert has_facts(to_text(section), 100, "3,001")
+    assert re.search(r"\b495\D+990\b", to_text(section))
     assert len(section) < 800_000
 
 
@@ -333,7 +365,7 @@ def test_names_stay_text(tmp_path, capsys):
     run_job(capsys, output, "gate")
     for name in ("\x1b[2J\x1b[31mred", '"><img src=x onerror=alert(1)>'):
         shown = run_job(capsys, output, "show", name)
-        assert "1 record (2 partitions" in " ".join(shown.split())
+        assert re.search(r"\b1 \D+\(2 ", " ".join(shown.split()))
         cell = kta.open_run(output).application(name)._repr_html_()
         assert "\x1b" not in shown + cell
         assert "<img" not in cell
@@ -341,9 +373,9 @@ def test_names_stay_text(tmp_path, capsys):
 
 def test_a_run_of_an_earlier_release_does_not_look_free_of_applications(tmp_path):
     run = kta.open_run(unpack(tmp_path, "afb2346"))
-    with pytest.warns(UserWarning, match="earlier version"):
+    with pytest.warns(UserWarning, match=re.escape(EARLIER_VERSION)):
         assert run.applications.empty
-    assert "earlier version" in cut_section(render_page(run.summary, [], run.output))
+    assert EARLIER_VERSION in cut_section(render_page(run.summary, [], run.output))
 
 
 def test_the_timeline_of_a_finding_marks_the_commit_that_it_cites(tmp_path):

@@ -23,6 +23,7 @@ from tests import stored_output
 from tests.report.hostile import corpus
 from tests.shared_spark import get_spark
 from tests.stored_output import RUN_ID, finding, summary
+from tests.texts import find_numbers
 
 webdriver = pytest.importorskip("selenium.webdriver")
 pytestmark = pytest.mark.slow
@@ -127,7 +128,7 @@ def test_filters_and_order(browser: Any, tmp_path: Path) -> None:
     _choose(browser, "by-topic", "")
     _search(browser, f"{41:064x}")
     assert _count(browser) == 1
-    assert browser.find_element("id", "count").text == "1 of 60 shown"
+    assert find_numbers(browser.find_element("id", "count").text) == ["1", "60"]
     _search(browser, "nothing holds this")
     assert _count(browser) == 0
     _search(browser, "topic-3 zombie_write")
@@ -193,7 +194,7 @@ def test_a_consequence_is_inside_its_cause_and_can_be_found(browser: Any, tmp_pa
     browser.get(f"{page.as_uri()}#f-{pinned['finding_id'][:12]}")
     assert len(browser.find_elements("css selector", ".finding[open] .finding[open]")) == 1
     _choose(browser, "by-code", "lso_pinned")
-    assert browser.find_element("id", "count").text == "1 of 2 shown"
+    assert find_numbers(browser.find_element("id", "count").text) == ["1", "2"]
     _choose(browser, "by-code", "hanging_transaction")
     assert _count(browser) == 2
     words = browser.find_elements("css selector", "pre.command span")

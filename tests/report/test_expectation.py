@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from pipeline.report.expectation import find_mismatches
+from tests.texts import has_parts
 
 EXPECT: dict[str, Any] = {
     "must": [
@@ -29,23 +30,25 @@ RACE = _finding("offset_race", severity="info")
 
 
 def test_a_missing_finding_is_named() -> None:
-    assert find_mismatches(REQUIRED[1:], EXPECT) == ["missing hanging_transaction 1"]
-    assert find_mismatches(REQUIRED[:1], EXPECT) == ["missing a 1"]
+    for found, missing in ((REQUIRED[1:], " hanging_transaction 1"), (REQUIRED[:1], " a 1")):
+        (line,) = find_mismatches(found, EXPECT)
+        assert line.endswith(missing)
 
 
 @pytest.mark.parametrize(
     ("extra", "mismatches"),
     [
         (_finding("lso_pinned", 2), []),
-        (_finding("lso_pinned", 3), ["false alarm: lso_pinned x 3"]),
+        (_finding("lso_pinned", 3), ["lso_pinned x 3"]),
         (_finding("z", severity="info"), []),
         (_finding("z", status="resolved"), []),
         (_finding("slow_transaction", severity="minor"), []),
-        (_finding("slow_transaction", severity="major"), ["false alarm: slow_transaction x 1"]),
-        (_finding("manual_abort", severity="info"), ["must not be reported: manual_abort x 1"]),
-        (RACE, ["more certain than consistent_with: offset_race x 1"]),
+        (_finding("slow_transaction", severity="major"), ["slow_transaction x 1"]),
+        (_finding("manual_abort", severity="info"), ["manual_abort x 1"]),
+        (RACE, ["consistent_with ... offset_race x 1"]),
         (RACE | {"class": "window"}, []),
     ],
 )
 def test_a_further_finding(extra: dict[str, Any], mismatches: list[str]) -> None:
-    assert find_mismatches([*REQUIRED, extra], EXPECT) == mismatches
+    for line, parts in zip(find_mismatches([*REQUIRED, extra], EXPECT), mismatches, strict=True):
+        assert has_parts(line, parts)

@@ -17,13 +17,18 @@ from pipeline.answers.mentions import find_mentions
 from pipeline.answers.overview import NONE_OPEN_IN_READ_PART, build_overview
 from pipeline.answers.questions import answer, list_questions
 from pipeline.model.text import format_utc
-from pipeline.replay.application import find_connect_groups, identify_application
+from pipeline.replay.application import (
+    Application,
+    Framework,
+    find_connect_groups,
+    identify_application,
+)
 from pipeline.storage import workers
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 from tests import stored_output
 from tests.report.answered import ask, list_codes
 from tests.stored_output import Row, summary
-from tests.texts import NamesNumbers, has_parts
+from tests.texts import NamesNumbers, has_facts, has_parts
 
 OPEN = {"is_open": True, "marker_offset": None, "marker_type": None, "judgement": "open"}
 ONGOING = {"is_ended": False, "outcome": None}
@@ -146,10 +151,9 @@ def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypa
     monkeypatch.setattr(workers, "run_tasks", run_pickled)
     monkeypatch.setattr(timeouts, "_ROUND_TIMEOUTS", 300)
     text = build_overview(output, summary(), [], lambda row: True)["timeouts"]
-    assert has_parts(text, "1,000 transactions ... payments")
-    assert all(part in text for part in ("2,000 records", "orders-0 offsets 10 to 1009"))
+    assert has_facts(text, "1,000", "payments", "2,000", "orders-0", 10, 1009)
     text = build_overview(output, summary(), [], lambda txn: txn.first_offset == 12)["timeouts"]
-    assert re.match(r"1 transaction\b.*payments", text)
+    assert re.match(r"\D*1 .*payments", text)
 
 
 @pytest.mark.parametrize(
@@ -190,7 +194,8 @@ def test_subjects_are_found_in_pasted_text(text: str, subjects: list[str]) -> No
 
 def test_no_copy_is_advised_of_what_was_answered() -> None:
     advice = find_mentions("groupId=billing partition orders-0").advise_copy(["orders-0"])
-    assert advice.endswith("log.dirs: __consumer_offsets-*, then __transaction_state-*.")
+    assert has_parts(advice, "log.dirs ... __consumer_offsets-* ... __transaction_state-*")
+    assert "orders-0" not in advice
 
 
 @pytest.mark.parametrize("text", ["[lines|task-1]", "ExactlyOnceWorkerSourceTask{id=lines-1}"])
@@ -214,16 +219,16 @@ def test_without_logs_the_directories_to_copy_are_named(
         assert cli.run(arguments) == exit_code
         printed = " ".join(" ".join(capsys.readouterr()).split())
         assert "OutOfOrderSequenceException" in printed
-        assert "log.dirs: orders-3, then __transaction_state-*." in printed
+        assert has_parts(printed, "log.dirs ... orders-3 ... __transaction_state-*")
 
 
 @pytest.mark.parametrize(
     ("content", "message"),
     [
         (None, os.strerror(errno.ENOENT)),
-        (b"", "no text"),
-        (b"\0\1", "no text"),
-        ("partition a-1".encode("utf-16"), "a-1, then"),
+        (b"", "--from ... ticket.txt ... --input"),
+        (b"\0\1", "--from ... ticket.txt ... --input"),
+        ("partition a-1".encode("utf-16"), "log.dirs ... a-1"),
     ],
 )
 def test_odd_files_get_a_message(
@@ -233,17 +238,16 @@ def test_odd_files_get_a_message(
     if content is not None:
         file.write_bytes(content)
     assert cli.run(["show", "--from", str(file), "--output", str(tmp_path)]) == 2
-    assert message in capsys.readouterr().err
+    assert has_parts(capsys.readouterr().err, message)
 
 
 @pytest.mark.parametrize("group", ["loaders", "connect-cluster"])
 def test_connect_tasks_are_recognised_by_their_worker(group: str) -> None:
     ids = [f"connect-cluster-{group}", f"{group}-jdbc-2-0", "sink-2-0"]
-    names = [str(identify_application(name, None, find_connect_groups(ids))) for name in ids]
-    assert names == [
-        f"{group} (looks like Connect worker, a guess)",
-        f"{group}-jdbc-2 (Connect source)",
-        "sink (looks like Flink, a guess)",
+    assert [identify_application(name, None, find_connect_groups(ids)) for name in ids] == [
+        Application(group, Framework.CONNECT_WORKER),
+        Application(f"{group}-jdbc-2", Framework.CONNECT_SOURCE, is_guess=False),
+        Application("sink", Framework.FLINK),
     ]
 
 

@@ -130,7 +130,7 @@ def test_tables_of_hostile_ids_make_harmless_plots(tmp_path: Path) -> None:
     text = render_page(summary(), [make_finding(topic=evil, transactional_id=evil)], output)
     assert "<script>alert" not in text
     assert not _CONTROL.search(text)
-    assert "Timeline" in text
+    assert '<details class="events">' in text
     assert "alert(1)" in text.partition(BUSIEST_IDS)[2]
 
 

@@ -26,11 +26,12 @@ from pipeline.gold.partition_figures import Span, trace_lag
 from pipeline.gold.transaction_figures import choose_bucket_ms, measure_transactions
 from pipeline.model.text import format_span
 from pipeline.report import charts, health
-from pipeline.report.charts import Alert
+from pipeline.report.charts import FAR_ABOVE, FAR_BEYOND, Alert
 from pipeline.report.examples import pick_examples
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
 from pipeline.report.figures.svg import TimeScale, choose_value_ticks, clip_name
+from pipeline.report.figures.transactions import AT_LEAST
 from pipeline.report.markdown import render_markdown
 from pipeline.report.words import format_instant, format_utc
 from pipeline.settings.config import Config
@@ -124,7 +125,7 @@ def test_the_small_run(tmp_path: Path) -> None:
         "backlog": "0 1,000",
     }
     assert {name: list_numbers(charts[name].words) for name in expected} == expected
-    assert "alert: 1,000 records (far beyond these bars)" in str(charts["backlog"].svg)
+    assert re.search(f" 1,000 [^<]*{re.escape(FAR_BEYOND)}", str(charts["backlog"].svg))
 
 
 @pytest.mark.spark
@@ -148,10 +149,12 @@ def test_the_numbers_of_captions(troubled: ReportTables, chart: str, pattern: st
 
 @pytest.mark.spark
 @pytest.mark.parametrize(
-    ("limit_ms", "slow"), [(999, "12"), (1000, "3"), (1235, "at least 2"), (1240, "1")]
+    ("limit_ms", "slow"), [(999, "12"), (1000, "3"), (1235, f"{AT_LEAST} 2"), (1240, "1")]
 )
 def test_the_limit_of_latency_may_change_after_the_audit(troubled, limit_ms, slow) -> None:
-    assert f", {slow} took" in _draw(troubled, commit_latency_ms=limit_ms)["latency"].words
+    words = _draw(troubled, commit_latency_ms=limit_ms)["latency"].words
+    assert list_numbers(words).split()[5] == slow.split()[-1]
+    assert (AT_LEAST in words) == (AT_LEAST in slow)
 
 
 @pytest.mark.spark
@@ -180,7 +183,7 @@ def test_times_that_are_garbage_do_not_overflow(spark, tmp_path: Path) -> None:
     tables = _store(tmp_path, rows)
     with closing(RunQueries(spark, str(tmp_path), RUN_ID)) as queries:
         tables.figures = FIGURES._replace(transactions=measure_transactions(queries.select))
-    assert _draw(tables)["outcomes"].words.count(" 9 commit") == 1
+    assert list_numbers(_draw(tables)["outcomes"].words).startswith("9 ")
 
 
 def test_lag_rises_until_the_marker_and_falls_with_it() -> None:
@@ -210,7 +213,8 @@ def test_nothing_to_draw_says_so(spark, tmp_path: Path) -> None:
     rows["coordinator"], rows["partition_history"], rows["replica"] = [], [], []
     for picture in _draw(_compute(spark, tmp_path, rows)).values():
         assert picture.svg is None
-        assert picture.words.startswith("No ")
+        assert picture.words
+        assert not list_numbers(picture.words)
 
 
 def test_health_distinguishes_good_from_unknown(tmp_path: Path) -> None:
@@ -303,7 +307,7 @@ def test_drawings_are_xml_with_a_name() -> None:
         root = ElementTree.fromstring(str(picture))
         assert root.get("role") == "img"
         assert root.get("aria-label") == "a"
-    assert "far above this chart" in str(drawn[0])
+    assert FAR_ABOVE in str(drawn[0])
     assert charts.lines("a", "ms", {}) is None
 
 

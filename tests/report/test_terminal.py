@@ -15,6 +15,7 @@ from pipeline.coverage.doubts import (
     store_doubts,
 )
 from pipeline.report import finding_text, screen
+from pipeline.report.words import mention_rest
 from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen
 from tests.stored_output import RUN_ID, make_finding, summary
 
@@ -134,7 +135,7 @@ def test_many_findings_fit_into_80_columns_and_90_lines() -> None:
     many = [make_finding(title="long " * 30, advice="wait", first_offset=n) for n in range(100)]
     lines = render_screen(_fail_with_doubts(*["reason " * 20] * 100), many).splitlines()
     assert max(map(len, lines)) <= 80
-    assert "... and 95 more in findings.jsonl" in lines
+    assert mention_rest(95)[0] in lines
     assert len(lines) < 90
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import pyarrow as pa
@@ -27,7 +28,9 @@ from pipeline.report.words import format_instant
 from pipeline.storage import stored, workers
 from schemas import bronze, cluster, silver
 from tests import stored_output
+from tests.doubts import extract_facts
 from tests.stored_output import RUN_ID, START_MS, Row, Tables, finding, row, summary
+from tests.texts import has_facts
 
 NO_PRODUCER = {"producer_id": None, "transactional_id": None}
 BEFORE, DURING, AFTER = 0, 40, 80
@@ -105,9 +108,8 @@ def test_elections_near_a_finding_are_on_its_timeline(tmp_path: Path) -> None:
     rows = [(copy, *state) for copy in (0, 1) for state in states]
     stored.replace_rows(rows, cluster.PARTITION, output, RUN_ID)
     events, *_ = next(build_timelines(output, RUN_ID, [Finding.from_row(finding())]))
-    assert [event.text for event in events if event.kind == "election"] == [
-        "broker 3 elected leader of orders-0 while outside the ISR, leader epoch 1"
-    ]
+    (election,) = (event for event in events if event.kind == "election")
+    assert has_facts(election.text, 3, "orders-0", "ISR", 1)
 
 
 def test_the_whole_transaction_is_shown_whatever_the_clients_clocks(tmp_path: Path) -> None:
@@ -190,7 +192,7 @@ def test_show_says_how_many_are_left_out(
     (directory / "findings.jsonl").write_text(json.dumps(subject))
     assert show.run(subject["finding_id"], output) == 0
     printed = " ".join(capsys.readouterr().out.split())
-    assert f"... and {60 * 3 * 4 + 9 - 200} more events of the same producer" in printed
+    assert re.search(rf"\.\.\. \D*{60 * 3 * 4 + 9 - 200} ", printed)
 
 
 @pytest.mark.parametrize(
@@ -203,7 +205,8 @@ def test_show_says_how_many_are_left_out(
 def test_damage_is_shown_between_the_batches_around_it(tmp_path: Path, place: Row) -> None:
     events, *_ = _build_timeline(tmp_path, finding(**NO_PRODUCER) | place)
     assert [(event.offset, event.is_subject) for event in events] == [(0, False), (1, True)]
-    assert "data orders-0 offset 0, producer 7 epoch 0, leader epoch" in events[0].text
+    assert extract_facts(events[0].text)[:4] == ["orders-0", "0", "7", "0"]
+    assert (events[0].kind, len(extract_facts(events[0].text))) == ("data", 5)
     assert events[0].lane == "orders-0"
 
 
@@ -239,19 +242,19 @@ def commits() -> Tables:
 def test_a_commit_is_shown_with_the_generation_in_force(tmp_path: Path, commits: Tables) -> None:
     subject = finding(**NO_PRODUCER, group_id="g", topic="t", first_offset=8)
     events, left_out, _ = _build_timeline(tmp_path, subject, commits)
-    assert [(event.text, event.is_subject) for event in events] == [
-        ("g: generation 5, 2 members, record 2", False),
-        ("g commits t-0 at 30 (materialised), record 4, in generation 5", False),
-        ("g: generation 6, 2 members, record 6", False),
-        ("g commits t-0 at 12 (materialised), record 8, in generation 6", True),
+    assert [(extract_facts(event.text), event.is_subject) for event in events] == [
+        (["5", "2", "2"], False),  # The generation, its members, and the offset of its record.
+        (["t-0", "30", "4", "5"], False),  # The committed offset, its record, and the generation.
+        (["6", "2", "6"], False),
+        (["t-0", "12", "8", "6"], True),
     ]
     assert left_out == 0
 
 
 def test_the_commits_of_a_producer_are_in_its_timeline(tmp_path: Path, commits: Tables) -> None:
     events, *_ = _build_timeline(tmp_path, finding(), commits)
-    assert [(event.lane, event.text) for event in events if event.kind == "offset"] == [
-        ("__consumer_offsets-0", "g commits t-0 at 30 (materialised), record 4"),
-        ("__consumer_offsets-0", "other commits t-0 at 1 (materialised), record 5"),
-        ("__consumer_offsets-0", "g commits t-0 at 12 (materialised), record 8"),
-    ]
+    shown = [event for event in events if event.kind == "offset"]
+    expected = [("g", 30, 4), ("other", 1, 5), ("g", 12, 8)]
+    for event, (group, committed, offset) in zip(shown, expected, strict=True):
+        assert event.lane == "__consumer_offsets-0"
+        assert has_facts(event.text, group, "t-0", committed, "materialised", offset)

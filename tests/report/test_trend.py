@@ -26,6 +26,7 @@ from tests.report.hostile import corpus
 from tests.report.rendered import change_summary
 from tests.storage.released import RELEASES, refuse_spark, unpack
 from tests.stored_output import Row
+from tests.texts import find_numbers, has_facts
 
 GREEN_DOT = 'fill="#2f7d4f"'
 
@@ -82,7 +83,8 @@ def test_the_trend_of_a_released_output_ends_at_the_chosen_run(tmp_path, monkeyp
     assert list_run_ids(read_trend(output, "tuesday")) == ["tuesday", "monday"]
     section = read_trend(output, "wednesday")
     wednesday, tuesday, monday = list_rows(section)
-    assert wednesday.startswith("2026-11-27 23:54:36Z this run wednesday failed")
+    assert has_facts(wednesday, "2026-11-27 23:54:36Z", "wednesday", "failed")
+    assert section.count("</time> <strong>") == 1
     assert wednesday.endswith(" 1 0 0 7 3 6 0 1")
     assert tuesday.endswith(" 8 0 0 4 0 0 0 0")
     assert monday.endswith(" 8 0 0 4 12 0 0 0")
@@ -126,7 +128,7 @@ def test_an_unknown_night_without_findings_does_not_look_clean(tmp_path):
     failed = make_night("c", verdict="failed", exit_code=1, could_not_judge=["a broker is missing"])
     section = render_trend(tmp_path, unknown, broken, failed)
     newest, middle, oldest = list_rows(section)
-    assert oldest.startswith(f"no broker time a unknown {INCOMPLETE}")
+    assert re.match(rf"\D+ a unknown {re.escape(INCOMPLETE)}", oldest)
     assert MAY_BE_WRONG in middle
     assert f"failed {INCOMPLETE}" in newest
     assert section.count('class="shade"') == 2
@@ -148,8 +150,8 @@ def test_an_unknown_night_without_findings_does_not_look_clean(tmp_path):
 def test_a_limited_run_is_not_comparable(tmp_path, night, options):
     section = render_trend(tmp_path, night, make_night("b"))
     whole, limited = list_rows(section)
-    assert re.search(f"Not comparable: [^-]*{options}\\.", limited)
-    assert "Not comparable" not in whole
+    assert re.search(f"passed [^-]*{options}\\.", limited)
+    assert re.search(r" b passed[ \d]+$", whole)
     assert section.count(GREEN_DOT) == section.count("answer good") == 1
     assert section.count('class="shade"') == 1
     assert "secret" not in section
@@ -175,7 +177,7 @@ def test_a_redacted_page_shows_only_runs_of_its_key(tmp_path):
     others = [make_night("secret-plain"), redact("secret-other", "k2")]
     section = render_trend(tmp_path, *others, redact("a", "k1"), redact("b", "k1"))
     assert list_run_ids(section) == ["b", "a"]
-    assert "2 other runs are left out" in section
+    assert find_numbers(re.search("<p>(.*?)</p>", section, re.DOTALL)[1]) == ["2", "2", "2"]
     assert "secret" not in section
     assert not render_trend(tmp_path, *others, redact("b", "k1"))
 

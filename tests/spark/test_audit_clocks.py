@@ -10,6 +10,7 @@ from pyspark.sql import SparkSession
 from tests import harness
 from tests.score import format_finding, is_alarm
 from tests.spark.audits import list_findings, run_audit
+from tests.texts import find_numbers, has_facts
 from tests.unit.detect.small import TOPIC
 from tests.unit.detect.two_clocks import CLOCKS, write_history
 
@@ -22,9 +23,9 @@ def test_clocks_too_far_apart_are_no_pass(spark: SparkSession, tmp_path: Path) -
     findings = list_findings(result)
     assert [format_finding(row) for row in findings if is_alarm(row)] == []
     counted = [row for row in findings if row["class"] == "other_clock"]
-    assert [(row["topic"], row["title"].split()[0]) for row in counted] == [(TOPIC, "120")]
+    assert [(row["topic"], find_numbers(row["title"])[0]) for row in counted] == [(TOPIC, "120")]
     assert result.exit_code == 3
-    assert f"120 markers of {TOPIC} " in str(result.summary["could_not_judge"])
+    assert any(has_facts(text, 120, TOPIC) for text in result.summary["could_not_judge"])
 
 
 def test_an_unexpected_marker_is_found_after_a_step_of_the_clock(tmp_path: Path) -> None:

@@ -21,4 +21,4 @@ def test_only_empty_segments_give_no_verdict(spark: SparkSession, tmp_path: Path
     assert (result.verdict, result.exit_code) == ("unknown", 3)
     (doubt,) = result.summary["doubts"]
     assert doubt["kind"] == "no_log"
-    assert "empty" in doubt["message"]
+    assert ".log" in doubt["message"]

@@ -2,6 +2,7 @@
 
 import pytest
 
+from pipeline.coverage.missing_pieces import BEGINS_INSIDE
 from tests import builders
 from tests.log_layout import LogDir
 from tests.spark.audits import run_audit
@@ -19,4 +20,4 @@ def test_overlapping_segments_of_an_internal_topic(spark, tmp_path):
     broker.finish()
     result = run_audit(spark, tmp_path / "in", tmp_path / "out")
     assert result.exit_code == 3
-    assert any("begins inside" in text for text in result.summary["could_not_judge"])
+    assert any(BEGINS_INSIDE in text for text in result.summary["could_not_judge"])

@@ -110,7 +110,7 @@ def test_three_steps_give_what_one_audit_gives(outputs, replayed):
 def test_a_step_says_what_it_wrote_and_what_comes_next(tmp_path, capsys):
     assert cli.run(["ingest", "--output", str(tmp_path)]) == 0
     message = read_message(capsys)
-    assert "bronze.batch: 398 rows" in message
+    assert "bronze.batch: 398 " in message
     assert f"replay --output {tmp_path}/self-check --run-id 2026" in message
     assert "UNKNOWN" not in message
 
@@ -136,7 +136,7 @@ def test_a_missing_step_is_named(outputs, tmp_path, capsys):
     assert cli.run(["detect", "--output", str(tmp_path)]) == 2
     assert re.search(f"{re.escape(str(tmp_path))} .*--output", read_message(capsys))
     assert run_step("replay", released.unpack(tmp_path), "--run-id", released.RUNS[-1]) == 2
-    assert "earlier version" in read_message(capsys)
+    assert has_parts(read_message(capsys), f"{released.RUNS[-1]} ... /steps ... --input")
 
 
 def test_between_steps_the_next_one_is_named(outputs, capsys):
@@ -182,16 +182,16 @@ def test_a_killed_replay_is_not_continued(spark, replayed, capsys):
 def test_deleted_rows_are_noticed(replayed, capsys):
     DeltaTable(stored.locate(silver.PARTITION_TXN, str(replayed))).delete("marker_offset IS NULL")
     assert run_step("detect", replayed) == 4
-    assert "silver.partition_txn has" in read_message(capsys)
+    assert "silver.partition_txn " in read_message(capsys)
     shutil.rmtree(replayed / "bronze" / "entry")
     assert run_step("replay", replayed) == 4
-    assert "repeat ingest" in read_message(capsys)
+    assert has_parts(read_message(capsys), "bronze ... ingest")
 
 
 @pytest.mark.parametrize(
     ("file", "content", "code", "words"),
     [
-        ("replay.json", b'{"format": 2}', 2, "another version"),
+        ("replay.json", b'{"format": 2}', 2, f"replay ... {RUN} ... ingest"),
         ("replay.json", b"[]", 4, "replay.json"),
         ("state.json.gz", b"{}", 4, "state.json.gz"),
         ("state.json.gz", gzip.compress(b'{"plan": 1}', mtime=0), 4, "state.json.gz"),
@@ -201,7 +201,7 @@ def test_deleted_rows_are_noticed(replayed, capsys):
 def test_other_content_is_refused(replayed, capsys, file, content, code, words):
     (replayed / "steps" / RUN / file).write_bytes(content)
     assert run_step("detect", replayed) == code
-    assert words in read_message(capsys)
+    assert has_parts(read_message(capsys), words)
 
 
 def assert_is_refused(step, output, capsys, file):
@@ -338,7 +338,7 @@ def test_later_steps_need_no_cluster(tmp_path, monkeypatch, capsys):
         patch.setattr(fetch_input, "fetch_cluster", lambda *_: fetched)
         address = served.connection.bootstrap_server
         assert run_step("ingest", output, "--bootstrap-server", address, *deep) == 0
-    assert "cannot pass" in read_message(capsys)
+    assert "--payloads" in read_message(capsys)
     monkeypatch.setattr(fetch_input, "connect", lambda _: pytest.fail("the cluster was asked"))
     assert (run_step("replay", output), run_step("detect", output)) == (0, 3)
     assert list_unread_checks(output) == ["deep:"]

@@ -25,7 +25,7 @@ def test_sql_lists_its_questions(capsys):
     assert cli.run(["sql"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert [int(line.split()[0]) for line in lines] == list(sql.read_queries())
-    assert lines[0] == " 1  What did the run find?"
+    assert f"## 1. {lines[0].removeprefix(' 1  ')}\n" in sql.PAGE.read_text(encoding="utf-8")
     assert cli.run(["sql", "--help"]) == 0
     assert cli.run(["sql", "99"]) == 2
     assert "docs/" not in "".join(capsys.readouterr())

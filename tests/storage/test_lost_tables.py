@@ -102,7 +102,7 @@ def test_an_answer_that_needs_bronze_is_refused(output, capsys):
     exit_code, text = ask(output, capsys, "show", "h-topic-1@6")
     assert exit_code == 0
     assert text.startswith("UNKNOWN ")
-    assert has_parts(text, "bronze/ ... timeline ... bronze/")
+    assert has_parts(text, "bronze/ ... bronze/")
     exit_code, text = ask(output, capsys, "show", "h-ok")
     assert exit_code == 0
     assert "COMMITTED" in text

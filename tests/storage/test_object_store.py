@@ -135,7 +135,7 @@ def test_a_second_run_is_refused_or_waits(output: str, monkeypatch: pytest.Monke
     with ExitStack() as first:
         first.enter_context(lock.hold(output))
         with (
-            pytest.raises(OutputLocked, match=rf"process {os.getpid()} .* \d+ s"),
+            pytest.raises(OutputLocked, match=rf"\b{os.getpid()} .* \d+ s"),
             lock.hold(output),
         ):
             pass

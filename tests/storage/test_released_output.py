@@ -84,7 +84,9 @@ def test_without_spark_report_and_gate_give_the_same_answer(
     page = (folder / "report.html").read_text()
     assert "h-topic-3" in page
     assert NO_FIGURES in page
-    assert page.count(f"cannot tell</span></td><td>{NO_FIGURES}") == 9
+    assert (
+        len(re.findall(f'answer unknown">[^<]*</span></td><td>{re.escape(NO_FIGURES)}', page)) == 9
+    )
     assert "no Java" in (folder / "figures.log").read_text()
     assert cli.run(["gate", "--output", output, "--run-id", "tuesday"]) == 1
     after = json.loads((folder / "summary.json").read_text())

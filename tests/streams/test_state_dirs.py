@@ -199,7 +199,7 @@ def test_the_output_cannot_lie_in_a_state_directory(recordings):
 @pytest.mark.parametrize("stage", ["audit", "replay"])
 def test_the_option_is_not_ignored_without_an_input(tmp_path, stage):
     config = Config(state_dirs=("state",), output=str(tmp_path), stage=stage)
-    with pytest.raises(UsageError, match="--state-dir needs --input"):
+    with pytest.raises(UsageError, match=r"--state-dir .*--input"):
         audit_job.run(config, "text", 0, (), given_options={"state_dirs"})
 
 

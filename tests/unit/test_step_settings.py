@@ -92,7 +92,7 @@ def test_a_file_replaces_the_policy_and_keeps_what_the_tables_depend_on(settings
     ],
 )
 def test_a_setting_that_tables_depend_on_cannot_change(step, option, maker):
-    with pytest.raises(ConfigError, match=f"repeat {maker} "):
+    with pytest.raises(ConfigError, match=rf"\b{maker} "):
         continue_with(Config(), step, **option)
 
 

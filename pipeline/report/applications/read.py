@@ -34,13 +34,17 @@ from schemas.gold import CURRENT
 from schemas.streams import CHANGELOG, STATE_STORE
 from schemas.table import Table
 
-_EARLIER_VERSION = (
+EARLIER_VERSION = (
     "An earlier version made this run, and it did not check applications. Run the audit again."
 )
 _UNDECLARED = (
     "The setting applications does not declare how many records it should write, so a lost record can look like "
     "one that it filtered out."
 )
+NO_MINIMUM = (
+    "Its declaration allows inputs without output, so the audit cannot detect a lost record."
+)
+NO_MAXIMUM = "Its declaration has no maximum, so the audit cannot detect a duplicate."
 _RECENT_NIGHTS = (
     "The counts cover only the recent nights of this incremental audit. Older nights have expired, or they did not "
     "fit into the number of commits that the audit adds up."
@@ -201,9 +205,9 @@ class _Context:
         if not limits:
             return _UNDECLARED
         if not any(limit["min"] for limit in limits):
-            return "Its declaration allows inputs without output, so the audit cannot detect a lost record."
+            return NO_MINIMUM
         if all(limit["max"] is None for limit in limits):
-            return "Its declaration has no maximum, so the audit cannot detect a duplicate."
+            return NO_MAXIMUM
         return ""
 
     def _list_doubts(self, topics: Sequence[str]) -> list[str]:
@@ -230,7 +234,7 @@ def _list_limits(output: str, summary: Summary) -> Iterator[str]:
     """Yields what holds for every application."""
     state = read_detector_states(summary).get(application_offsets.CODE)
     if state is None:
-        yield _EARLIER_VERSION
+        yield EARLIER_VERSION
         return
     if state.extent in (Extent.NOT_ATTEMPTED, Extent.PART):
         yield f"The detector {application_offsets.CODE} could not check the commits ({state.text})."

@@ -19,6 +19,7 @@ _OUTCOMES = {
     "waiting": ("not completed", "#d97706"),
 }
 """The name and the colour of each outcome. It keeps its colour, whichever others occur."""
+AT_LEAST = "at least"
 
 
 def draw_transactions(figures: Transactions, limits: Report, clock_skew_ms: int) -> list[Picture]:
@@ -77,7 +78,7 @@ def _draw_latency(figures: Transactions, limits: Report, left_out: str) -> Pictu
     above = sum(row.transactions for row in bins if row.shortest_ms > limit_ms)
     # Only a limit with more than three significant digits can lie inside a bin.
     is_inside = any(row.shortest_ms <= limit_ms < row.longest_ms for row in bins)
-    slow = f"at least {above + 1:,}" if is_inside else f"{above:,}"
+    slow = f"{AT_LEAST} {above + 1:,}" if is_inside else f"{above:,}"
     so_far = f"For {waiting:,} that did not complete, it counts until the end of the log. "
     words = (
         "The latency is the time from PrepareCommit or PrepareAbort to CompleteCommit or CompleteAbort. During "

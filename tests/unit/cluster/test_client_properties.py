@@ -97,7 +97,7 @@ def test_stores_travel_with_the_connection(load):
         (f"{KEYS}me.jks", "ssl.key.password"),
         (f"{KEYS}me.pem", "ssl.key.password"),
         (f"{KEYS}me.key", "certificate"),
-        (f"{KEYS}me-trust.p12", "private key"),
+        (f"{KEYS}me-trust.p12", "ssl.keystore.location"),
     ],
 )
 def test_a_mistake_is_named_without_its_secret(load, text, name):

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from pipeline.coverage.doubts import MAY_HANG
 from pipeline.detect import hanging_transaction
 from pipeline.detect.common.open_transactions import FETCH_AGAIN
 from pipeline.ingest.redaction import redact_plan
@@ -88,7 +89,7 @@ def doubts_by_end(root):
 def test_only_what_was_written_before_the_visit_has_ended(doubts_by_end):
     after, before = doubts_by_end
     assert after == ""
-    assert "may hang" in before
+    assert MAY_HANG in before
 
 
 @shared_fixture
@@ -102,7 +103,7 @@ def audit_with_doubts(root, has_batch):
 def test_a_doubt_stays_a_doubt(audit_with_doubts):
     findings, doubts = audit_with_doubts
     assert select_hangs(findings) == {}
-    assert "may hang: orders-0@10" in doubts
+    assert f"{MAY_HANG}: orders-0@10" in doubts
     assert f"{FETCH_AGAIN}: a right is missing" in doubts
     assert "a topic is hidden" in doubts
 
@@ -124,4 +125,4 @@ def audit_of_unreadable_visit(root, text):
 def test_an_unreadable_visit_proves_nothing(audit_of_unreadable_visit):
     audit, doubts = audit_of_unreadable_visit
     assert [file.name for file in audit.plan.unread] == [VISIT_FILE]
-    assert "may hang" in doubts
+    assert MAY_HANG in doubts

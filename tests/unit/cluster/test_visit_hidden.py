@@ -9,6 +9,7 @@ from pipeline.cluster.messages import EpochOffset, Metadata, Partition, Refusal,
 from pipeline.cluster.sasl import MSK_IAM, Sasl
 from pipeline.cluster.visit import visit_cluster
 from pipeline.cluster.visit_hidden import (
+    GRANT_IT,
     explain_deny_rule,
     explain_hidden_prefix,
     explain_refused_topic,
@@ -103,7 +104,7 @@ def test_invisible_deny_rules_matter_unless_each_topic_is_named(script, cause, t
     assert (result.may_miss_denied_topics, result.doubts) == (True, ())
     assert cause in note
     assert "--topics" in note
-    assert ("grant" in note) == (cause == NO_ACLS.name)
+    assert (GRANT_IT in note) == (cause == NO_ACLS.name)
     named = visit_cluster(GuardedClient(**script), "orders,payments")
     assert (named.may_miss_denied_topics, named.notes, named.doubts) == (False, (), ())
 

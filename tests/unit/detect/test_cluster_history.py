@@ -17,7 +17,7 @@ from tests import metadata_records as records
 from tests.planting.copied import CopiedLogs
 from tests.recordings import recording
 from tests.shared_fixtures import shared_fixture
-from tests.texts import find_numbers, has_parts
+from tests.texts import find_numbers, has_facts, has_parts
 
 pytestmark = pytest.mark.spark
 
@@ -141,12 +141,12 @@ def test_health_names_the_settings_that_the_log_has(logs, tmp_path):
     )
     write_cluster_tables(run)
     health = TopicHealth(run)
-    for check, state, words in (
-        (health.check_replication, "good", "Replication factor is 2 for u-topic"),
-        (health.check_min_isr, "look", "min.insync.replicas is 1 for u-topic"),
-        (health.check_unclean_election, "look", "enable is true for u-topic"),
+    for check, state, facts in (
+        (health.check_replication, "good", [2]),
+        (health.check_min_isr, "look", ["min.insync.replicas", 1]),
+        (health.check_unclean_election, "look", ["unclean.leader.election.enable", "true"]),
     ):
         assert check(["u-topic"])[0] == state
-        assert words in check(["u-topic"])[1]
+        assert has_facts(check(["u-topic"])[1], *facts, "u-topic")
     assert health.check_unclean_election(["__transaction_state"])[0] == "good"
     assert health.check_unclean_election(["__transaction_state", "newer"])[0] == "unknown"

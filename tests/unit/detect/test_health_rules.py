@@ -7,7 +7,7 @@ import pytest
 
 from pipeline.coverage.coordinator_activity import measure_activity
 from pipeline.detect import fencing_storm, id_hygiene, slow_transaction
-from pipeline.replay.application import identify_application
+from pipeline.replay.application import Application, Framework, identify_application
 from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, EMPTY, ONGOING
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Health
@@ -295,21 +295,23 @@ def test_two_producer_ids_in_turn(labels_of_two_producers, labels):
 @pytest.mark.parametrize(
     ("name", "application"),
     [
-        ("shop-orders-0_12", "shop-orders (looks like Kafka Streams v1, a guess)"),
+        ("shop-orders-0_12", Application("shop-orders", Framework.STREAMS_V1)),
         (
             "shop-1f0e2c5a-0000-4000-8000-0123456789ab-3",
-            "shop (looks like Kafka Streams v2, a guess)",
+            Application("shop", Framework.STREAMS_V2),
         ),
-        ("connect-cluster-billing", "billing (looks like Connect worker, a guess)"),
-        ("sink-3-118", "sink (looks like Flink, a guess)"),
-        ("Sink: x-cbc357ccb763df2852fee8c4fc7d55f2-4", "Sink: x (looks like Flink, a guess)"),
-        ("pay-7", "pay"),
-        ("alone", "alone"),
-        ("", ""),
+        ("connect-cluster-billing", Application("billing", Framework.CONNECT_WORKER)),
+        ("sink-3-118", Application("sink", Framework.FLINK)),
+        ("Sink: x-cbc357ccb763df2852fee8c4fc7d55f2-4", Application("Sink: x", Framework.FLINK)),
+        ("pay-7", Application("pay")),
+        ("alone", Application("alone")),
+        ("", Application("")),
     ],
 )
 def test_applications(name, application):
-    assert str(identify_application(name)) == application
+    assert identify_application(name) == application
+    is_marked = str(application) != str(application._replace(is_guess=False))
+    assert is_marked == bool(application.framework)
 
 
 def test_a_configured_pattern_takes_precedence():

@@ -7,7 +7,7 @@ import pytest
 
 from pipeline.coverage.completeness import find_gaps
 from pipeline.coverage.doubts import list_unmet_requirements
-from pipeline.coverage.missing_pieces import BEGINS_INSIDE
+from pipeline.coverage.missing_pieces import BEGINS_INSIDE, END
 from pipeline.detect.extents import describe_detectors
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
@@ -15,6 +15,7 @@ from tests.doubts import extract_facts, list_doubts
 from tests.recordings import recording
 from tests.shared_fixtures import shared_fixture
 from tests.shared_spark import map_together
+from tests.texts import has_facts
 from tests.unit.detect.small import HOUR_MS, STATE_TOPIC, TOPIC, find_alarms, start
 
 pytestmark = pytest.mark.spark
@@ -124,7 +125,7 @@ def missing_before_log_start(root, high_watermark):
 @pytest.mark.parametrize(("high_watermark", "is_certain"), [(24, True), (30, False)])
 def test_a_log_cannot_start_after_its_end_unless_it_went_on(missing_before_log_start, is_certain):
     (piece,) = missing_before_log_start
-    assert piece.is_certain == is_certain == ("start offset 28" in piece.what)
+    assert piece.is_certain == is_certain == has_facts(piece.what, 28)
 
 
 @shared_fixture
@@ -223,7 +224,7 @@ def test_a_disk_that_was_full_damages_no_log(copy_to_full_disk):
     """The copy of one segment ends in a batch, and all later files are empty."""
     missing, alarms = copy_to_full_disk
     (piece,) = (piece for piece in missing if piece.is_certain)
-    assert piece.what.startswith(f"{TOPIC}-0 ends at ")
+    assert (piece.topic, piece.partition, piece.kind) == (TOPIC, 0, END)
     assert not alarms
 
 

@@ -190,7 +190,7 @@ def test_the_advice_follows_from_what_is_proven(audit_of_hang, basis, actions, a
     }
     assert (row["outcome_basis"], hang["record_outcome"]) == (basis, outcomes.get(basis, "unknown"))
     assert list_actions(hang) == actions
-    assert hang["advice"].startswith(OUTCOME_UNKNOWN.format(records="records")) == (
+    assert hang["advice"].startswith(OUTCOME_UNKNOWN.partition("{")[0]) == (
         hang["record_outcome"] == "unknown"
     )
     if accusation is not ...:

@@ -11,7 +11,7 @@ from pipeline.coverage.certainty_limits import list_unread
 from pipeline.wire.altered import ONLY_ZEROS, OTHER_TEXT
 from tests import builders
 from tests.recordings import recording
-from tests.texts import has_parts
+from tests.texts import has_facts, has_parts
 from tests.unit.inputs.reading import LOG, list_reasons, plan_inputs, read_input, write_files
 
 ALTERED = {
@@ -116,5 +116,5 @@ def test_many_files_make_one_sentence(logs):
     for file in logs.rglob("*-checkpoint"):
         file.write_bytes(b"version https://git-lfs.github.com/spec/v1\noid sha256:0\n")
     (sentence,) = map(str, list_unread(plan_inputs(logs)))
-    assert f"{len(list(logs.rglob('*-checkpoint')))} files" in sentence
+    assert has_facts(sentence, len(list(logs.rglob("*-checkpoint"))))
     assert "git lfs pull" in sentence

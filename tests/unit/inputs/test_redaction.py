@@ -95,7 +95,7 @@ def test_one_id_is_selected_and_a_pattern_refused():
     assert selection.group == NAMES.name("billing")
     again = redaction.redact_policy(Config(selection=selection), NAMES).selection
     assert again == selection
-    with pytest.raises(ConfigError, match="no pattern"):
+    with pytest.raises(ConfigError, match="redact: true"):
         redaction.redact_policy(Config(selection=Selection(group="billing-*")), NAMES)
 
 

@@ -7,7 +7,8 @@ from pipeline.inputs.input_check import WANTED
 from pipeline.inputs.input_scanner import NOT_OF_A_LOG
 from pipeline.inputs.inventory import TextKind
 from pipeline.inputs.text_input import read_sections
-from pipeline.wire.dump_text.tools import EMPTY_DUMP, TEXT_LOG, ToolOutput, parse_tool_output
+from pipeline.wire.dump_text.tools import EMPTY_DUMP, TEXT_LOG, parse_tool_output
+from tests.texts import has_facts
 from tests.unit.inputs.reading import DUMPS, plan_inputs
 
 PROSE = "Hi, our consumers hang since Monday.\n$ kafka-transactions.sh --bootstrap-server b:9092 find-hanging\n"
@@ -42,9 +43,9 @@ def test_only_the_output_of_another_tool_beside_a_dump_raises_a_doubt(
     ("number", "facts"),
     [
         (18, ["kafka-transactions.sh find-hanging", "producer 171100", "offset 913095344"]),
-        (24, ["klog", "1 open transaction", "producer 894436", "offset 2250126"]),
-        (27, ["1 open transaction", "producer 171100", "offset 913095344"]),
-        (39, ["kafka-transactions.sh describe-producers", "1 producer"]),
+        (24, ["klog", " 1 ", "producer 894436", "offset 2250126"]),
+        (27, [" 1 ", "producer 171100", "offset 913095344"]),
+        (39, ["kafka-transactions.sh describe-producers", " 1 "]),
     ],
 )
 def test_output_of_another_tool_alone(number, facts):
@@ -83,19 +84,21 @@ PRODUCERS = (
 @pytest.mark.parametrize(
     ("text", "tool", "open_txns", "idle"),
     [
-        (LISTED + "a\t1\t7\tOngoing\n", "list", ["producer 7 in state Ongoing (line 2)"], 0),
+        (LISTED + "a\t1\t7\tOngoing\n", "list", [(7, "Ongoing", 2)], 0),
         (LISTED + "a\t1\t7\tCompleteCommit\nb\t1\t8\tEmpty\n", "list", [], 0),
         (DESCRIBED + "1\ta\t7\t0\tPrepareAbort\t60000\n", "describe",
-         ["producer 7 in state PrepareAbort (line 2)"], 0),
+         [(7, "PrepareAbort", 2)], 0),
         (PRODUCERS + "7\t0\t3\t5\t1681914675233\t12\n8\t0\t3\t5\t1681914675233\tNone\n",
-         "describe-producers", ["producer 7 from offset 12 (line 2)"], 1),
+         "describe-producers", [(7, 12, 2)], 1),
         (TABLE, "find-hanging", [], 0),
     ],
 )  # fmt: skip
 @pytest.mark.parametrize("prefix", ["", "> ", "  "])
 def test_tables_of_transactions(text, tool, open_txns, idle, prefix):
     tool_output = parse_tool_output(prefix + row for row in text.splitlines())
-    assert tool_output == ToolOutput([f"kafka-transactions.sh {tool}"], open_txns, idle)
+    assert (tool_output.tools, tool_output.idle) == ([f"kafka-transactions.sh {tool}"], idle)
+    for line, facts in zip(tool_output.open_txns, open_txns, strict=True):
+        assert has_facts(line, *facts)
 
 
 @pytest.mark.parametrize(

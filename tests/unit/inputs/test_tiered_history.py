@@ -8,11 +8,12 @@ import pytest
 from pipeline.coverage.report import summarise_remote_history
 from pipeline.inputs.input_scanner import NOT_OF_A_LOG, OF_TIERED_STORAGE, TEMPORARY
 from tests import builders, harness, log_layout
+from tests.doubts import extract_facts
 from tests.recordings import recording
 
 pytestmark = pytest.mark.spark
 
-REMOTE = "orders-0 before offset 4"
+REMOTE = ["orders-0", "4"]
 
 
 def list_remote_history(root, starts):
@@ -25,7 +26,8 @@ def list_remote_history(root, starts):
         if log_start is not None:
             log.log_starts["orders", partition] = log_start
     log.finish(clean=False)
-    return summarise_remote_history(harness.read(root).replicas)["remote_history"]
+    remote = summarise_remote_history(harness.read(root).replicas)
+    return list(map(extract_facts, remote["remote_history"]))
 
 
 @pytest.mark.parametrize(
@@ -37,7 +39,7 @@ def list_remote_history(root, starts):
         pytest.param([(4, 4)], [], id="removed by DeleteRecords"),
         pytest.param([(2, 4)], [], id="removed after the checkpoint was copied"),
         pytest.param([(2, 3)], [], id="removed while the partition was copied"),
-        pytest.param([(2, 3), (0, 0)], [REMOTE, "orders-1 before offset 4"], id="tiered topic"),
+        pytest.param([(2, 3), (0, 0)], [REMOTE, ["orders-1", "4"]], id="tiered topic"),
     ],
 )
 def test_history_is_remote_only_if_the_log_starts_before_its_segments(starts, expected, tmp_path):
@@ -47,13 +49,11 @@ def test_history_is_remote_only_if_the_log_starts_before_its_segments(starts, ex
 def test_the_local_log_starts_of_a_recorded_broker_are_reported():
     """The recording also has a topic that retention has emptied."""
     audit = harness.read(recording("53a") / "logs")
-    assert summarise_remote_history(audit.replicas) == {
-        "remote_partitions": 3,
-        "remote_history": [
-            f"t-tiered-{partition} before offset {start}"
-            for partition, start in enumerate((18, 26, 18))
-        ],
-    }
+    remote = summarise_remote_history(audit.replicas)
+    assert remote["remote_partitions"] == 3
+    assert list(map(extract_facts, remote["remote_history"])) == [
+        [f"t-tiered-{partition}", str(start)] for partition, start in enumerate((18, 26, 18))
+    ]
     skipped = [(file.reason, file.detail) for file in audit.plan.skipped]
     assert skipped == [("not_replayed", OF_TIERED_STORAGE)] * 39
 
