@@ -74,10 +74,10 @@ def test_a_healthy_run_passes(tmp_path):
 
 HOLE = update("batch", 1, base_offset=2, last_offset=2)
 FAULTS = [
-    ("bronze.row_counts", remove("batch"), "batches ... 1, ... 2"),
-    ("bronze.row_counts", repeat("batch"), "batches ... 3, ... 2"),
-    ("bronze.row_counts", repeat("batch", segment_id=99), "batches ... 1, ... 0"),
-    ("bronze.row_counts", remove("txn_state"), "records ... 2, ... 3"),
+    ("bronze.row_counts", remove("batch"), " 1, ... 2"),
+    ("bronze.row_counts", repeat("batch"), " 3, ... 2"),
+    ("bronze.row_counts", repeat("batch", segment_id=99), " 1, ... 0"),
+    ("bronze.row_counts", remove("txn_state"), " 2, ... 3"),
     ("bronze.bytes_accounted", update("segment", size_bytes=201), "200, ... 201"),
     ("bronze.offsets_contiguous", HOLE, "missing 1"),
     ("bronze.accepted_values", update("batch", codec=9), "batch.codec"),

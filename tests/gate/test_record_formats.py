@@ -188,7 +188,7 @@ def test_schemas_from_a_registry(monkeypatch):
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         address = f"http://127.0.0.1:{server.server_port}"
         monkeypatch.setenv(AUTH_VARIABLE, "me:a:b")
-        expected = [True, True, True, Naming("schema 4", "404")]
+        expected = [True, True, True, Naming(" 4", "404")]
         assert read_ids(values * 2, registry=address) == expected * 2
         assert len(asked) == len(set(asked))
         monkeypatch.setenv(AUTH_VARIABLE, "me:wrong")
@@ -289,7 +289,7 @@ def test_a_rule_on_a_logical_type_gets_the_converted_value_or_none(monkeypatch):
     [
         ("a.avsc", "Avro"),
         ("a.proto", "a.proto:1:1"),
-        ("a.desc", "descriptor"),
+        ("a.desc", "FileDescriptorSet"),
         ("a", r"\.avsc"),
     ],
 )

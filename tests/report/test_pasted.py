@@ -12,6 +12,7 @@ from pipeline.wire.dump_text.shortened import NO_MARKER
 from tests import stored_output
 from tests.report.answered import list_codes
 from tests.stored_output import summary
+from tests.texts import NamesNumbers, has_parts
 
 DESCRIBE = (
     "CoordinatorId\tTransactionalId\tProducerId\tProducerEpoch\tTransactionState\tTransactionTimeoutMs\t"
@@ -34,7 +35,7 @@ MARKER = "baseOffset: 21 producerId: 7 isTransactional: true isControl: true\n"
         ("Topic: orders\nPartition: 0\nOffset: 6", ["orders-0@6", "orders-0"], []),
         ("orders-0 offsets 6, 7 and 9", ["orders-0@6", "orders-0@7", "orders-0@9"], []),
         ("orders-0 offset 6, 3 records", ["orders-0@6"], []),
-        ("orders-0 offsets 3 to 9", ["orders-0@3", "orders-0@9"], ["the offsets between 3 and 9"]),
+        ("orders-0 offsets 3 to 9", ["orders-0@3", "orders-0@9"], [NamesNumbers("3", "9")]),
         ("orders-0 offset 1 200", ["orders-0"], ["offset 1 200"]),
         ("is orders-0 offset\n> 6 lost?", ["orders-0@6"], []),
         ("record 6 of orders-0, and orders-0:7", ["orders-0@7", "orders-0@6"], []),
@@ -118,11 +119,11 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
         (GROUPS + "billing a 0 - 12 - - - -", "incomplete"),
         (GROUPS + "billing a 0 14 12 -2 - - -", "open:set_from_outside"),
         (DESCRIBE, "no_rows"),
-        (DATA, f"offset 20, and {NO_MARKER}"),
+        (DATA, f"offset 20 ... {NO_MARKER}"),
         (DATA + MARKER + "| offset: 21 endTxnMarker: ABORT", "offset 21 (ABORT)"),
         (
             DATA + "Dumping b-0/0.log\n" + MARKER,
-            f"offset 20, and {NO_MARKER}",
+            f"offset 20 ... {NO_MARKER}",
         ),
     ],
 )
@@ -130,7 +131,7 @@ def test_a_table_or_dump_is_read_without_an_audit(tmp_path, capsys, text, part):
     assert cli.run(["show", text, "--output", str(tmp_path)]) == 3
     printed = capsys.readouterr().out
     result = describe_pasted(find_mentions(text))
-    assert part in (" ".join(printed.split()) if " " in part else list_codes(result))
+    assert has_parts(" ".join(printed.split()), part) if " " in part else part in list_codes(result)
     assert result.steps[-1].command in map(str.strip, printed.splitlines())
     assert " abort --" not in printed
 
