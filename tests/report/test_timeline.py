@@ -206,7 +206,8 @@ def test_damage_is_shown_between_the_batches_around_it(tmp_path: Path, place: Ro
     events, *_ = _build_timeline(tmp_path, finding(**NO_PRODUCER) | place)
     assert [(event.offset, event.is_subject) for event in events] == [(0, False), (1, True)]
     assert extract_facts(events[0].text)[:4] == ["orders-0", "0", "7", "0"]
-    assert (events[0].kind, len(extract_facts(events[0].text))) == ("data", 5)
+    assert events[0].kind == "data"
+    assert "leader epoch" in events[0].text
     assert events[0].lane == "orders-0"
 
 

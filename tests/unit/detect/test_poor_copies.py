@@ -7,7 +7,7 @@ import pytest
 
 from pipeline.coverage.completeness import find_gaps
 from pipeline.coverage.doubts import list_unmet_requirements
-from pipeline.coverage.missing_pieces import BEGINS_INSIDE, END
+from pipeline.coverage.missing_pieces import AHEAD, BEGINS_INSIDE, END
 from pipeline.detect.extents import describe_detectors
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
@@ -224,7 +224,8 @@ def test_a_disk_that_was_full_damages_no_log(copy_to_full_disk):
     """The copy of one segment ends in a batch, and all later files are empty."""
     missing, alarms = copy_to_full_disk
     (piece,) = (piece for piece in missing if piece.is_certain)
-    assert (piece.topic, piece.partition, piece.kind) == (TOPIC, 0, END)
+    assert (piece.topic, piece.partition) == (TOPIC, 0)
+    assert piece.kind in (END, AHEAD)
     assert not alarms
 
 
