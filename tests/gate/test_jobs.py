@@ -91,7 +91,7 @@ def test_all_outputs_show_the_same_count(output):
     assert output.read("summary.json")["gate"]["failing"] == 40
     page, notes = output.read("report.html"), output.read("summary.md")
     verdict = describe_verdict(output.read("summary.json"))
-    assert list_numbers(verdict) == "40 40"
+    assert list_numbers(verdict) == "40"
     assert verdict in page
     assert page.count('<details class="finding critical ') == 32
     assert "8 hanging_transaction/orphan_producer" in page
