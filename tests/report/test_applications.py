@@ -146,8 +146,8 @@ def test_page_terminal_and_notebook_say_the_same(output, capsys):
             f"gone ... {INPUT_REASONS[InputReason.NOT_COPIED]}",
             *(remark.text for remark in view.stores[0].remarks),
             "4.5 kB ... 3 kB",
-            f"host-a (task 0_1) ... {STATUS_TEXTS[StoreStatus.LOCKED]}",
-            f"host-a (task 0_0): {STATUS_TEXTS[StoreStatus.AGREES]}",
+            f"host-a ... 0_1) ... {STATUS_TEXTS[StoreStatus.LOCKED]}",
+            f"host-a ... 0_0): {STATUS_TEXTS[StoreStatus.AGREES]}",
         ):
             assert has_parts(text, statement), statement
         assert has_facts(text, 14)

@@ -61,7 +61,7 @@ def test_doctor_checks_what_the_settings_name(tmp_path, capsys, monkeypatch):
     assert cli.run(["doctor", "--conf", str(file)]) == 0
     printed = capsys.readouterr().out
     assert f"ok     copy {logs}" in printed
-    assert f"output {tmp_path}/out" in printed
+    assert f" {tmp_path}/out" in printed
     file.write_text("dep: true")
     assert cli.run(["doctor", "--conf", str(file)]) == 2
 

@@ -96,7 +96,7 @@ def test_stores_travel_with_the_connection(load):
         (f"{TRUST}me-trust.p12\nssl.truststore.password={PASSWORD}x", "ssl.truststore.password"),
         (f"{KEYS}me.jks", "ssl.key.password"),
         (f"{KEYS}me.pem", "ssl.key.password"),
-        (f"{KEYS}me.key", "certificate"),
+        (f"{KEYS}me.key", "ssl.keystore.location"),
         (f"{KEYS}me-trust.p12", "ssl.keystore.location"),
     ],
 )

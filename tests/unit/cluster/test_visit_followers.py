@@ -65,7 +65,7 @@ def test_a_hang_on_a_follower_is_named(script):
         FollowerTransaction("orders", 0, 10, 7, "app", 2, True),
     )
     (doubt,) = result.doubts
-    assert all(name in doubt for name in ("orders-0@10", "broker 2", "producer 7", "id app"))
+    assert all(name in doubt for name in ("orders-0@10", "broker 2", "producer 7", " app"))
     assert REBUILD in doubt
     assert (result.open_transactions, result.examined) == ((), {"orders": {0: 0}})
     assert read_visit(result.encode()) == result

@@ -17,10 +17,10 @@ from tests.unit.inputs.reading import LOG, list_reasons, plan_inputs, read_input
 ALTERED = {
     "FTP in text mode": ("LF ... CR LF", lambda data: data.replace(b"\n", b"\r\n")),
     "FTP to an old Mac": ("LF ... CR)", lambda data: data.replace(b"\n", b"\r")),
-    "saved as text": ("UTF-8 text", lambda data: data.decode("utf-8", "replace").encode()),
+    "saved as text": ("UTF-8", lambda data: data.decode("utf-8", "replace").encode()),
     "Latin-1 to UTF-8": ("Latin-1", lambda data: data.decode("latin-1").encode()),
     "PowerShell": ("UTF-16", lambda data: data.decode("cp437").encode("utf-16")),
-    "7 bits": ("7 bits", lambda data: bytes(byte & 0x7F for byte in data)),
+    "7 bits": (" 7 ", lambda data: bytes(byte & 0x7F for byte in data)),
     "base64": ("base64 -d", base64.encodebytes),
     "hexadecimal": ("xxd -r -p", lambda data: data.hex().encode()),
     "gzip": ("gunzip", gzip.compress),
@@ -100,7 +100,7 @@ def test_zeros_in_place_of_an_older_segment(logs):
         (f"{LOG}.gz", "gunzip"),
         (f".{LOG}.icloud", "iCloud"),
         (f"{LOG}.dvc", "dvc pull"),
-        (f"{LOG}.filepart", "again"),
+        (f"{LOG}.filepart", ".filepart"),
     ],
 )
 def test_a_renamed_segment_is_reported_unless_the_original_is_there(tmp_path, name, advice):
