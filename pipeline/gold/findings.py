@@ -93,8 +93,13 @@ def detect(
     detectors = [detector for detector in DETECTORS if attempted.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
     findings = [finding for of_detector in by_detector for finding in of_detector]
-    known = {finding.finding_id: finding.evidence for finding in previous if facts.is_continued}
-    elections, positions = find_unclean_elections(facts), _locate_evidence(facts, findings, known)
+    earlier_evidence = {
+        finding.finding_id: finding.evidence for finding in previous if facts.is_continued
+    }
+    elections, positions = (
+        find_unclean_elections(facts),
+        _locate_evidence(facts, findings, earlier_evidence),
+    )
     ceilings = certainty_limits.max_certainty_by_copy(facts.plan)
     get_version = broker_versions.find_proven(facts)
     by_id: dict[str, list[Finding]] = defaultdict(list)
@@ -180,13 +185,13 @@ def complete_advice(finding: Finding, get_version: Proven) -> Advice:
 
 
 def _locate_evidence(
-    facts: Facts, findings: list[Finding], known: Mapping[str, Iterable[Evidence]]
+    facts: Facts, findings: list[Finding], earlier_evidence: Mapping[str, Iterable[Evidence]]
 ) -> dict[tuple[object, ...], set[Position]]:
     """Returns the positions of each cited copy, topic, partition and offset, in all replicas that hold it."""
     positions: dict[tuple[object, ...], set[Position]] = defaultdict(set)
     offsets = defaultdict(set)
     for finding in findings:
-        earlier = known.get(compute_finding_id(finding), ()) if known else ()
+        earlier = earlier_evidence.get(compute_finding_id(finding), ()) if earlier_evidence else ()
         for place in finding.places:
             key = finding.copy, place.topic, place.partition
             same = [item[:3] for item in earlier if item.file and item[3:] == place[2:]]

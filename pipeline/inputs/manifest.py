@@ -55,10 +55,10 @@ class Manifest(_Versioned):
         folders = {name.rpartition("/")[0] for name in sizes}
         for name, size in self.files.items():
             if name.rpartition("/")[0] in folders and sizes.get(name) != size:
-                found = f"now has {sizes[name]:,} bytes" if name in sizes else "is now missing"
+                change = f"now has {sizes[name]:,} bytes" if name in sizes else "is now missing"
                 yield (
                     sanitise(name),
-                    f"{self.method} wrote {size:,} bytes, but the file {found}. Copy it again",
+                    f"{self.method} wrote {size:,} bytes, but the file {change}. Copy it again",
                 )
 
 

@@ -37,15 +37,13 @@ class NightReader:
         self, config: Config, plan: Plan, run_id: str, earlier_runs: list[dict[str, Any]]
     ) -> None:
         self._config, self._plan, self._earlier_runs = config, plan, earlier_runs
-        found = find_previous_night(config, plan, run_id, earlier_runs)
-        self._previous = found if isinstance(found, PreviousNight) else None
-        self._default_reason = FullRead.NEW if isinstance(found, PreviousNight) else found
+        previous = find_previous_night(config, plan, run_id, earlier_runs)
+        self._previous = previous if isinstance(previous, PreviousNight) else None
+        self._default_reason = FullRead.NEW if isinstance(previous, PreviousNight) else previous
         self._reasons = dict(self._previous.full_reads) if self._previous else {}
         self._progress = self._previous.history.progress if self._previous else {}
         self._scans = (
-            read_scans(config.output, found.history.run_id)
-            if isinstance(found, PreviousNight)
-            else {}
+            read_scans(config.output, self._previous.history.run_id) if self._previous else {}
         )
         self._replicas: list[ReplicaFacts] = []
         self._logs: Mapping[int, list[Segment]] = {}

@@ -86,7 +86,7 @@ def replay_partitions(run: Run) -> None:
 
 def _find_sequence_events(run: Run) -> None:
     """Runs the window functions for sequences and epochs, on the producers that have a new irregular step."""
-    found = [] if (carried := carry_sequence_events(run)) is None else [carried]
+    parts = [] if (carried := carry_sequence_events(run)) is None else [carried]
     if counts := sequence_events.count_irregular_txns(run.to_facts()):
         overlaps = list(run.ingested.keep_from.items())
         batch = read_history(run.spark, bronze.BATCH, run.open_history(), replica_ids=counts)
@@ -97,9 +97,9 @@ def _find_sequence_events(run: Run) -> None:
             overlaps=make_local_frame(run.spark, overlaps, sequence_events.OVERLAPS),
             join_hint="broadcast" if sum(counts.values()) <= _MAX_BROADCAST_ROWS else "merge",
         )
-        found.append(select_new_events(run, events).select(*silver.SEQUENCE_EVENT.names))
-    if found:
-        run.write(reduce(lambda old, new: old.union(new), found), silver.SEQUENCE_EVENT)
+        parts.append(select_new_events(run, events).select(*silver.SEQUENCE_EVENT.names))
+    if parts:
+        run.write(reduce(lambda old, new: old.union(new), parts), silver.SEQUENCE_EVENT)
     else:
         stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id)
 

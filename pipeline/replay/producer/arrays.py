@@ -90,10 +90,10 @@ class _ProducerStates:
 
     def select(self, producer_ids: Longs) -> dict[str, Longs]:
         """Returns the values of those of some producers that it has, and their ids."""
-        known = [producer for producer in producer_ids.tolist() if producer in self._row_of]
-        rows = np.array([self._row_of[producer] for producer in known], np.int64)
+        saved_ids = [producer for producer in producer_ids.tolist() if producer in self._row_of]
+        rows = np.array([self._row_of[producer] for producer in saved_ids], np.int64)
         columns = {name: column[rows] for name, column in self._columns.items()}
-        return {"producer_id": np.array(known, np.int64), **columns}
+        return {"producer_id": np.array(saved_ids, np.int64), **columns}
 
     def get_column(self, name: str, default: int) -> Longs:
         """Returns an array to be changed in place. New producers have the default value."""

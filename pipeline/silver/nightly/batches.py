@@ -38,8 +38,8 @@ class EarlierBatches:
             files = [
                 file for file in self._files[log.run_id] if may_hold(wanted, *file.replica_bounds)
             ]
-            if not (found := list(find_places(wanted, enumerate(files), offset))):
+            if not (pieces := list(find_places(wanted, enumerate(files), offset))):
                 continue
-            places = pa.Table.from_batches(found)
+            places = pa.Table.from_batches(pieces)
             reader = LogReader([BronzeFile(file, self._search) for file in files], {})
             yield from reader.read(log.progress.replica_id, places)
