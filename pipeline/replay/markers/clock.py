@@ -27,6 +27,8 @@ from pipeline.replay.markers.marker_time import (
 
 _AROUND = 4
 """The number of markers on each side of a marker that have to confirm its clock."""
+_BESIDE_STEP = 3
+"""So many markers on each side of a step may have had either clock."""
 _AGREEING = 2 / 3
 """If fewer of the markers around fit, a misfit is put down to the clocks."""
 _SHARED = 0.8
@@ -137,8 +139,8 @@ class _Refinement(NamedTuple):
         A misfit at such a place may show a further step, so only the skew limits it.
         """
         low_ms, high_ms, _, is_misfit = self.clock
-        padded = np.pad(voted_ms, ((0, 0), (_AROUND, _AROUND)), mode="edge")
-        lows_ms, highs_ms = sliding_window_view(padded, 2 * _AROUND + 1, axis=1)
+        padded = np.pad(voted_ms, ((0, 0), (_BESIDE_STEP, _BESIDE_STEP)), mode="edge")
+        lows_ms, highs_ms = sliding_window_view(padded, 2 * _BESIDE_STEP + 1, axis=1)
         np.minimum(low_ms, lows_ms.min(axis=1), out=low_ms)
         np.maximum(high_ms, highs_ms.max(axis=1), out=high_ms)
         misfits = np.flatnonzero(is_misfit)
