@@ -46,7 +46,11 @@ def find_lost_ends(
         # After a clean stop, the recovery point says whether the unreadable bytes held a batch.
         if replica and newest and row.replica_id not in stop_offsets:
             is_last = row.is_tail or row.after_offset == replica.log_end_offset - 1
-            if row.segment_id == newest.segment_id and is_last and _may_hold_batch(row, replica):
+            if (
+                row.segment_id == newest.segment_id
+                and is_last
+                and _may_hold_batch(row, replica, config)
+            ):
                 lost.add(row.replica_id)
     return lost
 
@@ -79,10 +83,16 @@ def _ends_early(
     return max(known_ends) > max(replica.log_end_offset, replica.cleaner_offset or 0)
 
 
-def _may_hold_batch(row: Unreadable, replica: ReplicaFacts) -> bool:
-    """A batch that is cut off was still being written, unless the high watermark has passed it."""
+def _may_hold_batch(row: Unreadable, replica: ReplicaFacts, config: Config) -> bool:
+    """A batch that is cut off was still being written, unless the high watermark has passed it.
+
+    If the time of the copy is known, `_ends_early` decides whether that checkpoint was only copied later.
+    """
     if row.reason == "torn_tail":
-        return (replica.high_watermark or 0) > replica.log_end_offset
+        return (
+            config.copy_started_ms is None
+            and (replica.high_watermark or 0) > replica.log_end_offset
+        )
     return row.reason not in _LOSES_NO_BATCH
 
 
