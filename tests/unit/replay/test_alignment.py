@@ -271,8 +271,8 @@ def test_a_commit_that_came_twice_after_a_clock_step_belongs_to_one_transaction(
     txns = [txn(476, 491, ABORT), txn(800, 813), txn(1_487, 1_499), txn(1_917, 1_930)]
     txns += [txn(2_343, 2_358), txn(3_072, 3_102)]
     markers = [marker(660, ABORT), *make_markers((991, 1_669, 2_099, 2_534, 3_415, 3_435))]
-    # Nothing shows where the step was, and under the skew alone the three before it fit two transactions each.
-    assert match(markers, txns) == [0, 1, AMBIGUOUS, AMBIGUOUS, AMBIGUOUS, 5, 5]
+    # Nothing shows where the step was, and under the skew alone the two before it fit two transactions each.
+    assert match(markers, txns) == [0, 1, 2, AMBIGUOUS, AMBIGUOUS, 5, 5]
     assert align([*markers[:5], marker(2_900), *markers[5:]], txns).matches[5] == -1
 
 
