@@ -174,6 +174,8 @@ def test_growing_logs_give_the_rows_of_one_pass(seed, tmp_path):
 def test_removed_history_causes_no_false_alarm_and_no_miss(seed, tmp_path, request):
     """Retention and the cleaner may overtake the audit, and a partition may be missing from one copy."""
     if seed == 31:
+        # This is a known fault of `settled.select_rows`, which keeps no marker below the cleaner's offset.
+        # docs/incremental.md lists it. The mark is strict, so a fix has to remove it.
         reason = "the state drops a wrong marker that the cleaner has passed, but has not removed"
         request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
     rng, segment_ms = random.Random(f"removal {seed}"), 15_000

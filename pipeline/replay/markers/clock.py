@@ -32,7 +32,7 @@ _BESIDE_STEP = 3
 _AGREEING = 2 / 3
 """If fewer of the markers around fit, a misfit is put down to the clocks."""
 _SHARED = 0.8
-"""Such a share of a few voters has to agree on a difference before it replaces that of their stretch."""
+"""The share of the voters near a step that must agree on a clock difference before it replaces their stretch's."""
 _MAX_STRETCHES = 64
 _STRETCH_VOTERS = 32
 _MAX_DRIFT = 5e-4
@@ -113,9 +113,10 @@ class _Refinement(NamedTuple):
         low_ms[is_unexplained], high_ms[is_unexplained] = -skew_ms, skew_ms
 
     def _follow_steps(self, is_vague: Mask) -> Mask:
-        """Gives a row of misfits the difference that they share with the voters after them, or before them.
+        """Estimates the clock difference again where several markers close together fit no transaction.
 
-        A clock was then stepped inside a stretch. Returns which markers fit afterwards.
+        That happens if a clock was stepped inside a stretch. These markers first vote alone. If that decides nothing,
+        they vote with the voters after them, and then with those before them. Returns which markers fit afterwards.
         """
         fits, skew_ms = self._check_fit(), self.times.skew_ms
         is_odd = (self._find_doubtful(fits) & ~fits & ~is_vague)[self.voters]

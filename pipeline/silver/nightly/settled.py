@@ -81,7 +81,7 @@ def select_rows(
     is_lacking &= ~_find_overtaken(partition, groups, is_unusual, recent_ms)
     is_unflushed = (partition.txns.marker_type == ABORT) & (ends >= log.flushed_offset)
     is_waiting = groups.select(is_unusual, is_lacking | standing.is_delivered_again)[groups.of_txns]
-    # If a marker turns out to be missing, the producer's next one has ended the records of two transactions.
+    # The group after a lacking marker waits too. If that marker is missing, the next one has ended its records.
     is_waiting |= np.roll(groups.select(np.zeros_like(is_unusual), is_lacking), 1)[groups.of_txns]
     is_waiting |= np.append(is_lacking | standing.is_delivered_again, False)[judged.matches]
     is_provisional |= is_unusual
