@@ -33,6 +33,11 @@ class Search:
             name: pa.array(list(values), schema.field(name).type)
             for name, values in (only or {}).items()
         }
+        self._bounds = {
+            name: (pc.min(values).as_py(), pc.max(values).as_py())
+            for name, values in self._only.items()
+            if len(values) and not values.null_count
+        }
         self._needed = list(dict.fromkeys([*columns, *self._only]))
         # Arrow shows the columns of an expression only in its text. A column too many does no harm.
         condition = "" if where is None else str(where)
@@ -45,13 +50,22 @@ class Search:
             with parquet.open_file(file.address) as source:
                 # While nothing matches, only the tested columns of a row group are decoded.
                 is_probing = can_probe and source.num_row_groups > 1
-                for group in range(source.num_row_groups):
+                for group in self._list_row_groups(source):
                     if is_probing and not any(self._read_group(file, source, group, self._tested)):
                         continue
                     is_probing = can_probe
                     for piece in self._read_group(file, source, group, self._needed):
                         is_probing = False
                         yield piece.select(self._columns)
+
+    def _list_row_groups(self, source: pq.ParquetFile) -> Iterator[int]:
+        """Leaves out the row groups whose statistics show that they have none of the wanted values."""
+        paths = [source.schema.column(index).path for index in range(len(source.schema))]
+        columns = {paths.index(name): self._bounds[name] for name in self._bounds if name in paths}
+        for number in range(source.num_row_groups):
+            group = source.metadata.row_group(number)
+            if all(_may_hold(group.column(index), *columns[index]) for index in columns):
+                yield number
 
     def read_row_group(
         self, file: DataFile, source: pq.ParquetFile, group: int
@@ -89,3 +103,13 @@ class Search:
         for name, values in self._only.items():
             rows = rows.filter(pc.is_in(rows[name], value_set=values))
         return rows.filter(self._where) if rows.num_rows and self._where is not None else rows
+
+
+def _may_hold(chunk: pq.ColumnChunkMetaData, lowest: Any, highest: Any) -> bool:
+    if (statistics := chunk.statistics) is None:
+        return True
+    if not statistics.has_min_max:
+        return not statistics.has_null_count or statistics.null_count < chunk.num_values
+    # A column of an unexpected type is refused when it is read.
+    is_comparable = type(statistics.min) is type(lowest)
+    return not is_comparable or (statistics.min <= highest and lowest <= statistics.max)

@@ -56,3 +56,27 @@ def test_search_skips_row_groups_and_deleted_rows(tmp_path, only, where, offsets
         {"offset": offset, "position": offset + 100, "added_later": None, "run_id": "r"}
         for offset in offsets
     ]
+
+
+@pytest.mark.parametrize(
+    ("causes", "read_groups", "count"),
+    [
+        (["timeout"], {2}, 1),
+        (["fence", "timeout"], {2}, 1),
+        (["client_commit"], {0, 2}, 3),
+        (["timeout", None], {0, 1, 2}, 3),
+    ],
+)
+def test_statistics_rule_out_row_groups(tmp_path, monkeypatch, causes, read_groups, count):
+    rows = pa.table({"cause": ["client_commit"] * 2 + [None] * 2 + ["client_commit", "timeout"]})
+    pq.write_table(rows, tmp_path / "a", row_group_size=2)
+    groups, read_group = set(), Search._read_group
+
+    def note_group(search, file, source, group, names):
+        groups.add(group)
+        return read_group(search, file, source, group, names)
+
+    monkeypatch.setattr(Search, "_read_group", note_group)
+    search = Search(rows.schema, ["cause"], {"cause": causes})
+    pieces = search.read([DataFile(str(tmp_path / "a"), {}, None, len(rows))])
+    assert (sum(map(len, pieces)), groups) == (count, read_groups)
