@@ -6,6 +6,7 @@ A run that is not incremental has no earlier nights, so these functions then do 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from copy import copy
 from functools import partial
 from typing import Any
 
@@ -35,6 +36,13 @@ class HistoryRows:
         self.history = History(output, run_id)
         self._superseded_ids: dict[str, list[int]] = {}
         self._last_copies: dict[Table, list[str]] = {}
+        self._run_ids = set(self.history.list_nights())
+
+    def select_nights(self, run_ids: Collection[str]) -> HistoryRows:
+        """Returns the part of the history that some of its runs have stored."""
+        selected = copy(self)
+        selected._run_ids = set(run_ids)
+        return selected
 
     def read_pieces(
         self,
@@ -69,7 +77,7 @@ class HistoryRows:
     ) -> Iterator[Result]:
         """Does what `stored.aggregate` does."""
         history = self.history
-        if not history.list_logs(table):
+        if self._is_only_newest(table):
             return stored.aggregate(
                 function, table, history.output, history.run_id, columns, only, where
             )
@@ -85,10 +93,13 @@ class HistoryRows:
     ) -> Iterator[pa.Table]:
         output, run_id = self.history.output, self.history.run_id
         where = get_where(run_id)
-        if not self.history.list_logs(table):
+        if self._is_only_newest(table):
             return stored.read_pieces(table, output, run_id, columns, only, where)
         readers = self._list_share_readers(table, columns, only, get_where)
         return stored.read_shares(readers, is_filtered=bool(only) or where is not None)
+
+    def _is_only_newest(self, table: Table) -> bool:
+        return self.history.run_id in self._run_ids and not self.history.list_logs(table)
 
     def _list_share_readers(
         self,
@@ -103,13 +114,15 @@ class HistoryRows:
         files: list[DataFile] = []
         by_run = history.list_logs(table, None if wanted_ids is None else set(wanted_ids))
         for run_id, logs in reversed(by_run.items()):
-            earlier = _EarlierReader(table, columns, only, get_where(run_id), logs)
-            readers[run_id] = earlier
-            files += filter(earlier.may_need, stored.list_files(table, history.output, run_id))
-        readers[history.run_id] = _NewestReader(
-            table, columns, only, get_where(history.run_id), self._list_last_copies(table)
-        )
-        files += stored.list_files(table, history.output, history.run_id)
+            if run_id in self._run_ids:
+                earlier = _EarlierReader(table, columns, only, get_where(run_id), logs)
+                readers[run_id] = earlier
+                files += filter(earlier.may_need, stored.list_files(table, history.output, run_id))
+        if history.run_id in self._run_ids:
+            readers[history.run_id] = _NewestReader(
+                table, columns, only, get_where(history.run_id), self._list_last_copies(table)
+            )
+            files += stored.list_files(table, history.output, history.run_id)
         return [
             partial(_read_share, [(readers[file.partition[RUN]], file) for file in share])
             for share in stored.divide_files(files)
@@ -138,7 +151,8 @@ class HistoryRows:
             names = set(_join_columns(carried, key).to_pylist())
             self._last_copies[table] = []  # So the next read yields only originals.
             offsets = {key[1]: carried[key[1]].to_pylist()}
-            for piece in self.read_pieces(table, key, offsets) if names else ():
+            whole = self.select_nights(history.list_nights())
+            for piece in whole.read_pieces(table, key, offsets) if names else ():
                 names.difference_update(_join_columns(piece, key).to_pylist())
             self._last_copies[table] = sorted(names)
         return self._last_copies[table]

@@ -111,6 +111,10 @@ class History:
                 self.logs[key].append(EarlierLog(run["run_id"], row, self.progress[key].replica_id))
             later = {key: row for key, row in earlier.items() if row.previous_run_id}
 
+    def list_nights(self) -> list[str]:
+        """Returns the run and its earlier nights, newest first."""
+        return [self.run_id, *self._ends_ms]
+
     def limit_for_ledger(self) -> History:
         """Returns the history of only so many nights that the rules about applications take a bounded time."""
         limited, row_count, run_ids = copy(self), 0, set()

@@ -25,6 +25,7 @@ from pipeline.coverage.night import FullRead
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Coordinates
 from pipeline.report.timeline.build import build_timelines
+from pipeline.report.timeline.nearby_rows import Axis, NearbyRows, Window, read_nearby
 from pipeline.run import night, previous_night
 from pipeline.run.expiry import expire_runs
 from pipeline.run.previous_night import PreviousNight
@@ -206,6 +207,29 @@ def test_findings_have_the_timelines_of_a_full_audit(last_night, full):
     findings = read_findings(full.output, "n3")
     timelines = list(build_timelines(full.output, "n3", findings))
     assert list(build_timelines(last_night.output, "n3", findings)) == timelines
+
+
+@pytest.mark.parametrize(("centre", "run_ids"), [(2**62, ["n3"]), (0, ["n3", "n2", "n1"])])
+def test_a_timeline_reads_only_the_nights_that_it_needs(last_night, full, centre, run_ids):
+    def read(run: kta.Run):
+        window = Window(Axis(("coordinator_partition",), "offset", reach=2), (0,), centre)
+        columns = ("coordinator_partition", "offset")
+        rows, nights = read_nearby(
+            HistoryRows(run.output, "n3"), silver.COORDINATOR_STEP, columns, [window]
+        )
+        return sorted(row["offset"] for row in rows.list_rows([window])), nights
+
+    offsets = read(full)[0]
+    assert len(offsets) == 2
+    assert read(last_night) == (offsets, run_ids)
+
+
+def test_a_timeline_says_if_it_has_not_counted_all_nights(last_night, full, monkeypatch):
+    monkeypatch.setattr(NearbyRows, "needs_earlier_rows", lambda *_: False)
+    subject = [Coordinates(transactional_id="checkout-service-1")]
+    (partly,), (whole,) = (build_timelines(run.output, "n3", subject) for run in (last_night, full))
+    assert (partly.is_partly_counted, whole.is_partly_counted) == (True, False)
+    assert partly.left_out + len(partly.events) < whole.left_out + len(whole.events)
 
 
 def test_a_night_without_aborts_does_not_clear_read_uncommitted_consumers(last_night, full):

@@ -87,7 +87,7 @@ def _build_timeline(root: Path, subject: Row, rows: Tables | None = None) -> Tim
 
 
 def test_a_timeline_holds_data_markers_and_coordinator_records(tmp_path: Path) -> None:
-    events, left_out, _ = _build_timeline(tmp_path, finding())
+    events, left_out, *_ = _build_timeline(tmp_path, finding())
     assert [event.kind for event in events] == [
         "data", "data", "state", "state", "commit", "commit", "state",
     ]  # fmt: skip
@@ -113,7 +113,7 @@ def test_elections_near_a_finding_are_on_its_timeline(tmp_path: Path) -> None:
 
 
 def test_the_whole_transaction_is_shown_whatever_the_clients_clocks(tmp_path: Path) -> None:
-    events, left_out, _ = _build_timeline(tmp_path, _build_finding(3), _build_tables(4, 2))
+    events, left_out, *_ = _build_timeline(tmp_path, _build_finding(3), _build_tables(4, 2))
     for partition in range(4):
         for offsets in ("offset 3,", "offset 4,", "offset 5"):
             assert any(f"t-{partition} {offsets}" in event.text for event in events)
@@ -123,7 +123,7 @@ def test_the_whole_transaction_is_shown_whatever_the_clients_clocks(tmp_path: Pa
 
 
 def test_a_large_transaction_is_cut_to_fit_the_page(tmp_path: Path) -> None:
-    events, left_out, _ = _build_timeline(tmp_path, _build_finding(41), _build_tables(20, 40))
+    events, left_out, *_ = _build_timeline(tmp_path, _build_finding(41), _build_tables(20, 40))
     assert (len(events), len({event.lane for event in events})) == (MAX_EVENTS, MAX_LANES)
     assert len(events) + left_out == 20 * 3 * 41 + 9
     assert all(41 <= event.offset <= 81 for event in events if event.kind != "state")
@@ -148,7 +148,7 @@ def test_other_partitions_get_few_lanes_and_no_data_without_its_marker(tmp_path:
 
 def test_context_is_limited_in_each_lane(tmp_path: Path) -> None:
     subject = _build_finding(None) | {"transactional_id": None}
-    events, left_out, _ = _build_timeline(tmp_path, subject, _build_tables(1, 30))
+    events, left_out, *_ = _build_timeline(tmp_path, subject, _build_tables(1, 30))
     assert [event.lane for event in events].count("t-0") == CONTEXT
     assert left_out == 3 * 31 - CONTEXT
 
@@ -242,7 +242,7 @@ def commits() -> Tables:
 
 def test_a_commit_is_shown_with_the_generation_in_force(tmp_path: Path, commits: Tables) -> None:
     subject = finding(**NO_PRODUCER, group_id="g", topic="t", first_offset=8)
-    events, left_out, _ = _build_timeline(tmp_path, subject, commits)
+    events, left_out, *_ = _build_timeline(tmp_path, subject, commits)
     assert [(extract_facts(event.text), event.is_subject) for event in events] == [
         (["5", "2", "2"], False),  # The generation, its members, and the offset of its record.
         (["t-0", "30", "4", "5"], False),  # The committed offset, its record, and the generation.

@@ -33,11 +33,13 @@ class Timeline(NamedTuple):
     """Events in time order, and how many more the tables hold of the same producer, transactional id or group.
 
     `is_cut` says that runs of an incremental audit have expired which may have stored further events.
+    `is_partly_counted` says that `left_out` does not include the events of some older nights.
     """
 
     events: Sequence[Event]
     left_out: int = 0
     is_cut: bool = False
+    is_partly_counted: bool = False
 
     def describe_cut(self) -> str:
         return (
@@ -47,6 +49,8 @@ class Timeline(NamedTuple):
 
     def describe_left_out(self) -> str:
         count = format_count(self.left_out, "more event")
+        if self.is_partly_counted:
+            count = f"at least {count}"
         return f"... and {count} of the same producer, transactional id or group, at earlier or later times"
 
 
@@ -68,7 +72,7 @@ def build_timelines(
         timed = _sort_by_time(chosen)
         near = elections.list_near(subject, timed, _find_time(subject.focus, timed))
         is_cut = rows.may_lack_events(subject, (event.time_ms for event in timed))
-        return Timeline(_sort_by_time(timed + near), left_out, is_cut)
+        return Timeline(_sort_by_time(timed + near), left_out, is_cut, rows.has_unread_nights())
 
     for finding, subject, total in zip(findings, rows.subjects, rows.count_events()):
         if (offset := subject.lone_offset) is not None:

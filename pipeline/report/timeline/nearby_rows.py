@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -19,14 +19,19 @@ from schemas.table import Table
 Key = tuple[Any, ...]
 _MAX_PENDING_ROWS = 500_000
 """How many rows are collected before the distant ones are dropped."""
+_NO_ROWS = np.empty(0, np.int64)
 
 
 class Axis(NamedTuple):
-    """Orders the rows with equal `key_columns` by `column`. A window takes `reach` rows on each side of its centre."""
+    """Orders the rows with equal `key_columns` by `column`. A window takes `reach` rows on each side of its centre.
+
+    `spans_nights` is false if only the newest run can have such rows.
+    """
 
     key_columns: tuple[str, ...]
     column: str
     reach: int = 15
+    spans_nights: bool = True
 
 
 class Window(NamedTuple):
@@ -51,14 +56,22 @@ class NearbyRows:
     def select(self, windows: Iterable[Window]) -> pa.Table:
         """Returns the same rows as a table."""
         is_selected = np.zeros(self._table.num_rows, bool)
-        for axis, key, centre in windows:
-            if axis not in self._indexes:
-                self._indexes[axis] = self._build_index(axis)
-            if key in self._indexes[axis]:
-                values, positions = self._indexes[axis][key]
-                middle = values.searchsorted(centre)
-                is_selected[positions[max(middle - axis.reach, 0) : middle + axis.reach]] = True
+        for window in windows:
+            (positions, middle), reach = self._locate(window), window.axis.reach
+            is_selected[positions[max(middle - reach, 0) : middle + reach]] = True
         return self._table.take(np.flatnonzero(is_selected))
+
+    def needs_earlier_rows(self, window: Window) -> bool:
+        """Whether a window still has room below its centre."""
+        return window.axis.spans_nights and self._locate(window)[1] < window.axis.reach
+
+    def _locate(self, window: Window) -> tuple[Any, int]:
+        """Returns the positions of the rows with the window's key, in order, and how many are below its centre."""
+        axis, key, centre = window
+        if axis not in self._indexes:
+            self._indexes[axis] = self._build_index(axis) if self._table.num_rows else {}
+        values, positions = self._indexes[axis].get(key, (_NO_ROWS, _NO_ROWS))
+        return positions, int(values.searchsorted(centre))
 
     def _build_index(self, axis: Axis) -> dict[Key, tuple[Any, Any]]:
         """Returns for each key its sorted values, and the positions of their rows."""
@@ -81,14 +94,26 @@ def read_nearby(
     columns: Sequence[str],
     windows: Iterable[Window],
     where: pc.Expression | None = None,
-) -> NearbyRows:
-    """Reads the rows of the windows. Each task sends only the nearest rows of its share."""
-    distinct = set(windows)
-    if not distinct:
-        return NearbyRows([])
-    keep = partial(_keep_nearest, distinct)
-    shares = rows.aggregate(keep, table, columns, _build_filter(distinct), where)
-    return NearbyRows(keep(piece for share in shares for piece in share))
+) -> tuple[NearbyRows, list[str]]:
+    """Returns the rows of the windows, and the runs that had to be read for them.
+
+    Each task sends only the nearest rows of its share. The nights of an incremental audit are read from the newest one
+    backwards, until every window is full. So the timeline of a recent finding does not cost a pass over the history.
+    """
+    distinct = wanted = set(windows)
+    pieces: list[pa.Table] = []
+    nearby, run_ids = NearbyRows(pieces), []
+    for run_id in rows.history.list_nights():
+        if not wanted:
+            break
+        shares = rows.select_nights([run_id]).aggregate(
+            partial(_keep_nearest, wanted), table, columns, _build_filter(wanted), where
+        )
+        pieces = _keep_nearest(distinct, chain(chain.from_iterable(shares), pieces))
+        nearby = NearbyRows(pieces)
+        wanted = set(filter(nearby.needs_earlier_rows, wanted))
+        run_ids.append(run_id)
+    return nearby, run_ids
 
 
 def _build_filter(windows: Collection[Window]) -> dict[str, set[Any]]:

@@ -49,11 +49,13 @@ _COLUMNS = {
         "transactional_id", "producer_id", "producer_epoch", "coordinator_partition", "offset",
         "append_ms", "state", "cause",
     ),
+    silver.TRANSACTION: ("transactional_id", "prepare_offset", "cause"),
     silver.COMMITTED_OFFSET: (
         "group_id", "topic", "partition", "offsets_partition", "record_offset", "committed_offset",
         "append_ms", "outcome", "producer_id",
     ),
 }  # fmt: skip
+_COUNTED = (silver.PARTITION_TXN, silver.COORDINATOR_STEP, silver.COMMITTED_OFFSET)
 _SERVICE_CODES = (application_offsets.CODE, declared_application.CODE)
 _WRITER = ("replica_id", "producer_id")
 _GROUP_PARTITION = ("group_id", "topic", "partition")
@@ -131,6 +133,7 @@ class TimelineRows:
 
     def __init__(self, output: str, run_id: str, findings: Sequence[Finding | Coordinates]) -> None:
         self._rows = HistoryRows(output, run_id)
+        self._read_nights: dict[Table, set[str]] = defaultdict(lambda: {run_id})
         columns = ("replica_id", "topic", "partition", "broker_id", "is_replayed")
         replicas = stored.read_rows(silver.REPLICA, output, run_id, columns).to_pylist()
         self.replicas = {row["replica_id"]: row for row in replicas}
@@ -155,37 +158,45 @@ class TimelineRows:
         With transaction version 2, only later records show that an abort may have been a fence.
         """
         list_steps = self._read(silver.COORDINATOR_STEP, _locate_steps)
-        steps = (row for subject in self.subjects for row in list_steps(subject))
-        fences = self._count(
-            silver.TRANSACTION,
-            "transactional_id",
-            "prepare_offset",
-            cause=["fence"],
-            prepare_offset={row["offset"] for row in steps if row["cause"] == "client_abort"},
+        list_aborted = self._read(
+            silver.TRANSACTION, lambda subject: _locate_aborts(list_steps(subject))
         )
+        fences = {
+            (row["transactional_id"], row["prepare_offset"])
+            for subject in self.subjects
+            for row in list_aborted(subject)
+            if row["cause"] == "fence"
+        }
         return lambda subject: [
             row | {"cause": "fence, or an abort just before a restart"}
-            if row["cause"] == "client_abort" and fences[row["transactional_id"], row["offset"]]
+            if row["cause"] == "client_abort" and (row["transactional_id"], row["offset"]) in fences
             else row
             for row in list_steps(subject)
         ]
 
     def count_events(self) -> Iterator[int]:
-        """Yields for each subject how many events the tables hold of its producers, ids and group, near or far."""
+        """Yields for each subject how many events the tables hold of its producers, ids and group, near or far.
+
+        Nights that no timeline has needed are not counted; see `has_unread_nights`.
+        """
+
+        def count(table: Table, /, *keys: str, **only: Any) -> Counter[Any]:
+            return count_rows(self._select_read_nights(table), table, keys, only=only)
+
         producer_ids = {id_ for subject in self.subjects for id_ in subject.producer_ids}
         ids = {id_ for subject in self.subjects for id_ in subject.transactional_ids}
-        count_commits = partial(self._count, silver.COMMITTED_OFFSET)
+        count_commits = partial(count, silver.COMMITTED_OFFSET)
         by_producer = count_commits("producer_id", producer_id=producer_ids)
         if producer_ids:
             columns = ("producer_id", "topic", "batch_count", "marker_ms")
-            for counts in self._rows.aggregate(
+            for counts in self._select_read_nights(silver.PARTITION_TXN).aggregate(
                 _count_partition_events,
                 silver.PARTITION_TXN,
                 columns,
                 {"producer_id": producer_ids},
             ):
                 by_producer.update(counts)
-        by_id = self._count(silver.COORDINATOR_STEP, "transactional_id", transactional_id=ids)
+        by_id = count(silver.COORDINATOR_STEP, "transactional_id", transactional_id=ids)
         by_group = count_commits(*_GROUP_PARTITION, group_id=self._group_ids)
         by_both = count_commits(
             "producer_id", *_GROUP_PARTITION, group_id=self._group_ids, producer_id=producer_ids
@@ -197,6 +208,14 @@ class TimelineRows:
                 + sum(by_producer[id_] - by_both[id_, *key] for id_ in subject.producer_ids)
                 + sum(by_id[id_] for id_ in subject.transactional_ids)
             )
+
+    def has_unread_nights(self) -> bool:
+        """Whether `count_events` leaves out some older nights."""
+        history = self._rows.history
+        return any(history.list_logs(table).keys() - self._read_nights[table] for table in _COUNTED)
+
+    def _select_read_nights(self, table: Table) -> HistoryRows:
+        return self._rows.select_nights(self._read_nights[table])
 
     def may_lack_events(self, subject: Subject, times_ms: Iterable[int]) -> bool:
         """Whether expired runs may have stored events near a subject, or near the times of its other events."""
@@ -288,7 +307,8 @@ class TimelineRows:
         where: pc.Expression | None = None,
     ) -> Callable[[Subject], list[Row]]:
         windows = (window for subject in self.subjects for window in locate(subject))
-        rows = read_nearby(self._rows, table, _COLUMNS[table], windows, where)
+        rows, run_ids = read_nearby(self._rows, table, _COLUMNS[table], windows, where)
+        self._read_nights[table].update(run_ids)
         return lambda subject: rows.list_rows(locate(subject))
 
 
@@ -315,7 +335,9 @@ def _locate_partition_txns(subject: Subject) -> Iterator[Window]:
     yield from _locate_offset(subject, "first_offset")
     yield from _locate_offset(subject, "marker_offset")
     ended = Axis(("producer_id",), "marker_ms", _MAX_PARTITION_TXNS)
-    still_open = Axis(("producer_id", "is_open"), "first_offset", _MAX_PARTITION_TXNS)
+    still_open = Axis(
+        ("producer_id", "is_open"), "first_offset", _MAX_PARTITION_TXNS, spans_nights=False
+    )
     for producer_id in subject.producer_ids:
         yield Window(still_open, (producer_id, True), _NEWEST)
         for time_ms in (subject.focus.first_timestamp_ms, subject.focus.last_timestamp_ms):
@@ -329,6 +351,14 @@ def _locate_steps(subject: Subject) -> Iterator[Window]:
             yield Window(Axis(("transactional_id",), "append_ms"), (id_,), time_ms)
         if place := subject.coordinator_place:
             yield Window(Axis(("transactional_id",), "offset"), (id_,), place[1])
+
+
+def _locate_aborts(steps: Iterable[Row]) -> Iterator[Window]:
+    """Yields the windows that end with the transaction of each abort that a client seems to have asked for."""
+    axis = Axis(("transactional_id",), "prepare_offset", reach=1)
+    for row in steps:
+        if row["cause"] == "client_abort":
+            yield Window(axis, (row["transactional_id"],), row["offset"] + 1)
 
 
 def _locate_batches(subject: Subject) -> Iterator[Window]:
