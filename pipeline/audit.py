@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
+from typing import Any
 
 from pyspark.sql import SparkSession
 
+from pipeline.gold.transaction_figures import measure_transactions
 from pipeline.model.version import VERSION
 from pipeline.run.finish import finish_run, stop_early
 from pipeline.run.handover import StepRecord, write_ingest, write_record
@@ -83,8 +85,11 @@ def _replay(run: Run, step: Step) -> None:
     write_replicas(run)
     independent = (replay_offsets, compare_replicas, write_cluster_tables)
     with ThreadPoolExecutor(len(independent)) as pool:
-        others = [pool.submit(stage, run) for stage in independent]
+        others: list[Future[Any]] = [pool.submit(stage, run) for stage in independent]
         replay_coordinators(run)
+        if run.config.stage != "replay":
+            # The detectors and the page need these queries later, and `run.select` keeps their results.
+            others.append(pool.submit(measure_transactions, run.select))
         step.begin_stage("replaying producers and aligning markers")
         replay_producers(run)
         for stage in others:

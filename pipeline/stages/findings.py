@@ -53,11 +53,11 @@ def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
         writing = pool.submit(metrics.write_metrics, run)
         drawing = pool.submit(write_figures, run, pool.map)
         findings = finding_rows.detect(facts, unmet_needs, pool.map, previous)
+        findings += list(lifecycle.find_lasting(facts, previous, findings))
+        find_resolved = partial(lifecycle.find_resolved, facts, unmet_needs)
+        findings = finding_rows.assign_statuses(findings, previous, find_resolved)
         writing.result()
         drawing.result()
-    find_resolved = partial(lifecycle.find_resolved, facts, unmet_needs)
-    findings += list(lifecycle.find_lasting(facts, previous, findings))
-    findings = finding_rows.assign_statuses(findings, previous, find_resolved)
 
     begin_stage("writing findings")
     if config.cluster.bootstrap_server and not config.redact:
