@@ -25,7 +25,7 @@ from pipeline.storage.nights import list_excluding_flags
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.nights.series_copies import cut_log, write_copy
-from tests.nights.series_lives import LIFE_MS, BusyCluster, run_steadily
+from tests.nights.series_lives import LIFE_MS, BusyCluster, Fault, run_steadily
 from tests.nights.series_replays import Replayed
 from tests.property.broker_model import PARTITIONS, START_MS
 
@@ -38,6 +38,15 @@ NIGHT_COUNT, SEGMENT_MS = 5, 40_000
 SETTINGS = {"marker_grace_ms": 2_000, "transaction_state_partitions": PARTITIONS}
 HANGS = (*UNLISTED, "prepare_stuck", "past_deadline", "owner_not_copied_late")
 WRONG_MARKERS = ("torn", "wrong_outcome", "wrong_epoch", "early_completion", "unexpected")
+CAUSES = {("late", "zombie"), ("late", "outside"), ("late", "outcome"), ("lost", "outcome")}
+"""The planted faults that cause other alarms than those about markers."""
+MARKER_DELAYS_MS = {
+    ("wrong", "wrong_outcome"): 2_000,
+    ("lost", "torn"): LIFE_MS,
+    ("again", "torn"): 42_000,
+    ("again", "unexpected"): 42_000,
+}
+"""For a planted fault and the class that it causes, how long after the decision the faulty marker may follow."""
 TXN_COLUMNS = (
     *(
         "topic",
@@ -47,7 +56,7 @@ TXN_COLUMNS = (
         "marker_offset",
         "last_irregular_offset",
     ),
-    *("alignment", "judgement", "outside", "zombie", "outcome_basis"),
+    *("marker_ms", "alignment", "judgement", "outside", "zombie", "outcome_basis"),
 )
 EXPECTED_COLUMNS = (
     "status",
@@ -68,7 +77,11 @@ KEYS = {
 
 
 class Alarm(NamedTuple):
-    """A row from which a detector makes a finding."""
+    """A row from which a detector makes a finding.
+
+    Attributes:
+        time_ms: The time of a faulty marker, or of the decision that lacks its marker.
+    """
 
     kind: str
     topic: str
@@ -76,7 +89,7 @@ class Alarm(NamedTuple):
     offset: int
     label: str | None = None
     producer_id: int | None = None
-    prepare_ms: int | None = None
+    time_ms: int | None = None
 
 
 @pytest.fixture(autouse=True)
@@ -96,7 +109,8 @@ def _find_alarms(tables: Replayed) -> Iterator[Alarm]:
         log, first = (row["topic"], row["partition"]), row["first_offset"]
         found = [(name, first, row[name]) for name in ("outside", "zombie") if row[name]]
         if row["alignment"] in WRONG_MARKERS:
-            found.append(("marker", row["marker_offset"], row["alignment"]))
+            marker = row["marker_offset"], row["alignment"], row["producer_id"], row["marker_ms"]
+            yield Alarm("marker", *log, *marker)
         if row["judgement"] in HANGS:
             found.append(("hang", first, None))
             outcome = row["outcome_basis"] and Basis(row["outcome_basis"]).outcome
@@ -156,7 +170,24 @@ def replay(root: Path, logs, settings, *, segment_ms=SEGMENT_MS, **night_of) -> 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_growing_logs_give_the_rows_of_one_pass(seed, tmp_path):
-    model, tonight = BusyCluster(seed, 0.1 * bool(seed % 4)).live(), None
+    check_growing_logs(seed, tmp_path)
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(7, id="the marker after a missing one is torn"),
+        pytest.param(98, id="later markers decide an ambiguous one"),
+        pytest.param(5, id="a marker that was not checked turns out to be wrong"),
+    ],
+)
+def test_a_later_night_decides_about_an_earlier_marker(seed, tmp_path):
+    """These clusters use transaction version 0. Their clocks are not stepped, so a night may miss nothing."""
+    check_growing_logs(seed, tmp_path, moving=False)
+
+
+def check_growing_logs(seed: int, tmp_path: Path, **kind) -> None:
+    model, tonight = BusyCluster(seed, 0.1 * bool(seed % 4), **kind).live(), None
     for number, (logs, settings) in enumerate(cut_nights(model, random.Random(seed))):
         root = tmp_path / str(number)
         tonight = replay(root, logs, settings, previous=tonight)
@@ -171,13 +202,16 @@ def test_growing_logs_give_the_rows_of_one_pass(seed, tmp_path):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_removed_history_causes_no_false_alarm_and_no_miss(seed, tmp_path, request):
+def test_removed_history_causes_no_false_alarm_and_no_miss(seed, tmp_path):
+    check_removed_history(seed, tmp_path)
+
+
+def test_a_wrong_marker_stays_after_the_cleaner_has_passed_it(tmp_path):
+    check_removed_history(31, tmp_path)
+
+
+def check_removed_history(seed: int, tmp_path: Path) -> None:
     """Retention and the cleaner may overtake the audit, and a partition may be missing from one copy."""
-    if seed == 31:
-        # This is a known fault of `settled.select_rows`, which keeps no marker below the cleaner's offset.
-        # docs/incremental.md lists it. The mark is strict, so a fix has to remove it.
-        reason = "the state drops a wrong marker that the cleaner has passed, but has not removed"
-        request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
     rng, segment_ms = random.Random(f"removal {seed}"), 15_000
     model, tonight = BusyCluster(seed + 10_000, 0.1 * bool(seed % 4)).live(), None
     ages_ms = {name: rng.choice([1_000, 45_000, 70_000, LIFE_MS]) for name in model.partitions}
@@ -248,9 +282,24 @@ def is_planted(alarm: Alarm, model: BusyCluster) -> bool:
     name = alarm.topic, alarm.partition
     faults = [row for row in model.faults if row.name == name]
     faults = [row for row in faults if row.producer_id in (alarm.producer_id, None)]
+    if model.version == 2:
+        # This fault may copy a marker of an older epoch, which a full audit takes for a retry.
+        faults = [
+            row for row in faults if (row.kind, alarm.label) == ("unexpected_commit", "unexpected")
+        ]
+    return alarm.kind != "hang" and any(explains(row, alarm) for row in faults)
+
+
+def explains(fault: Fault, alarm: Alarm) -> bool:
+    """Whether a fault of the same producer and partition is of the right kind, and at the right time."""
+    if fault.prepare_ms is None:  # The faults of `model_faults` have no time.
+        return True
     if alarm.kind == "missing":
-        faults = [row for row in faults if row.prepare_ms in (alarm.prepare_ms, None)]
-    return model.version < 2 and alarm.kind != "hang" and bool(faults)
+        return fault.prepare_ms == alarm.time_ms
+    if alarm.kind != "marker":
+        return (fault.kind, alarm.kind) in CAUSES
+    latest_ms = MARKER_DELAYS_MS.get((fault.kind, alarm.label))
+    return latest_ms is not None and -2_000 <= alarm.time_ms - fault.prepare_ms <= latest_ms
 
 
 @pytest.mark.parametrize("version", [0, 2])

@@ -29,6 +29,8 @@ _OWN_NEIGHBOURS = 2
 """The rules about markers that end the wrong records look at so many transactions of the same producer."""
 _VOTERS = 16
 """Before version 2, markers are matched by time. So many aligned pairs on each side show the clocks of a group."""
+_PROVEN_BY_MARKER = ("wrong_outcome", "wrong_epoch")
+"""These faults need no other batch of the partition, so a full audit finds them in a compacted part too."""
 _JUDGEMENTS = ("judgement", "outside", "zombie", "reason_code")
 
 
@@ -67,7 +69,9 @@ def select_rows(
     # The last row of a producer tells its next marker from a repeat, and keeps its sequence in the state.
     is_last = np.append(producer_ids[1:] != producer_ids[:-1], True)[: len(txns)]
     is_young = to_longs(txns["marker_ms"], NEVER) >= night.as_of_ms - MAX_AGE_MS
-    is_kept = is_last & (is_in_history | (is_young & (ends >= log.log_start_offset)))
+    # The cleaner leaves some batches where they are, and a night does not see when it removes them.
+    may_be_in_log = is_in_history | (is_young & (ends >= log.log_start_offset))
+    is_kept = is_last & may_be_in_log
     if (partition := judged.partition) is None:
         nothing = np.zeros(0, np.bool_)
         is_provisional |= is_kept & ~is_closed
@@ -76,7 +80,9 @@ def select_rows(
     recent_ms = night.horizon_ms - partition.tolerances.patience_ms
     groups = _number_groups(judged, partition)
     is_unusual = _find_unusual_txns(txns, judged, partition, night)
-    is_unusual = is_open | (is_unusual & is_in_history & standing.is_txn_due)
+    is_wrong = np.isin(judged.txn_columns["alignment"], _PROVEN_BY_MARKER)
+    is_unusual &= np.where(is_wrong, may_be_in_log, is_in_history)
+    is_unusual = is_open | (is_unusual & standing.is_txn_due)
     is_lacking = _find_lacking_markers(partition, producer_ids[is_open]) & standing.is_expected_due
     is_lacking &= ~_find_overtaken(partition, groups, is_unusual, recent_ms)
     is_unflushed = (partition.txns.marker_type == ABORT) & (ends >= log.flushed_offset)
