@@ -249,8 +249,12 @@ def _describe_writer(
                 "IDLE", f"The coordinator knows {name}, but its log holds no transaction of it."
             )
         return
-    label = "Last" if open_lines else name_outcome(last[0], "outcome")
-    yield from _answer_ended(copy, last[0], label, "The last ended transaction")
+    lead = "The last ended transaction"
+    if open_lines:
+        yield Fact("Last", f"{lead} of {_describe_ended(copy, last[0])}")
+        yield from explain_decision(last[0], "the last ended transaction, not the open one,")
+    else:
+        yield from _answer_ended(copy, last[0], name_outcome(last[0], "outcome"), lead)
     counts = copy.count_values(silver.TRANSACTION, "outcome", is_ended=[True], **only)
     scope = " in the kept nights" if _is_history_cut(copy, only) else ""
     yield Fact(
@@ -295,7 +299,7 @@ def _describe_ended(copy: CopyTables, transaction: Row) -> str:
         f"{format_at(transaction['prepare_ms'] or transaction['complete_ms'])}."
     )
     if not rows:
-        return f"{text} None of its records was found in the partitions that were read."
+        return f"{text} The partitions that were read have no record of that transaction."
     records = format_count(sum(row["record_count"] for row in rows), "record")
     text += f" It has {records} within {join_some(sorted(map(name_offsets, rows)))}."
     if torn := [row for row in rows if row["marker_type"] not in (None, transaction["outcome"])]:

@@ -15,6 +15,7 @@ from schemas import silver
 from schemas.codes import TXN_TOPIC, ControlType
 
 OUTCOMES = {ControlType.ABORT: "aborted", ControlType.COMMIT: "committed"}
+_SUBJECT = "the transaction"
 _BY_COORDINATOR = frozenset({"client", "timeout", "fence"})
 _WITHOUT_DECISION = {
     "not_copied": f"Its partition of {TXN_TOPIC} is not in the copy.",
@@ -93,16 +94,18 @@ def _list_fitting(transaction: Row) -> frozenset[str]:
     return frozenset({name}) if name in _BY_COORDINATOR else _BY_COORDINATOR
 
 
-def _weigh_abort(fitting: frozenset[str], timeout_ms: int | None = None) -> Explanation:
+def _weigh_abort(
+    fitting: frozenset[str], timeout_ms: int | None = None, subject: str = _SUBJECT
+) -> Explanation:
     timeout = "its timeout" if timeout_ms is None else f"its timeout of {format_span(timeout_ms)}"
-    return weigh("the transaction was aborted", _ABORT_CAUSES, _Abort(fitting), timeout=timeout)
+    return weigh(f"{subject} was aborted", _ABORT_CAUSES, _Abort(fitting), timeout=timeout)
 
 
-def explain_decision(transaction: Row) -> list[Explanation]:
+def explain_decision(transaction: Row, subject: str = _SUBJECT) -> list[Explanation]:
     """Explains why the coordinator aborted a transaction. A commit needs no explanation."""
     if transaction["outcome"] != ControlType.ABORT:
         return []
-    return [_weigh_abort(_list_fitting(transaction), transaction["txn_timeout_ms"])]
+    return [_weigh_abort(_list_fitting(transaction), transaction["txn_timeout_ms"], subject)]
 
 
 def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:

@@ -86,7 +86,7 @@ def _advise(records: str, readers: str) -> Advice:
         "way to the broker.",
         Step(
             "If an old instance of the application is still running, stop it. Instances that are meant to run at "
-            "the same time need different transactional ids."
+            "the same time need different transactional ids. Each instance must keep its id when it restarts."
         ),
         Step(
             "If a consumer has received these records, check whether the application meant to write them. If it did "

@@ -15,6 +15,8 @@ from pipeline.report.words import Row
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import CURRENT, SEVERITIES
 
+_UNITS = {"without_plus_one": "repeated record"}
+"""The classes whose title does not say what happened to the records."""
 _SEEN_BEFORE = "seen before"
 
 
@@ -132,7 +134,7 @@ def format_state(finding: Finding) -> str:
 
 def list_affected(finding: Finding) -> list[str]:
     """Returns how many records a finding affects, if it affects any. In a store, these are keys."""
-    unit = "key" if finding.code == streams_state.CODE else "record"
+    unit = "key" if finding.code == streams_state.CODE else _UNITS.get(finding.label, "record")
     return [format_count(finding.record_count, unit)] if finding.record_count else []
 
 

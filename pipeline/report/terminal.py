@@ -85,7 +85,8 @@ def render(
     headline, failing = run_text.describe_verdict(summary), summary["gate"]["failing"]
     if 0 < failing < len(faults) and not summary.get("shown"):
         rest = format_count(len(current) - failing, "other finding does", "other findings do")
-        headline += f" {rest} not fail the run."
+        lead = "Including these, " if summary["gate"].get("excused") else ""
+        headline += f" {lead}{rest} not fail the run."
     if selection := run_text.describe_selection(summary):
         headline += f" The verdict covers only {selection}."
     print_line(target, f"{verdict}: {headline}", style)

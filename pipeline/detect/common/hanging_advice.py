@@ -237,7 +237,8 @@ class Hang:
             yield Instruction(
                 Stage.COST,
                 f"If {self._owner} commits another transaction in {self._partition}, that also commits these "
-                f"{self._records}. If you cannot abort before that happens, stop the application.",
+                f"{self._records}. If you cannot abort before that happens, stop the application. Start it again "
+                "when the hang has ended.",
             )
         yield from self._check_and_abort("If the check allows it, abort the transaction")
 

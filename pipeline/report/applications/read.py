@@ -195,9 +195,9 @@ class _Context:
             finding.label == "without_plus_one" and finding.record_count for finding in findings
         ):
             yield (
-                "If the committed offsets are one too low, the input count leaves out two things. One is the "
-                "duplicates, which the finding counts. The other is the last processed record of each partition, "
-                "because the group has not committed past it."
+                "If the committed offsets are one too low, the group has processed more records than the input count "
+                "shows. To get that number, add the repeated records of the finding, and one record for each "
+                "partition. That is the last processed record, which the group has not committed past."
             )
 
     def _choose_caveat(self, name: str) -> str:
