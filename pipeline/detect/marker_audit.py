@@ -445,6 +445,7 @@ DETECTOR = Detector(
         label="missing",
     ),
     list_doubts=_list_untimed,
+    more_exact={"wrong_outcome": "torn"},
     cause_rank=3,
     caused_by=Cause("hanging_transaction", _lacks_marker),
     offset_elsewhere=("missing",),

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import reduce
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from pipeline.coverage import certainty_limits
@@ -282,7 +283,7 @@ def assign_statuses(
         find_resolved: Given those that this run does not report, gives the ids of the resolved ones.
     """
     previous_ids = {finding.finding_id for finding in previous}
-    findings = _keep_earlier_descriptions(findings, previous)
+    findings = _keep_earlier_descriptions(_keep_exact_classes(findings, previous), previous)
     current_ids = {finding.finding_id for finding in findings}
     result = [
         replace(finding, status="open" if finding.finding_id in previous_ids else "new")
@@ -297,6 +298,18 @@ def assign_statuses(
             for finding in absent
         ]
     return sort_by_severity(result)
+
+
+def _keep_exact_classes(findings: list[Finding], previous: list[Finding]) -> list[Finding]:
+    """Puts an earlier finding in the place of a new one that knows less; see `Detector.more_exact`."""
+    get_place = attrgetter("code", "topic", "partition", "first_offset", "producer_id")
+    earlier = {(get_place(finding), finding.label): finding for finding in previous}
+    return [
+        earlier.get((get_place(finding), label), finding)
+        if (label := get_detector(finding.code).more_exact.get(finding.label))
+        else finding
+        for finding in findings
+    ]
 
 
 def _keep_earlier_descriptions(findings: list[Finding], previous: list[Finding]) -> list[Finding]:

@@ -86,6 +86,8 @@ class Detector(NamedTuple):
         not_in_id: Fields that may change from run to run while the fault stays the same.
         get_fault_key: Gives equal keys to findings, also of other detectors, that describe the same fault in different
             ways, and None to all others. The description of the first run that found the fault is kept.
+        more_exact: For some classes, the class that the same place gets if more is known. An earlier finding of
+            that class is kept when its evidence has left the logs.
         cause_rank: Of several findings about the same bytes, the one with the lowest rank is the cause.
         caused_by: Which finding about other bytes can be the cause of one of its findings.
         offset_elsewhere: Classes whose `first_offset` is an offset of `__transaction_state`, not of their partition.
@@ -118,6 +120,7 @@ class Detector(NamedTuple):
     ending: Ending | None = None
     not_in_id: tuple[str, ...] = ()
     get_fault_key: Callable[[Finding], Hashable | None] = lambda finding: None
+    more_exact: Mapping[str, str] = MappingProxyType({})
     cause_rank: int = 100
     caused_by: Cause | None = None
     offset_elsewhere: tuple[str, ...] = ()

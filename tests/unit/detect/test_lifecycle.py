@@ -63,3 +63,18 @@ def test_what_is_found_again_is_open():
         "again": "open",
         "fresh": "new",
     }
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "offset", "statuses"),
+    [
+        ("torn", "wrong_outcome", 5, {"torn": "open"}),
+        ("torn", "wrong_outcome", 6, {"torn": "not_seen", "wrong_outcome": "new"}),
+        ("wrong_outcome", "torn", 5, {"wrong_outcome": "not_seen", "torn": "new"}),
+    ],
+)
+def test_a_transaction_stays_torn_when_its_other_markers_are_gone(before, now, offset, statuses):
+    earlier = make_finding(before, "marker_audit", **{"class": before})
+    later = make_finding(now, "marker_audit", first_offset=offset, **{"class": now})
+    findings = assign_statuses([later], [earlier], lambda _: ())
+    assert {finding.label: finding.status for finding in findings} == statuses
