@@ -42,6 +42,7 @@ CAUSES = {("late", "zombie"), ("late", "outside"), ("late", "outcome"), ("lost",
 """The planted faults that cause other alarms than those about markers."""
 MARKER_DELAYS_MS = {
     ("wrong", "wrong_outcome"): 2_000,
+    ("wrong", "torn"): 2_000,
     ("lost", "torn"): LIFE_MS,
     ("again", "torn"): 42_000,
     ("again", "unexpected"): 42_000,
@@ -272,9 +273,15 @@ def compare(
 
 
 def list_unchecked(tables: Replayed) -> set[tuple[str, int]]:
-    """Returns the partitions with markers that an audit reports as not checked."""
-    rows = tables["partition_txn"].select(["alignment", "topic", "partition"]).to_pydict()
-    return {row[1:] for row in zip(*rows.values()) if row[0] in UNJUDGED_ALIGNMENTS}
+    """Returns the partitions with markers that a night, or one before it, has reported as not checked."""
+    return {
+        row[1:]
+        for run in (*tables.earlier, tables)
+        for row in zip(
+            *run["partition_txn"].select(["alignment", "topic", "partition"]).to_pydict().values()
+        )
+        if row[0] in UNJUDGED_ALIGNMENTS
+    }
 
 
 def is_planted(alarm: Alarm, model: BusyCluster) -> bool:
