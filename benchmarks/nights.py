@@ -167,7 +167,7 @@ def main() -> None:
         "--first", type=float, default=1 / 1.32, help="the share of CLUSTER in the first night"
     )
     parser.add_argument(
-        "--timed", type=int, default=3, help="nights at each end; those between share one session"
+        "--timed", type=int, default=5, help="nights at each end; those between share one session"
     )
     args = parser.parse_args()
     if args.folder.exists():

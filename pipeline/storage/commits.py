@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple, TypeVar, cast
 from urllib.parse import unquote
 
 import pyarrow as pa
@@ -28,6 +28,8 @@ from pipeline.storage import delta_environment, store
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import KIND, RUN, File, with_run
 from schemas.table import Table
+
+Content = TypeVar("Content")
 
 LOG = "_delta_log"
 _ALL_STATISTICS = {INDEXED_COLUMNS: "-1"}
@@ -60,6 +62,7 @@ class DataFile(NamedTuple):
 
 _lock = threading.RLock()
 _listings: dict[str, list[DataFile] | None] | None = None
+_contents: dict[tuple[str, ...], Any] = {}
 
 
 @contextmanager
@@ -74,6 +77,18 @@ def remember_listings() -> Iterator[None]:
         yield
     finally:
         _listings = None
+        _contents.clear()
+
+
+def remember_content(
+    files: Sequence[DataFile], read: Callable[[Sequence[DataFile]], Content]
+) -> Content:
+    """Inside `remember_listings`, the same files are read only once. They must be small, and always read alike."""
+    if _listings is None or not files:
+        return read(files)
+    if (key := tuple(file.address for file in files)) not in _contents:
+        _contents[key] = read(files)
+    return cast(Content, _contents[key])
 
 
 def is_table(folder: str) -> bool:

@@ -57,7 +57,7 @@ class EarlierLog(NamedTuple):
 
 def read_progress(output: str, run_id: str) -> dict[TopicPartition, Progress]:
     """Returns the progress of each partition. It is empty unless the run was incremental."""
-    rows = stored.read_rows(nights.PROGRESS, output, run_id).to_pylist()
+    rows = stored.read_small_table(nights.PROGRESS, output, run_id)
     return {(row["topic"], row["partition"]): Progress(**row) for row in rows}
 
 

@@ -83,9 +83,18 @@ def list_runs(table: Table, output: str) -> set[str]:
 
 def read_completed_runs(output: str) -> list[dict[str, Any]]:
     """Rows of `gold.run` of completed runs, oldest first."""
-    pieces = Search(_build_schema(gold.RUN), gold.RUN.names).read(list_files(gold.RUN, output))
-    runs = [row for piece in pieces for row in piece.to_pylist() if row["is_completed"]]
+    runs = [row for row in read_small_table(gold.RUN, output) if row["is_completed"]]
     return sorted(runs, key=lambda row: int(row["sequence"]))
+
+
+def read_small_table(table: Table, output: str, run_id: str | None = None) -> list[dict[str, Any]]:
+    """Returns the rows of one run or of all, for a table that a command needs many times."""
+
+    def read(files: Sequence[DataFile]) -> list[pa.Table]:
+        return list(Search(_build_schema(table), table.names).read(files))
+
+    pieces = commits.remember_content(list_files(table, output, run_id), read)
+    return [row for piece in pieces for row in piece.to_pylist()]
 
 
 def get_physical_table(table: Table) -> Table:

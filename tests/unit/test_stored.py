@@ -8,8 +8,11 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import pytest
 
+from pipeline.storage import commits, stored
 from pipeline.storage.commits import DataFile
+from pipeline.storage.nights import Progress, read_progress
 from pipeline.storage.search import PIECE_ROWS, Search
+from schemas import nights
 
 GROUP_ROWS = PIECE_ROWS + 1_000
 
@@ -80,3 +83,13 @@ def test_statistics_rule_out_row_groups(tmp_path, monkeypatch, causes, read_grou
     search = Search(rows.schema, ["cause"], {"cause": causes})
     pieces = search.read([DataFile(str(tmp_path / "a"), {}, None, len(rows))])
     assert (sum(map(len, pieces)), groups) == (count, read_groups)
+
+
+def test_a_remembered_table_is_read_again_after_a_commit(tmp_path):
+    def write_and_read(end_offset):
+        row = Progress("orders", 0, None, 1, None, None, 0, end_offset, None, 0, 0, None)
+        stored.replace_rows([row], nights.PROGRESS, str(tmp_path), "r")
+        return [read_progress(str(tmp_path), "r")["orders", 0].end_offset for _ in range(2)]
+
+    with commits.remember_listings():
+        assert (write_and_read(5), write_and_read(9)) == ([5, 5], [9, 9])
