@@ -24,22 +24,20 @@ def read_sidecar_rows(task: Task) -> Iterator[pa.RecordBatch]:
     data = None
     try:
         data = read_bounded(task.path)
-        entries = _decode_entries(task.kind, data)
+        entries = _decode_entries(task, data)
     except (WireError, OSError) as error:
         cause = None if data is None else find_cause_in_sidecar(data)
         reason, detail = (ALTERED, cause) if cause else describe_error(error)
         row = build_unreadable_row(task.name, f"sidecar_{reason}", detail, is_tail=True)
         yield build_detail_batch(task, "unreadable", [row])
         return
-    if task.kind == "txnindex" and task.stored_offset:
-        entries = [entry for entry in entries if entry.last_offset >= task.stored_offset]
     if entries:
         yield build_sidecar_batch(task, entries)
 
 
-def _decode_entries(kind: str, data: bytes) -> Entries:
-    if kind == "txnindex":
-        aborted, trailing_bytes = txn_index.read(data)
+def _decode_entries(task: Task, data: bytes) -> Entries:
+    if task.kind == "txnindex":
+        aborted, trailing_bytes = txn_index.read(data, task.stored_offset)
         if trailing_bytes and find_cause_in_sidecar(data) is not None:
             raise WireError("more bytes than entries")
         return aborted

@@ -5,14 +5,11 @@ Source: `AbortedTxn`, `TransactionIndex`.
 
 from __future__ import annotations
 
-import struct
-from itertools import takewhile
 from typing import NamedTuple
 
-from pipeline.wire.errors import WireError
+import numpy as np
 
-_ENTRY = struct.Struct(">hqqqq")
-ENTRY_BYTES = _ENTRY.size
+from pipeline.wire.errors import WireError
 
 
 class AbortedTxn(NamedTuple):
@@ -25,21 +22,25 @@ class AbortedTxn(NamedTuple):
     last_stable_offset: int
 
 
-def read(data: bytes) -> tuple[list[AbortedTxn], int]:
-    """Returns all whole entries and the number of bytes after them.
+_ENTRY = np.dtype(list(zip(AbortedTxn._fields, (">i2", ">i8", ">i8", ">i8", ">i8"), strict=True)))
+ENTRY_BYTES = _ENTRY.itemsize
+
+
+def read(data: bytes, from_offset: int = 0) -> tuple[list[AbortedTxn], int]:
+    """Returns the whole entries whose marker is at or after an offset, and the number of bytes after all entries.
 
     Reading stops at an entry that consists of zeros, because no broker writes such an entry.
 
     Raises:
         WireError: An entry has an unknown version.
     """
-    entries: list[AbortedTxn] = []
-    whole_entries = memoryview(data)[: len(data) - len(data) % ENTRY_BYTES]
-    for entry in map(AbortedTxn._make, takewhile(any, _ENTRY.iter_unpack(whole_entries))):
-        if entry.version != 0:
-            raise WireError(
-                f"an entry of the transaction index has the unknown version {entry.version}",
-                "bad_version",
-            )
-        entries.append(entry)
-    return entries, len(data) - len(entries) * ENTRY_BYTES
+    entries = np.frombuffer(data, _ENTRY, len(data) // ENTRY_BYTES)
+    if len(zeros := np.flatnonzero(entries == np.zeros((), _ENTRY))):
+        entries = entries[: zeros[0]]
+    if len(versions := entries["version"][entries["version"] != 0]):
+        raise WireError(
+            f"an entry of the transaction index has the unknown version {versions[0]}",
+            "bad_version",
+        )
+    wanted = entries[entries["last_offset"] >= from_offset] if from_offset else entries
+    return list(map(AbortedTxn._make, wanted.tolist())), len(data) - entries.nbytes
