@@ -86,7 +86,8 @@ def _advise(records: str, readers: str) -> Advice:
         "way to the broker.",
         Step(
             "If an old instance of the application is still running, stop it. Instances that are meant to run at "
-            "the same time need different transactional ids. Each instance must keep its id when it restarts."
+            "the same time need different transactional ids. A restarted instance fences the old one only if it uses "
+            "the same id."
         ),
         Step(
             "If a consumer has received these records, check whether the application meant to write them. If it did "

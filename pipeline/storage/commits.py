@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import NamedTuple
 from urllib.parse import unquote
 
 import pyarrow as pa
@@ -28,8 +28,6 @@ from pipeline.storage import delta_environment, store
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import KIND, RUN, File, with_run
 from schemas.table import Table
-
-Content = TypeVar("Content")
 
 LOG = "_delta_log"
 _ALL_STATISTICS = {INDEXED_COLUMNS: "-1"}
@@ -62,7 +60,7 @@ class DataFile(NamedTuple):
 
 _lock = threading.RLock()
 _listings: dict[str, list[DataFile] | None] | None = None
-_contents: dict[tuple[str, ...], Any] = {}
+_contents: dict[tuple[str, ...], list[pa.Table]] = {}
 
 
 @contextmanager
@@ -81,14 +79,17 @@ def remember_listings() -> Iterator[None]:
 
 
 def remember_content(
-    files: Sequence[DataFile], read: Callable[[Sequence[DataFile]], Content]
-) -> Content:
-    """Inside `remember_listings`, the same files are read only once. They must be small, and always read alike."""
+    files: Sequence[DataFile], read: Callable[[Sequence[DataFile]], list[pa.Table]]
+) -> list[pa.Table]:
+    """Inside `remember_listings`, the same files are read only once.
+
+    Their rows stay in memory, and every caller must ask for the same columns.
+    """
     if _listings is None or not files:
         return read(files)
     if (key := tuple(file.address for file in files)) not in _contents:
         _contents[key] = read(files)
-    return cast(Content, _contents[key])
+    return _contents[key]
 
 
 def is_table(folder: str) -> bool:
