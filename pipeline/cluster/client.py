@@ -28,6 +28,7 @@ from pipeline.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
     ActiveProducer,
+    Configs,
     EpochOffset,
     Fetched,
     LoginFailed,
@@ -63,6 +64,8 @@ _VERSIONS = {
 """Every request that is sent after ApiVersions, with its oldest and newest usable version."""
 _CONSUMER, _ANY_REPLICA = -1, -2
 _TOPIC_CONFIG, _BROKER_CONFIG = 2, 4
+_SET_ON_TOPIC = 1
+"""A `config_source`. Lower values mean that it is unknown (Kafka: `DescribeConfigsResponse.ConfigSource`)."""
 _ANY, _ALL_OPERATIONS, _DESCRIBE, _DENY = 1, 2, 8, 2
 _TLS_ALERT = b"\x15\x03"
 _HOSTNAME_MISMATCHES = (62, 64)
@@ -229,13 +232,13 @@ class Client:
 
     def describe_topic_configs(
         self, topics: Sequence[str], keys: Sequence[str]
-    ) -> dict[str, dict[str, str] | Refusal]:
+    ) -> dict[str, Configs | Refusal]:
         """Returns some settings of each topic."""
         return self._ask_any(
             lambda channel: _describe_configs(channel, _TOPIC_CONFIG, topics, keys)
         )
 
-    def describe_broker_configs(self, broker: int, keys: Sequence[str]) -> dict[str, str] | Refusal:
+    def describe_broker_configs(self, broker: int, keys: Sequence[str]) -> Configs | Refusal:
         """Returns some settings of a broker."""
         name = str(broker)
         return _describe_configs(self._find_channel(broker), _BROKER_CONFIG, [name], keys)[name]
@@ -637,12 +640,18 @@ def _read_partitions(answer: Any, read_row: Callable[[Any], _T]) -> Answers[_T]:
     }
 
 
+def _read_configs(rows: Sequence[Any]) -> Configs:
+    values = {row.name: row.value for row in rows if row.value is not None}
+    if any(row.config_source < _SET_ON_TOPIC for row in rows):
+        return Configs(values)
+    return Configs(values, frozenset(row.name for row in rows if row.config_source > _SET_ON_TOPIC))
+
+
 def _describe_configs(
     channel: _Channel, resource_type: int, names: Sequence[str], keys: Sequence[str]
-) -> dict[str, dict[str, str] | Refusal]:
+) -> dict[str, Configs | Refusal]:
     resources = [(resource_type, name, list(keys)) for name in names]
     return {
-        result.resource_name: _read_error(result)
-        or {row.name: row.value for row in result.configs if row.value is not None}
+        result.resource_name: _read_error(result) or _read_configs(result.configs)
         for result in channel.ask(admin.DescribeConfigsRequest, resources=resources).results
     }

@@ -147,6 +147,11 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
         own_notes = {
             "logs": log_notes,
             "topic_settings": {topic: settings.by_topic[topic] for topic in topics},
+            "inherited_settings": {
+                topic: names
+                for topic, names in settings.inherited_by_topic.items()
+                if topic in log_notes
+            },
             "broker_settings": settings.by_broker.get(broker, {}),
         }
         all_notes.append(notes.model_copy(update=own_notes))

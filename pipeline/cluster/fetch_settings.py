@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from pipeline.cluster.client import Client
-from pipeline.cluster.messages import Refusal, Unreachable, UnsupportedRequest
+from pipeline.cluster.messages import Configs, Refusal, Unreachable, UnsupportedRequest
 from pipeline.model.text import format_count
 from pipeline.wire.internal_topics.metadata_records import HARMLESS_SETTINGS, HARMLESS_VALUE
 
@@ -23,6 +23,7 @@ class ClusterSettings(NamedTuple):
     by_topic: dict[str, Settings]
     by_broker: dict[int, Settings]
     limits: list[str]
+    inherited_by_topic: dict[str, list[str]]
 
     def may_be_compacted(self, topic: str) -> bool:
         return "compact" in self.by_topic.get(topic, {}).get("cleanup.policy", "compact").lower()
@@ -31,15 +32,15 @@ class ClusterSettings(NamedTuple):
 def read_settings(
     client: Client, topics: Sequence[str], brokers: Iterable[int] = ()
 ) -> ClusterSettings:
-    def describe_broker(broker: int) -> dict[int, Settings | Refusal]:
+    def describe_broker(broker: int) -> dict[int, Configs | Refusal]:
         return {broker: client.describe_broker_configs(broker, HARMLESS_SETTINGS)}
 
-    topic_answers: dict[str, Settings | str] = {}
+    topic_answers: dict[str, Configs | str] = {}
     for start in range(0, len(topics), _TOPICS_PER_REQUEST):
         names = topics[start : start + _TOPICS_PER_REQUEST]
         describe = partial(client.describe_topic_configs, names, HARMLESS_SETTINGS)
         topic_answers |= _ask(describe, names, "the topic")
-    broker_answers: dict[int, Settings | str] = {}
+    broker_answers: dict[int, Configs | str] = {}
     for broker in brokers:
         broker_answers |= _ask(partial(describe_broker, broker), [broker], "the cluster")
     limits = [
@@ -50,14 +51,21 @@ def read_settings(
         )
         for cause, count in Counter(answer for answer in answers if isinstance(answer, str)).items()
     ]
-    return ClusterSettings(_select_read(topic_answers), _select_read(broker_answers), limits)
+    inherited = {
+        topic: sorted(answer.inherited & answer.values.keys())
+        for topic, answer in topic_answers.items()
+        if isinstance(answer, Configs) and answer.inherited is not None
+    }
+    return ClusterSettings(
+        _select_read(topic_answers), _select_read(broker_answers), limits, inherited
+    )
 
 
 def _ask(
-    describe: Callable[[], Mapping[_Name, Settings | Refusal]],
+    describe: Callable[[], Mapping[_Name, Configs | Refusal]],
     names: Sequence[_Name],
     resource: str,
-) -> dict[_Name, Settings | str]:
+) -> dict[_Name, Configs | str]:
     """Returns for each name its settings, or why they are missing."""
     try:
         answers = describe()
@@ -65,15 +73,16 @@ def _ask(
         return dict.fromkeys(names, "a broker did not answer")
     except UnsupportedRequest:
         return dict.fromkeys(names, "the cluster does not offer DescribeConfigs")
-    results: dict[_Name, Settings | str] = {}
+    results: dict[_Name, Configs | str] = {}
     for name in names:
         answer = answers.get(name, Refusal("nothing", is_retriable=False))
         if not isinstance(answer, Refusal):
-            results[name] = {
+            harmless = {
                 key: value
-                for key, value in answer.items()
+                for key, value in answer.values.items()
                 if key in HARMLESS_SETTINGS and HARMLESS_VALUE.fullmatch(value.encode())
             }
+            results[name] = answer._replace(values=harmless)
         elif answer.is_missing_right:
             results[name] = f"the permission DescribeConfigs on {resource} is missing"
         else:
@@ -81,5 +90,5 @@ def _ask(
     return results
 
 
-def _select_read(answers: Mapping[_Name, Settings | str]) -> dict[_Name, Settings]:
-    return {name: answer for name, answer in answers.items() if not isinstance(answer, str)}
+def _select_read(answers: Mapping[_Name, Configs | str]) -> dict[_Name, Settings]:
+    return {name: answer.values for name, answer in answers.items() if not isinstance(answer, str)}

@@ -46,6 +46,17 @@ class Refusal(NamedTuple):
         return self.name.endswith("AUTHORIZATION_FAILED")
 
 
+class Configs(NamedTuple):
+    """The settings that are in effect for a topic or a broker.
+
+    Attributes:
+        inherited: The names whose value comes from the broker or is a default. None if the cluster does not say.
+    """
+
+    values: dict[str, str]
+    inherited: frozenset[str] | None = None
+
+
 class TopicPartition(NamedTuple):
     topic: str
     partition: int

@@ -57,6 +57,8 @@ class FetchNotes(BaseModel, frozen=True):
     Attributes:
         logs: By topic and partition.
         topic_settings: Those in effect for each topic of `logs`, if the cluster showed them.
+        inherited_settings: Which of these are not set on the topic itself. A topic is absent if that is not known,
+            as in all copies of 1.2.0 and earlier.
         limits: What could not be read, although the copy is complete without it. They name no topic and no host.
         topics: The patterns of --topics.
         partition_counts: Of each topic that was to be fetched.
@@ -65,6 +67,7 @@ class FetchNotes(BaseModel, frozen=True):
 
     logs: dict[_Text, dict[int, FetchedLog]] = {}
     topic_settings: dict[_Text, dict[_Text, _Text]] = {}
+    inherited_settings: dict[_Text, list[_Text]] = {}
     broker_settings: dict[_Text, _Text] = {}
     limits: list[_Text] = []
     topics: _Text | None = None
@@ -80,6 +83,9 @@ class FetchNotes(BaseModel, frozen=True):
         return FetchNotes(
             logs={rename(topic): logs for topic, logs in self.logs.items()},
             topic_settings={rename(topic): rows for topic, rows in self.topic_settings.items()},
+            inherited_settings={
+                rename(topic): names for topic, names in self.inherited_settings.items()
+            },
             broker_settings=self.broker_settings,
             limits=self.limits,
             topics=self.topics and "***",

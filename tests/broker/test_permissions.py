@@ -113,7 +113,10 @@ def test_settings_need_describe_configs(lab):
 
     assert all(isinstance(answer, Refusal) for answer in read_settings())
     rules = ("allow DescribeConfigs topic *", "allow DescribeConfigs cluster kafka-cluster")
-    assert read_settings(*rules) == ({"cleanup.policy": "delete"}, {"min.insync.replicas": "1"})
+    assert [answer.values for answer in read_settings(*rules)] == [
+        {"cleanup.policy": "delete"},
+        {"min.insync.replicas": "1"},
+    ]
 
 
 def test_the_check_omits_a_topic_that_the_user_may_not_describe(lab):

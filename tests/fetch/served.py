@@ -13,6 +13,7 @@ from pipeline.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
     LATEST,
+    Configs,
     EpochOffset,
     Fetched,
     Metadata,
@@ -113,10 +114,10 @@ class Served(dict):
 
     def describe_topic_configs(self, topics, keys):
         settings = {topic: log.settings for (topic, _), log in self.items()}
-        return {topic: self.settings_refusal or settings[topic] for topic in topics}
+        return {topic: self.settings_refusal or Configs(settings[topic]) for topic in topics}
 
     def describe_broker_configs(self, broker, keys):
-        return self.settings_refusal or self.broker_settings
+        return self.settings_refusal or Configs(self.broker_settings)
 
     def read_log_sizes(self, broker):
         return {key: sum(len(data) for _, data in log.batches) for key, log in self.items()}

@@ -22,6 +22,7 @@ from pipeline.cluster.messages import (
     EARLIEST_LOCAL,
     LATEST,
     ActiveProducer,
+    Configs,
     EpochOffset,
     Fetched,
     Metadata,
@@ -228,14 +229,14 @@ class SimulatedClient:
                 "remote.storage.enable": "false",
                 "unclean.leader.election.enable": "false",
             }
-            return {key: settings[key] for key in keys if key in settings}
+            return Configs({key: settings[key] for key in keys if key in settings})
 
         refusals = self.read_metadata(topics).refused_topics
         return {topic: refusals.get(topic) or describe(topic) for topic in topics}
 
     def describe_broker_configs(self, broker, keys):
         settings = {"transaction.partition.verification.enable": "false"}
-        return {key: settings[key] for key in keys if key in settings}
+        return Configs({key: settings[key] for key in keys if key in settings})
 
     def read_log_sizes(self, broker):
         return {
