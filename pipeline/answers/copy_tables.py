@@ -6,6 +6,7 @@ import json
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cached_property, partial
+from itertools import pairwise
 from typing import Any
 
 import pyarrow as pa
@@ -78,6 +79,7 @@ class CopyTables:
         self._run = output, summary["run_id"]
         self._application_pattern = summary.get("application_pattern")
         self.is_redacted = "redaction" in summary
+        self._has_fetch = "coverage" in summary and "fetched" in summary["coverage"]
         self._copy = replicas[0]["copy"]
         self.findings = [
             finding for finding in findings if finding.status not in ("resolved", "not_seen")
@@ -212,6 +214,24 @@ class CopyTables:
         """Returns where a copied log starts. The checkpoint lists only a start inside the first segment."""
         bases = (row["base_offset"] for row in self.segments[replica["replica_id"]])
         return int(max(replica["log_start_offset"] or 0, min(bases, default=0)))
+
+    def is_fetched_whole(self, replica: Row) -> bool:
+        """Whether a log was fetched and has lost no file, so that the broker's log has the same gaps.
+
+        A fetch names each segment after the offset at which the previous one ended, even if a gap follows.
+        """
+        if not self._has_fetch or replica["is_damaged"] or replica["high_watermark"] is None:
+            return False
+        log = sorted(self.segments[replica["replica_id"]], key=lambda row: row["base_offset"])
+        return all(
+            before["last_offset"] == after["base_offset"] - 1 for before, after in pairwise(log)
+        )
+
+    def find_cleaned_end(self, replica: Row) -> int:
+        """Returns the offset below which compaction explains gaps. A fetched copy has no checkpoint of the cleaner."""
+        if self.is_fetched_whole(replica):
+            return int(replica["history_start_offset"])
+        return int(replica["cleaner_offset"] or 0)
 
     def _read_unsettled(self, table: Table, **only: Collection[Any]) -> list[Row]:
         """Each night repeats what is still open, so the earlier nights need not be read."""

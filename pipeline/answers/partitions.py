@@ -234,7 +234,7 @@ def is_partly_read(copy: CopyTables, replica: Row) -> bool:
     expected_start = max(
         copy.first_offsets[replica["replica_id"]],
         replica["log_start_offset"] or 0,
-        replica["cleaner_offset"] or 0,
+        copy.find_cleaned_end(replica),
     )
     if replica["is_damaged"] or replica["history_start_offset"] > expected_start:
         return True
@@ -347,19 +347,17 @@ def _describe_state(
     lines += list_objections(copy, replicas)
     if lines:
         return lines
-    if replicas[0]["topic"] in INTERNAL_TOPICS:
-        return [
-            Fact(
-                "INTERNAL", f"{name} belongs to Kafka itself. Ask for a transactional id or group."
-            )
-        ]
-    scope = "these partitions" if replicas[1:] else "this partition"
-    return [
-        Fact(
-            "CLEAR",
-            f"{name} is not blocked. No transaction was open in {scope} when the logs were copied.",
+    topic = replicas[0]["topic"]
+    if topic == OFFSETS_TOPIC or topic not in INTERNAL_TOPICS:  # Transactions write to no other.
+        scope = "these partitions" if replicas[1:] else "this partition"
+        text = (
+            f"{name} is not blocked. No transaction was open in {scope} when the logs were copied."
         )
-    ]
+        lines.append(Fact("CLEAR", text))
+    if topic in INTERNAL_TOPICS:
+        text = f"{name} belongs to Kafka itself. Ask for a transactional id or group."
+        lines.append(Fact("INTERNAL", text))
+    return lines
 
 
 def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) -> Fact:

@@ -152,6 +152,14 @@ def _describe_absence(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
             f"{place} is in no batch that could be read, and the log is damaged.",
             "damaged",
         )
+    elif copy.is_fetched_whole(replica) and (
+        copy.find_start(replica) <= offset < replica["history_start_offset"]
+    ):
+        text = (
+            f"{place} is in a gap of the broker's own log, such as compaction leaves. No consumer can read it, "
+            "and its outcome is unknown."
+        )
+        yield Fact("REMOVED", text, "not_served")
     elif offset < first and offset >= (replica["cleaner_offset"] or 0):
         text = f"{place} is before the copied log, which begins at offset {first}."
         yield Fact("UNKNOWN", text, "before_copy")
@@ -363,7 +371,7 @@ def _count_missing(copy: CopyTables, replica: Row, start: int, end: int) -> int:
     Gaps that the cleaner made do not count: it keeps a marker as long as a record of its transaction is left.
     """
     if not replica["is_damaged"]:
-        start = max(start, replica["cleaner_offset"] or 0)
+        start = max(start, copy.find_cleaned_end(replica))
         end = min(end, replica["history_start_offset"])
     missing = end - start
     if missing > 0:

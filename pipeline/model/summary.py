@@ -137,6 +137,13 @@ class JudgedBy(TypedDict):
     configuration: str
 
 
+class MainJudgement(TypedDict):
+    """What a `gate` with its own selection has replaced: keys of the `summary`, and `statuses` by finding id."""
+
+    summary: dict[str, Any]
+    statuses: dict[str, str]
+
+
 class StoredDoubt(TypedDict):
     """A `pipeline.coverage.doubts.Doubt`. `partitions` has the numbers of its partitions by topic."""
 
@@ -207,6 +214,7 @@ class _Additions(TypedDict, total=False):
     data_docs: str | None
     timing: Timing
     judged_by: JudgedBy
+    main_judgement: MainJudgement
     has_unfinished_audit: bool
     lost_tables: list[str]
 
@@ -263,6 +271,7 @@ class PartialSummary(TypedDict, total=False):
     doubts: ReadOnly[list[StoredDoubt]]
     application_pattern: ReadOnly[str | None]
     input: ReadOnly[Input]
+    coverage: ReadOnly[Coverage]
     redaction: ReadOnly[Mapping[str, Any]]
     expectations: ReadOnly[list[Check]]
 

@@ -258,3 +258,32 @@ def test_the_lost_end_of_a_log_may_hold_the_marker(tmp_path: Path, offset: str, 
     changes = {"partition_txn": OPEN | {"judgement": "unaccounted", "reason_code": "broken_log"}}
     result = ask(open_copies(_write(tmp_path, changes), summary(), []), f"orders-0{offset}")
     assert code in list_codes(result)
+
+
+@pytest.mark.parametrize(
+    ("question", "is_fetched", "next_base", "label"),
+    [
+        ("orders-0", True, 2, "CLEAR"),
+        ("orders", True, 2, "CLEAR"),
+        ("__consumer_offsets-0", True, 2, "CLEAR"),
+        ("orders-0@0", True, 2, "COMMITTED"),
+        ("orders-0@3", True, 2, "REMOVED"),
+        ("orders-0", True, 4, "UNKNOWN"),
+        ("orders-0@0", True, 4, "UNKNOWN"),
+        ("orders-0@3", True, 4, "UNKNOWN"),
+        ("orders-0", False, 2, "UNKNOWN"),
+    ],
+)
+def test_a_fetched_log_with_gaps_is_complete_unless_it_has_lost_a_file(
+    tmp_path: Path, question: str, is_fetched: bool, next_base: int, label: str
+) -> None:
+    rows, run = stored_output.tables(), summary()
+    if is_fetched:
+        run["coverage"]["fetched"] = []
+    ends = {"history_start_offset": 5, "log_end_offset": 6, "high_watermark": 6}
+    rows["replica"][0].update(ends, topic=question.partition("-")[0], is_complete=False)
+    offsets = {"base_offset": next_base, "first_offset": 5, "last_offset": 5}
+    rows["segment"].append(rows["segment"][0] | offsets | {"segment_id": 99})
+    rows["partition_history"][0]["marker_offset"] = 5
+    copies = open_copies(stored_output.write(tmp_path, rows, run), run, [])
+    assert ask(copies, question).facts[0].label == label
