@@ -6,7 +6,7 @@ import codecs
 import json
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -23,6 +23,7 @@ from pipeline.answers.mentions import find_mentions, parse_place
 from pipeline.answers.pasted import describe_pasted
 from pipeline.answers.pasted_answers import answer_errors, answer_text
 from pipeline.answers.symptoms import find_symptom
+from pipeline.model.earlier_formats import may_have_selection
 from pipeline.model.errors import AuditError, LostTable, UsageError
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.installation import get_launcher
@@ -36,11 +37,12 @@ from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import Timeline, build_timelines
 from pipeline.report.words import join_some
+from pipeline.run.main_judgement import read_main_findings, restore_summary, select_judged
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, unfinished
 from pipeline.storage.lost_tables import find_lost_tables
 from pipeline.storage.stored import read_completed_runs, refuse_tables
-from schemas import bronze
+from schemas import bronze, gold
 from schemas.codes import OFFSETS_TOPIC
 from schemas.table import Table
 
@@ -97,6 +99,24 @@ class StoredRun(NamedTuple):
                 ) from None
         return findings
 
+    def read_results(self, *, is_for_list: bool = False) -> tuple[Summary | None, list[Finding]]:
+        """Returns the summary and the findings that answers rest on, whatever a team's `gate` has selected.
+
+        The audit's own selection limits only a list. An answer about one subject would be wrong without its findings.
+        If the output has lost `gold.finding`, only the selected findings remain, and the summary names the selection.
+        """
+        summary = self.read_summary()
+        if (
+            summary is None
+            or not may_have_selection(summary)
+            or gold.FINDING in find_lost_tables(self.root, self.run_id)
+        ):
+            return summary, self.read_findings()
+        summary, findings = restore_summary(summary), read_main_findings(self.root, summary)
+        if is_for_list:
+            return summary, select_judged(findings, summary)
+        return {**summary, "selection": {}}, findings
+
 
 @commits.remember_listings()
 def run(question: str, output: str, only: StoredRun | None = None) -> int:
@@ -131,20 +151,23 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     if _ID.fullmatch(question) and any(_show_by_id(question, stored) for stored in runs):
         return 0
     newest, target = runs[0], screen.make_console()
-    findings = newest.read_findings()
-    summary: PartialSummary = newest.read_summary() or PartialSummary(run_id=newest.run_id)
+    judgement, findings = newest.read_results(is_for_list=not question)
+    summary: PartialSummary = judgement or PartialSummary(run_id=newest.run_id)
     ask = partial(format_question, output=newest.root, run_id=newest.named_id)
-    if rule_text.print_named_rule(target, summary, question, ask):
-        return 0
+    screen.print_labelled(target, [("Note", text) for text in _list_limits(newest, judgement)])
+    # A team's `gate` may have had further rules.
+    for with_rules in (summary, newest.read_summary() or summary):
+        if rule_text.print_named_rule(target, with_rules, question, ask):
+            return 0
     rule_text.print_unmet_rules(target, summary, question, ask)
     if question:
         lost = find_lost_tables(newest.root, newest.run_id)
         with refuse_tables(lost):
             copies = open_copies(newest.root, summary, findings)
         with refuse_tables(_select_needed(lost, copies, question)):
-            is_answered = _show_answer(question, newest, copies, findings, ask)
+            is_answered = _show_answer(question, newest, copies, findings, ask, summary=judgement)
             if not is_answered and question == APPLICATIONS:
-                _show_applications(newest, findings, ask, is_asked=True)
+                _show_applications(newest, ask, is_asked=True)
             elif not is_answered and not _show_pasted(question, copies, ask):
                 if (
                     bronze.GROUP_METADATA in lost
@@ -160,7 +183,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         screen.print_labelled(target, run_text.list_possible_hangs(summary))
         heading = f"Findings of run {newest.run_id}: {len(findings) or 'none'}"
         finding_text.print_names(target, heading, sort_findings(findings))
-        _show_applications(newest, findings, ask, is_asked=False)
+        _show_applications(newest, ask, is_asked=False)
     if doubts := summary.get("could_not_judge"):
         count = format_count(len(doubts), "thing")
         text = f"The audit could not check {count}. See could_not_judge in summary.json."
@@ -168,11 +191,17 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     return 0
 
 
-def _show_applications(
-    stored: StoredRun, findings: list[Finding], ask: rule_text.Ask, *, is_asked: bool
-) -> None:
+def _list_limits(stored: StoredRun, summary: Summary | None) -> Iterator[str]:
+    """Yields why an answer may be older, or know less, than its reader expects."""
+    if not stored.is_named and unfinished.is_marked(stored.root):
+        yield f"A later audit has not finished. This answer is about the earlier run {stored.run_id}."
+    if summary and summary.get("selection"):
+        yield f"This answer includes only the findings of {run_text.describe_selection(summary)}."
+
+
+def _show_applications(stored: StoredRun, ask: rule_text.Ask, *, is_asked: bool) -> None:
     """Unless they are asked for, applications are left out if there are none or their tables are lost."""
-    summary = stored.read_summary()
+    summary, findings = stored.read_results(is_for_list=True)
     with refuse_tables(find_lost_tables(stored.root, stored.run_id) if is_asked else {}):
         views, limits = read_applications(stored.root, summary, findings) if summary else ([], [])
     target = screen.make_console()
@@ -271,7 +300,7 @@ def _list_runs(output: str) -> list[StoredRun]:
 
 
 def _show_by_id(prefix: str, stored: StoredRun) -> bool:
-    findings = stored.read_findings()
+    _, findings = stored.read_results()
     matches = [finding for finding in findings if finding.finding_id.startswith(prefix.lower())]
     if len(matches) > 1:
         ids = ", ".join(finding.finding_id[:12] for finding in matches[:5])
@@ -287,6 +316,8 @@ def _show_answer(
     copies: Sequence[CopyTables],
     findings: list[Finding],
     ask: rule_text.Ask,
+    *,
+    summary: Summary | None,
 ) -> bool:
     """Prints the answer, the view of an application, and then the findings about the subject or its timeline."""
     target = screen.make_console()
@@ -298,7 +329,6 @@ def _show_answer(
             raise
         answers = [Answer([Fact("UNKNOWN", f"Only the findings can be shown: {error}.")])]
     _print_answers(answers, ask)
-    summary = stored.read_summary()
     views = read_applications(stored.root, summary, findings, question).views if summary else []
     for view in views:
         if answers:

@@ -112,7 +112,8 @@ class Run:
 
     def _read_applications(self, group_id: str | None = None) -> Applications:
         self._check_is_stored()
-        return read_applications(self.output, self.summary, self._stored.read_findings(), group_id)
+        summary, findings = self._stored.read_results(is_for_list=group_id is None)
+        return read_applications(self.output, summary or self.summary, findings, group_id)
 
     @property
     def spark(self) -> SparkSession:

@@ -123,6 +123,11 @@ def recover_options(summary: Any) -> set[str]:
     return {word.partition("=")[0] for word in summary.get("judged_by", summary)["command_line"]}
 
 
+def may_have_selection(summary: Mapping[str, Any]) -> bool:
+    """Whether `findings.jsonl` may hold only some findings. Output format 1 does not say what was selected."""
+    return bool(summary.get("selection", summary.get("version") == "1.0.0"))
+
+
 def recover_advice(row: Mapping[str, Any]) -> Advice:
     """Finds the commands in a finding that has only the text of its advice, and no `advice_steps`."""
     text = row["advice"] or ""

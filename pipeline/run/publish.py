@@ -46,8 +46,14 @@ from pipeline.report.markdown import render_markdown
 from pipeline.report.page import render_page_files
 from pipeline.report.words import Row
 from pipeline.run import open_metrics
+from pipeline.run.main_judgement import (
+    read_main_findings,
+    restore_summary,
+    select_findings,
+    select_judged,
+)
 from pipeline.settings.config import Config
-from pipeline.settings.sections import Gate, Selection
+from pipeline.settings.sections import Gate
 from pipeline.storage import store, stored
 from pipeline.storage.lost_tables import find_lost_tables
 from schemas import gold, silver
@@ -83,29 +89,6 @@ def explain_unproved(
         make_lost_proof_doubt(finding, lost[finding.finding_id])
         for finding in judged
         if finding.finding_id in lost and is_failing(finding, config.gate)
-    ]
-
-
-def select_findings(findings: list[Finding], selection: Selection) -> list[Finding]:
-    """Applies a selection. `--since` keeps the faults that have not ended, and their consequences."""
-    ongoing_ids = set()
-    if selection.since_ms is not None:
-        unresolved = [
-            replace(finding, status="open") for finding in findings if finding.status != "resolved"
-        ]
-        ongoing_ids = {
-            finding.finding_id for finding in findings if finding_rows.is_ongoing(finding)
-        }
-        for consequence_id, cause_id in find_consequences(unresolved).items():
-            if cause_id in ongoing_ids:
-                ongoing_ids.add(consequence_id)
-    without_since = selection.model_copy(update={"since_ms": None})
-    return [
-        finding
-        for finding in findings
-        if finding_rows.is_selected(
-            finding, without_since if finding.finding_id in ongoing_ids else selection
-        )
     ]
 
 
@@ -212,11 +195,6 @@ def _is_unproven(finding: Finding) -> bool:
     )
 
 
-def read_findings(output: str, run_id: str) -> list[Finding]:
-    """Returns a run's rows of `gold.finding`."""
-    return list(map(Finding.from_row, stored.read_rows(gold.FINDING, output, run_id).to_pylist()))
-
-
 def read_topics(output: str, run_id: str) -> set[str]:
     """Returns the topics that a run replayed."""
     return set(stored.read_rows(silver.REPLICA, output, run_id, ["topic"])["topic"].to_pylist())
@@ -267,17 +245,24 @@ def _render_files(
     result: AuditResult, config: Config, judged: list[Finding], earlier_runs: Sequence[Row]
 ) -> dict[str, Iterable[str]]:
     failing = [finding for finding in judged if is_failing(finding, config.gate)]
-    with stored.refuse_tables(_find_lost(config.output, result.summary)):
-        metrics = open_metrics.format_metrics(config.output, result.summary, judged)
     texts = {
         "junit.xml": render_junit(result.summary, failing, config.max_examples, judged),
         "summary.md": render_markdown(
             result.summary, result.findings, config.max_examples, config.output
         ),
-        open_metrics.FILE_NAME: metrics,
+        open_metrics.FILE_NAME: _format_main_metrics(config.output, result.summary, judged),
         **render_page_files(config.output, result.summary, result.findings, config, earlier_runs),
     }
     return {name: [text] for name, text in texts.items()}
+
+
+def _format_main_metrics(output: str, summary: Summary, judged: list[Finding]) -> str:
+    """Operators alert on the metrics, so the verdict that one team has asked for does not change them."""
+    if "main_judgement" in summary:
+        summary = restore_summary(summary)
+        judged = select_judged(read_main_findings(output, summary), summary)
+    with stored.refuse_tables(_find_lost(output, summary)):
+        return open_metrics.format_metrics(output, summary, judged)
 
 
 def write_summary(result: AuditResult) -> None:

@@ -33,6 +33,7 @@ from pipeline.report.causes import find_consequences
 from pipeline.report.words import Row
 from pipeline.run import publish
 from pipeline.run.latest import update_latest
+from pipeline.run.main_judgement import read_findings, select_findings, set_aside
 from pipeline.run.publish import AuditResult
 from pipeline.run.selection import check, check_read_topics, check_topics
 from pipeline.settings.config import Config
@@ -71,7 +72,7 @@ def load(output: str, run_id: str | None) -> CompletedRun:
     lost = find_lost_tables(output, row["run_id"])
     if gold.FINDING in lost:
         raise LostTable(lost[gold.FINDING])
-    findings = publish.read_findings(output, row["run_id"])
+    findings = read_findings(output, row["run_id"])
     if not all(map(_can_be_shown, findings)):
         raise _describe_changed_findings(output, row["run_id"])
     summary = parse_summary(row["summary"])
@@ -100,12 +101,12 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     judged_selection = Selection.model_construct(**summary.get("selection", {}))
     if not summary["shown"]:
         config = config.model_copy(update={"selection": judged_selection})
-    shown = publish.select_findings(run.findings, config.selection)
+    shown = select_findings(run.findings, config.selection)
     publish.add_overview(summary, run.findings, config, summary.get("selection", {}))
     result = AuditResult(run.run_id, verdict, summary["exit_code"], summary, shown, directory)
     gate = {key: value for key, value in run.summary["gate"].items() if key in Gate.model_fields}
     judged_with = Gate.model_validate(gate)
-    judged = publish.select_findings(run.findings, judged_selection)
+    judged = select_findings(run.findings, judged_selection)
     _add_missing_figures(config.output, run, spark_options)
     earlier_runs = _read_earlier_runs(config.output, run)
     publish.render(result, config.model_copy(update={"gate": judged_with}), judged, earlier_runs)
@@ -136,6 +137,9 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     )
     facts = summary.copy()
     add_gate_facts(facts)
+    facts.pop("main_judgement", None)
+    if main := set_aside(summary, run.findings, config.selection, findings):
+        facts["main_judgement"] = main
     doubts = select_input_doubts(read_doubts(summary))
     if summary.get("has_unfinished_audit") and (
         config.run_id is None or run.run_id in unfinished.list_runs(config.output)

@@ -95,8 +95,8 @@ class Config(Strict):
             If your settings file lacks this key, nothing is suppressed. The default settings file of a clone names
             `conf/suppressions.yaml`.
         keep_runs: how many runs stay in the output. Older ones are removed.
-        max_examples: how many findings of one code and class the reports show. The tables and `findings.jsonl` always
-            hold all findings.
+        max_examples: how many findings of one code and class the reports show. The tables and `findings.jsonl` do
+            not have this limit.
         incremental: [continue where the previous run ended](incremental.md), and read, replay and store only what
             is new.
         read_all: read every byte again, even of segments that have not changed since an earlier run.

@@ -21,7 +21,7 @@ from pipeline.model.summary import SuppressionUsage
 from pipeline.report.advice import fill_address
 from pipeline.report.causes import find_consequences
 from pipeline.run import selection
-from pipeline.run.publish import read_findings
+from pipeline.run.main_judgement import read_findings
 from pipeline.silver.run import Run
 from pipeline.storage import stored
 from schemas import gold

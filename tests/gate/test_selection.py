@@ -183,3 +183,53 @@ def test_a_broker_of_the_previous_run_that_is_missing_is_named(output):
     output.write()
     assert output.run("gate") == 0
     assert re.search(r"(?m)^Note .* 2, 3.* r1", output.stdout)
+
+
+TEAM_SELECTIONS = [
+    ["--group", "billing"],
+    ["--topics", "payments"],
+    ["--transactional-id", "refunds-1"],
+    ["--producer-id", "8", "--since", "1795658401"],
+]
+
+
+def read_cluster_results(output) -> list[str]:
+    """Returns the metrics and some answers of `show`."""
+    texts = [output.read("metrics.prom"), output.read("../latest/metrics.prom")]
+    for question in ([], ["orders"], ["applications"], [finding()["finding_id"][:12]]):
+        assert output.run("show", *question) == 0
+        texts.append(output.stdout)
+    return texts
+
+
+def test_the_gates_of_teams_change_neither_answers_nor_metrics(output):
+    assert output.run("gate") == 1
+    results = read_cluster_results(output)
+    for selection in (*TEAM_SELECTIONS, TEAM_SELECTIONS[-1]):
+        assert output.run("gate", *selection) == 0
+        assert output.read_findings("code") == []
+        assert read_cluster_results(output) == results
+    assert output.run("report") == 0
+    assert read_cluster_results(output) == results
+
+
+def test_only_a_gate_without_its_own_selection_suppresses_for_the_cluster(output):
+    entry = {"code": finding()["code"], "scope": {"topic": "orders"}, "expires": "2027-01-31"}
+    file = output.root / "accepted.yaml"
+    file.write_text(json.dumps({"suppressions": [entry | {"reason": "known", "owner": "shop"}]}))
+    assert output.run("gate") == 1
+    results = read_cluster_results(output)
+    for options, code in ((["--suppressions", str(file)], 0), ([], 1)):
+        assert output.run("gate", "--topics", "orders", *options) == code
+        assert read_cluster_results(output) == results
+    assert output.run("gate", "--suppressions", str(file)) == 0
+    assert 'verdict="passed"} 1' in output.read("../latest/metrics.prom")
+
+
+def test_the_selection_of_the_audit_limits_metrics_and_lists_but_no_answer(output):
+    output.write(finding(), selection={"group": "billing"}, verdict="failed")
+    assert output.run("gate", "--group", "billing") == 0
+    metrics, _, listing, about_orders, *_ = read_cluster_results(output)
+    assert 'verdict="passed"} 1' in metrics
+    assert finding()["finding_id"][:12] not in listing
+    assert finding()["finding_id"][:12] in about_orders

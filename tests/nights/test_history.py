@@ -28,8 +28,8 @@ from pipeline.report.timeline.build import build_timelines
 from pipeline.report.timeline.nearby_rows import Axis, NearbyRows, Window, read_nearby
 from pipeline.run import night, previous_night
 from pipeline.run.expiry import expire_runs
+from pipeline.run.main_judgement import read_findings
 from pipeline.run.previous_night import PreviousNight
-from pipeline.run.publish import read_findings
 from pipeline.settings.config import Config
 from pipeline.storage import parquet, stored, tables
 from pipeline.storage.history_rows import HistoryRows
