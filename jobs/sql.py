@@ -24,7 +24,7 @@ from pipeline.spark_compat import PARAMETER_SETTINGS, silence_query_log
 from pipeline.storage import stored, unfinished
 from pipeline.storage.lost_tables import find_lost_tables
 from pipeline.storage.nights import History
-from schemas import nights, silver
+from schemas import TABLES
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -82,12 +82,10 @@ def check_views(query: str, output: str, run_id: str) -> None:
 def describe_expired(query: str, output: str, run_id: str) -> str:
     """Returns a warning if a query names a view whose oldest rows have expired with earlier nights."""
     words, history = set(re.findall(r"\w+", query.lower())), History(output, run_id)
-    sources = {table: table for table in nights.LOG_COLUMNS}
-    sources |= dict.fromkeys((silver.LSO, silver.PRODUCER_EPOCH), silver.PARTITION_TXN)
     names = [
         table.view_name
-        for table, source in sources.items()
-        if table.view_name in words and history.has_expired(source)
+        for table in TABLES
+        if table.view_name in words and history.has_expired(table)
     ]
     if not names:
         return ""

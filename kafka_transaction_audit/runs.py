@@ -41,7 +41,7 @@ from pipeline.storage import store, stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.lost_tables import find_lost_tables
 from pipeline.storage.nights import History
-from schemas import bronze, gold, nights, silver
+from schemas import DOCUMENTED, gold
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -49,10 +49,6 @@ if TYPE_CHECKING:
 Place = str | os.PathLike[str]
 RunT = TypeVar("RunT", bound="Run")
 MAX_ROWS = 1_000_000
-_TABLES = {
-    f"{table.layer}.{table.name}": table
-    for table in (*gold.TABLES, *silver.TABLES, nights.PROGRESS, *bronze.TABLES)
-}
 
 
 class Run:
@@ -136,18 +132,20 @@ class Run:
         """
         from pipeline.silver import views
 
-        if name not in _TABLES:
-            hint = suggest_nearest(name, list(_TABLES))
+        if name not in DOCUMENTED:
+            hint = suggest_nearest(name, list(DOCUMENTED))
             raise UsageError(
-                sanitise(f"there is no table {name!r}{hint}. The tables are: {', '.join(_TABLES)}")
+                sanitise(
+                    f"there is no table {name!r}{hint}. The tables are: {', '.join(DOCUMENTED)}"
+                )
             )
         self._check_is_stored()
-        if folder := find_lost_tables(self.output, self.run_id).get(_TABLES[name]):
+        if folder := find_lost_tables(self.output, self.run_id).get(DOCUMENTED[name]):
             raise LostTable(folder)
-        self._warn_of_expired(_TABLES[name].view_name)
+        self._warn_of_expired(DOCUMENTED[name].view_name)
         with sql_job.explain_errors():
             spark = self._spark or sql_job.start_spark()
-            rows = views.view_history(spark, _TABLES[name], History(self.output, self.run_id))
+            rows = views.view_history(spark, DOCUMENTED[name], History(self.output, self.run_id))
             for column, value in equal_to.items():
                 rows = rows.filter(rows[column].eqNullSafe(_to_plain(value)))
             return _collect(rows)

@@ -14,7 +14,6 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from pipeline.model.earlier_formats import LATER_TABLES
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, sanitise
@@ -23,10 +22,8 @@ from pipeline.silver import views
 from pipeline.storage import commits, stored, tables
 from pipeline.storage.lost_tables import find_lost_tables
 from pipeline.storage.nights import History
-from schemas import bronze, gold
+from schemas import DOCUMENTED, bronze, gold
 from schemas.bronze import SEGMENT
-from schemas.nights import PROGRESS
-from schemas.silver import TABLES as SILVER
 from schemas.table import Table as Declaration
 
 WIDTH = 120
@@ -56,7 +53,7 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
         UsageError: The output or the run does not exist. Empty views would look like a clean result.
     """
     chosen = register_views(spark, output, run_id)
-    if lost := find_lost_tables(output, chosen):
+    if lost := [table for table in find_lost_tables(output, chosen) if table.is_documented]:
         names = ", ".join(table.view_name for table in lost)
         warnings.warn(
             f"The output has lost tables, so these views do not exist: {names}", stacklevel=2
@@ -99,7 +96,7 @@ def register_views(spark: SparkSession, output: str, run_id: str | None) -> str 
         rows.createOrReplaceTempView(table.view_name)
 
     with ThreadPoolExecutor(4) as pool:  # Most of the time is spent waiting for the JVM.
-        list(pool.map(register_view, (*bronze.TABLES, *gold.TABLES, *SILVER, PROGRESS)))
+        list(pool.map(register_view, DOCUMENTED.values()))
     pattern = _read_application_pattern(output, chosen)
     spark.udf.register(
         "application",
@@ -128,14 +125,14 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
         UsageError: The output lacks a table, or the schema has one of these names for other data.
     """
     prefix = ".".join(f"`{part.replace('`', '``')}`" for part in schema.split("."))
-    documented = (*bronze.TABLES, *SILVER, PROGRESS, *gold.TABLES)
     folders = {
-        stored.get_physical_table(table): stored.locate(table, output) for table in documented
+        stored.get_physical_table(table): stored.locate(table, output)
+        for table in DOCUMENTED.values()
     }
     for table, folder in list(folders.items()):
         if commits.is_table(folder):
             continue
-        if table not in LATER_TABLES and table is not PROGRESS:
+        if table.since <= (1, 1) and table is not gold.FIGURE:
             raise UsageError(
                 sanitise(
                     f"the table {folder} does not exist yet. Run an audit with --output {output} first."

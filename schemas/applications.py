@@ -8,7 +8,16 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from schemas.table import IS_CARRIED, IS_PROVISIONAL, Column, Table
+from schemas.codes import OFFSETS_TOPIC
+from schemas.table import (
+    COSTLY_KEY,
+    IS_CARRIED,
+    IS_PROVISIONAL,
+    ByLog,
+    Column,
+    OneRun,
+    Table,
+)
 
 
 class LedgerOutcome(StrEnum):
@@ -255,6 +264,14 @@ TRANSACTION_INPUT = Table(
         IS_CARRIED,
     ),
     ("copy", "offsets_partition", "record_offset"),
+    since=(1, 2),
+    history=ByLog(
+        ("offsets_partition",),
+        OFFSETS_TOPIC,
+        has_repeats=True,
+        reset_in_earlier_runs=(("is_latest", False), ("lag_count", None)),
+    ),
+    why_key_unchecked=COSTLY_KEY,
 )
 
 TRANSACTION_OUTPUT = Table(
@@ -304,6 +321,9 @@ TRANSACTION_OUTPUT = Table(
         IS_PROVISIONAL,
     ),
     ("copy", "topic", "partition", "producer_id", "transaction_key", "marker_offset"),
+    since=(1, 2),
+    history=ByLog(()),
+    why_key_unchecked=COSTLY_KEY,
 )
 
 TRANSACTION_LEDGER = Table(
@@ -391,6 +411,9 @@ TRANSACTION_LEDGER = Table(
         IS_PROVISIONAL,
     ),
     ("copy", "producer_id", "transaction_key", "group_id", "record_offset"),
+    since=(1, 2),
+    history=ByLog(()),
+    why_key_unchecked=COSTLY_KEY,
 )
 
 GROUP_TOPIC = Table(
@@ -454,6 +477,8 @@ GROUP_TOPIC = Table(
         ),
     ),
     ("copy", "group_id", "role", "topic"),
+    since=(1, 2),
+    history=OneRun.INDEPENDENT,
 )
 
 SHARED_PRODUCER = "shared_producer"

@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
-from schemas.table import Column, Table
+from schemas.codes import STATE_CODES
+from schemas.table import (
+    BY_REPLICA,
+    ByLog,
+    Column,
+    OneRun,
+    Table,
+)
 
 PLACE = (
     Column(
@@ -18,6 +25,7 @@ PLACE = (
     Column("position", "long", "Byte position of the batch in its file."),
 )
 """Where a row of bronze was read."""
+_ONLY_JSON = "Output formats 1 and 2 store its columns only as JSON."
 
 ENTRY = Table(
     "bronze",
@@ -45,7 +53,13 @@ ENTRY = Table(
             True,
         ),
         Column("partition_leader_epoch", "int", "Leader epoch written by the broker.", True),
-        Column("magic", "int", "The version of the message format: 0, 1 or 2.", True),
+        Column(
+            "magic",
+            "int",
+            "The version of the message format: 0, 1 or 2.",
+            True,
+            accepted=(0, 1, 2),
+        ),
         Column(
             "crc",
             "long",
@@ -58,8 +72,11 @@ ENTRY = Table(
             "int",
             "The compression: 0 for none, 1 for gzip, 2 for snappy, 3 for lz4, 4 for zstd.",
             True,
+            accepted=(0, 1, 2, 3, 4),
         ),
-        Column("timestamp_type", "int", "0 for CreateTime, 1 for LogAppendTime.", True),
+        Column(
+            "timestamp_type", "int", "0 for CreateTime, 1 for LogAppendTime.", True, accepted=(0, 1)
+        ),
         Column(
             "is_transactional",
             "boolean",
@@ -128,6 +145,7 @@ ENTRY = Table(
             "int",
             "The state of the transaction. `schemas.codes.TransactionState` defines the numbers.",
             True,
+            accepted=STATE_CODES,
         ),
         Column(
             "partitions",
@@ -197,6 +215,8 @@ ENTRY = Table(
         ),
     ),
     ("kind", "segment_id", "position", "base_offset"),
+    since=(1, 0),
+    history=OneRun.INDEPENDENT,
 )
 
 _ENTRY_BY_NAME = {column.name: column for column in ENTRY.columns}
@@ -234,6 +254,8 @@ BATCH = Table(
         "coordinator_epoch",
     ),
     ("replica_id", "base_offset"),
+    since=(1, 0),
+    history=BY_REPLICA,
 )
 
 TXN_STATE = Table(
@@ -260,6 +282,8 @@ TXN_STATE = Table(
         "next_producer_epoch",
     ),
     ("replica_id", "base_offset"),
+    since=(1, 0),
+    history=BY_REPLICA,
 )
 
 OFFSET_COMMIT = Table(
@@ -284,6 +308,8 @@ OFFSET_COMMIT = Table(
         "commit_timestamp_ms",
     ),
     ("replica_id", "base_offset"),
+    since=(1, 0),
+    history=BY_REPLICA,
 )
 
 GROUP_METADATA = Table(
@@ -329,6 +355,9 @@ GROUP_METADATA = Table(
         Column("repartition_topics", "array<string>", "Repartition topics of that topology.", True),
     ),
     ("replica_id", "base_offset"),
+    since=(1, 0),
+    history=BY_REPLICA,
+    why_unchecked=_ONLY_JSON,
 )
 
 SIDECAR = Table(
@@ -408,6 +437,13 @@ SIDECAR = Table(
         ),
     ),
     ("segment_id", "entry_kind", "producer_id", "first_offset", "topic", "partition"),
+    since=(1, 0),
+    history=ByLog(
+        ("replica_id",),
+        lasting_kind=("entry_kind", "aborted_txn"),
+        lasting_key=("entry_kind", "replica_id", "producer_id", "last_offset"),
+    ),
+    why_unchecked=_ONLY_JSON,
 )
 
 UNREADABLE = Table(
@@ -437,6 +473,9 @@ UNREADABLE = Table(
         ),
     ),
     ("segment_id", "position"),
+    since=(1, 0),
+    history=OneRun.INDEPENDENT,
+    why_unchecked=_ONLY_JSON,
 )
 
 SEGMENT = Table(
@@ -499,6 +538,8 @@ SEGMENT = Table(
         ),
     ),
     ("segment_id",),
+    since=(1, 0),
+    history=OneRun.CONTINUED,
 )
 
 _DETAIL = (*(column.name for column in PLACE), "base_offset", "max_timestamp_ms", "detail")

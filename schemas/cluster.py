@@ -5,7 +5,12 @@ A fetched copy lacks that log, and has the topics, partitions and settings of th
 
 from __future__ import annotations
 
-from schemas.table import Column, Table
+from schemas.table import (
+    KEY_OF_INPUT,
+    Column,
+    OneRun,
+    Table,
+)
 
 _RECORD = (
     Column(
@@ -67,6 +72,9 @@ TOPIC = Table(
         ),
     ),
     ("copy", "topic_id"),
+    since=(1, 1),
+    history=OneRun.INDEPENDENT,
+    why_key_unchecked=KEY_OF_INPUT,
 )
 
 PARTITION = Table(
@@ -104,6 +112,9 @@ PARTITION = Table(
         Column("previous_leader", "int", "The last broker that led before this record.", True),
     ),
     ("copy", "topic_id", "partition", "offset"),
+    since=(1, 1),
+    history=OneRun.INDEPENDENT,
+    why_key_unchecked=KEY_OF_INPUT,
 )
 
 BROKER = Table(
@@ -125,6 +136,9 @@ BROKER = Table(
         ),
     ),
     ("copy", "broker_id", "offset"),
+    since=(1, 1),
+    history=OneRun.INDEPENDENT,
+    why_key_unchecked=KEY_OF_INPUT,
 )
 
 PRODUCER_ID_BLOCK = Table(
@@ -144,6 +158,9 @@ PRODUCER_ID_BLOCK = Table(
         Column("last_producer_id", "long", "The last producer id of the block."),
     ),
     ("copy", "offset"),
+    since=(1, 1),
+    history=OneRun.INDEPENDENT,
+    why_key_unchecked=KEY_OF_INPUT,
 )
 
 SETTING = Table(
@@ -163,6 +180,9 @@ SETTING = Table(
         Column("value", "string", "Its value; null where it was removed.", True),
     ),
     ("copy", "offset", "topic", "broker_id", "name"),
+    since=(1, 1),
+    history=OneRun.INDEPENDENT,
+    why_key_unchecked=KEY_OF_INPUT,
 )
 
 TABLES = (TOPIC, PARTITION, BROKER, PRODUCER_ID_BLOCK, SETTING)

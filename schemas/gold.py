@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from schemas.table import Column, Table
+from schemas.table import (
+    Column,
+    OneRun,
+    Table,
+)
 
 SEVERITIES = ("critical", "major", "minor", "info")
 CERTAINTIES = ("proven", "proven_if_complete", "consistent_with", "suspicion")
@@ -26,9 +30,16 @@ FINDING = Table(
         ),
         Column("code", "string", "The detector that made the finding."),
         Column("class", "string", "The kind of finding, among those of this detector."),
-        Column("severity", "string", "critical, major, minor or info."),
-        Column("certainty", "string", "proven, proven_if_complete, consistent_with or suspicion."),
-        Column("status", "string", "new, open, resolved, not_seen or suppressed."),
+        Column("severity", "string", "critical, major, minor or info.", accepted=SEVERITIES),
+        Column(
+            "certainty",
+            "string",
+            "proven, proven_if_complete, consistent_with or suspicion.",
+            accepted=CERTAINTIES,
+        ),
+        Column(
+            "status", "string", "new, open, resolved, not_seen or suppressed.", accepted=STATUSES
+        ),
         Column("topic", "string", "Topic.", True),
         Column("partition", "int", "Partition.", True),
         Column("producer_id", "long", "Producer id.", True),
@@ -75,6 +86,8 @@ FINDING = Table(
         ),
     ),
     ("run_id", "finding_id"),
+    since=(1, 0),
+    history=OneRun.INDEPENDENT,
 )
 
 RUN = Table(
@@ -102,6 +115,9 @@ RUN = Table(
         ),
     ),
     ("run_id",),
+    since=(1, 0),
+    history=OneRun.INDEPENDENT,
+    why_unchecked="Its row holds the verdict, so it is written after the gate.",
 )
 
 METRIC = Table(
@@ -136,6 +152,8 @@ METRIC = Table(
         Column("unit", "string", "transactions, epochs, ms, rebalances or offsets."),
     ),
     ("run_id", "copy", "name", "application", "quantile", "bucket_start_ms"),
+    since=(1, 0),
+    history=OneRun.INDEPENDENT,
 )
 
 FIGURE = Table(
@@ -154,6 +172,9 @@ FIGURE = Table(
         ),
     ),
     ("run_id", "name"),
+    since=(1, 1),
+    history=OneRun.INDEPENDENT,
+    why_unchecked="No verdict rests on it, and missing figures are computed again.",
 )
 
 TABLES = (FINDING, RUN, METRIC, FIGURE)

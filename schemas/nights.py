@@ -1,10 +1,12 @@
-"""What an incremental audit stores for the next one, and which tables have rows of several nights."""
+"""What an incremental audit stores for the next one."""
 
 from __future__ import annotations
 
-from schemas import applications, bronze, silver
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from schemas.table import Column, Table
+from schemas.table import (
+    Column,
+    OneRun,
+    Table,
+)
 
 PROGRESS = Table(
     "silver",
@@ -43,6 +45,8 @@ PROGRESS = Table(
         ),
     ),
     ("topic", "partition"),
+    since=(1, 2),
+    history=OneRun.ONLY_NIGHTS,
 )
 
 
@@ -59,6 +63,10 @@ def _declare_state(name: str, content: str) -> Table:
             Column("producer_ids", "array<long>", "The producer ids in `packed`.", True),
         ),
         (),
+        since=(1, 2),
+        history=OneRun.ONLY_NIGHTS,
+        why_unchecked="It has no key, and the next night verifies its checksums.",
+        is_documented=False,
     )
 
 
@@ -73,34 +81,3 @@ GROUP_STATE = _declare_state(
     "group_state", "committed and pending offsets, and the assignments of each group"
 )
 STATE_TABLES = (COORDINATOR_STATE, PRODUCER_STATE, GROUP_STATE)
-
-_BY_REPLICA = (None, "replica_id")
-LOG_COLUMNS: dict[Table, tuple[str | None, str]] = {
-    bronze.BATCH: _BY_REPLICA,
-    bronze.TXN_STATE: _BY_REPLICA,
-    bronze.OFFSET_COMMIT: _BY_REPLICA,
-    bronze.GROUP_METADATA: _BY_REPLICA,
-    bronze.SIDECAR: _BY_REPLICA,
-    silver.COORDINATOR_STEP: (TXN_TOPIC, "coordinator_partition"),
-    silver.TRANSACTION: (TXN_TOPIC, "coordinator_partition"),
-    silver.PARTITION_TXN: _BY_REPLICA,
-    silver.TRANSACTION_PARTITION: (None, "partition"),
-    silver.COMMITTED_OFFSET: (OFFSETS_TOPIC, "offsets_partition"),
-    applications.TRANSACTION_INPUT: (OFFSETS_TOPIC, "offsets_partition"),
-    applications.TRANSACTION_OUTPUT: (None, "copy"),
-    applications.TRANSACTION_LEDGER: (None, "copy"),
-}
-"""The tables whose history spreads over the nights, each with the topic and the column that name the log of a row.
-
-With the column `copy`, all rows of a run count, so that no transaction of the ledger loses a part.
-Every other table is complete in each run.
-"""
-REPEATING = (silver.COORDINATOR_STEP, silver.COMMITTED_OFFSET, applications.TRANSACTION_INPUT)
-"""In these tables, a row with `is_carried` is a copy of a row that an earlier run holds."""
-OF_NEWEST_RUN: dict[Table, dict[str, bool | None]] = {
-    applications.TRANSACTION_INPUT: {"is_latest": False, "lag_count": None}
-}
-"""These columns are about the end of the log, so the rows of earlier runs get these values instead.
-
-The rows with `is_carried` of the newest run stay in its history, because only they have these columns.
-"""

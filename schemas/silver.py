@@ -4,7 +4,20 @@ from __future__ import annotations
 
 from schemas import applications, cluster, streams
 from schemas.bronze import BATCH
-from schemas.table import IS_CARRIED, IS_PROVISIONAL, Column, Table, union
+from schemas.codes import CONTROL_CODES, OFFSETS_TOPIC, STATE_CODES, STEP_CAUSES, TXN_TOPIC
+from schemas.table import (
+    BY_REPLICA,
+    COSTLY_KEY,
+    IS_CARRIED,
+    IS_PROVISIONAL,
+    KEY_OF_INPUT,
+    ByLog,
+    Column,
+    DerivedFrom,
+    OneRun,
+    Table,
+    union,
+)
 
 PARTITION = (
     Column(
@@ -119,6 +132,8 @@ REPLICA = Table(
         ),
     ),
     ("replica_id",),
+    since=(1, 0),
+    history=OneRun.INDEPENDENT,
 )
 
 COORDINATOR_STEP = Table(
@@ -143,7 +158,13 @@ COORDINATOR_STEP = Table(
             "The leader epoch of the partition, which is also the coordinator epoch.",
             True,
         ),
-        Column("state", "int", "The state after this step. Null for a tombstone.", True),
+        Column(
+            "state",
+            "int",
+            "The state after this step. Null for a tombstone.",
+            True,
+            accepted=STATE_CODES,
+        ),
         Column("producer_id", "long", "Producer id.", True),
         Column("producer_epoch", "int", "Producer epoch.", True),
         Column("txn_timeout_ms", "int", "Transaction timeout.", True),
@@ -152,6 +173,7 @@ COORDINATOR_STEP = Table(
             "int",
             "The state before this step. Null for the first record of this id that the log still has.",
             True,
+            accepted=STATE_CODES,
         ),
         Column("previous_producer_epoch", "int", "The producer epoch before this step.", True),
         Column(
@@ -159,11 +181,13 @@ COORDINATOR_STEP = Table(
             "string",
             "Why the coordinator wrote the record. `pipeline.replay.coordinator.state_machine.CAUSES` lists the "
             "values.",
+            accepted=tuple(STEP_CAUSES),
         ),
         Column(
             "transaction_version",
             "int",
             "The transaction version (KIP-890) under which the step was made: 0, 1 or 2.",
+            accepted=(0, 1, 2),
         ),
         Column(
             "violation",
@@ -177,6 +201,9 @@ COORDINATOR_STEP = Table(
         IS_CARRIED,
     ),
     ("copy", "coordinator_partition", "offset"),
+    since=(1, 0),
+    history=ByLog(("coordinator_partition",), TXN_TOPIC, has_repeats=True),
+    log_key_length=2,
 )
 
 TRANSACTION = Table(
@@ -208,12 +235,13 @@ TRANSACTION = Table(
             "The producer epoch in the `Prepare*` record. The markers of the transaction have this epoch.",
             True,
         ),
-        Column("state", "int", "The last regular state of the transaction."),
+        Column("state", "int", "The last regular state of the transaction.", accepted=STATE_CODES),
         Column(
             "outcome",
             "int",
             "The coordinator's decision: 0 for ABORT, 1 for COMMIT. Null while the transaction is Ongoing.",
             True,
+            accepted=CONTROL_CODES,
         ),
         Column(
             "cause",
@@ -222,7 +250,12 @@ TRANSACTION = Table(
             "nothing has.",
             True,
         ),
-        Column("transaction_version", "int", "The transaction version (KIP-890): 0, 1 or 2."),
+        Column(
+            "transaction_version",
+            "int",
+            "The transaction version (KIP-890): 0, 1 or 2.",
+            accepted=(0, 1, 2),
+        ),
         Column("txn_timeout_ms", "int", "Transaction timeout."),
         Column("start_ms", "long", "The start time that the coordinator recorded.", True),
         Column(
@@ -275,6 +308,9 @@ TRANSACTION = Table(
         IS_PROVISIONAL,
     ),
     ("copy", "coordinator_partition", "transactional_id", "first_step_offset"),
+    since=(1, 0),
+    history=ByLog(("coordinator_partition",), TXN_TOPIC),
+    log_key_length=2,
 )
 
 OWNER = Table(
@@ -293,6 +329,7 @@ OWNER = Table(
             "int",
             "The last regular state. Null if the transactional id has expired.",
             True,
+            accepted=STATE_CODES,
         ),
         Column("producer_epoch", "int", "The producer epoch in that state.", True),
         Column(
@@ -323,6 +360,8 @@ OWNER = Table(
         ),
     ),
     ("copy", "producer_id", "transactional_id"),
+    since=(1, 0),
+    history=OneRun.INDEPENDENT,
 )
 
 COORDINATOR = union(
@@ -523,6 +562,8 @@ PARTITION_TXN = Table(
         _IS_COUNTED_AGAIN,
     ),
     ("replica_id", "producer_id", "run_number"),
+    since=(1, 0),
+    history=BY_REPLICA,
 )
 
 TRANSACTION_PARTITION = Table(
@@ -542,12 +583,13 @@ TRANSACTION_PARTITION = Table(
         Column("producer_id", "long", "Producer id."),
         Column("producer_epoch", "int", "The producer epoch in the state Ongoing."),
         Column("prepare_epoch", "int", "The producer epoch that the markers should have.", True),
-        Column("state", "int", "Last regular state of the transaction."),
+        Column("state", "int", "Last regular state of the transaction.", accepted=STATE_CODES),
         Column(
             "outcome",
             "int",
             "The coordinator's decision: 0 for ABORT, 1 for COMMIT. Null while the transaction is Ongoing.",
             True,
+            accepted=CONTROL_CODES,
         ),
         Column("transaction_version", "int", "The transaction version (KIP-890): 0, 1 or 2."),
         Column(
@@ -603,6 +645,9 @@ TRANSACTION_PARTITION = Table(
         "transactional_id",
         "transaction_offset",
     ),
+    since=(1, 0),
+    history=ByLog(("topic", "partition")),
+    log_key_length=3,
 )
 
 SEQUENCE_EVENT = Table(
@@ -678,6 +723,8 @@ SEQUENCE_EVENT = Table(
         ),
     ),
     ("replica_id", "producer_id", "offset"),
+    since=(1, 1),
+    history=OneRun.CONTINUED,
 )
 
 PARTITION_HISTORY = union(
@@ -717,6 +764,9 @@ LSO = Table(
         ),
     ),
     ("replica_id", "pinned_from_offset"),
+    since=(1, 0),
+    history=DerivedFrom(PARTITION_TXN),
+    why_key_unchecked=COSTLY_KEY,
 )
 
 PRODUCER_EPOCH = Table(
@@ -740,6 +790,9 @@ PRODUCER_EPOCH = Table(
         Column("last_marker_offset", "long", "The offset of its last marker.", True),
     ),
     ("replica_id", "producer_id", "producer_epoch"),
+    since=(1, 0),
+    history=DerivedFrom(PARTITION_TXN),
+    why_key_unchecked=COSTLY_KEY,
 )
 
 COMMITTED_OFFSET = Table(
@@ -836,6 +889,9 @@ COMMITTED_OFFSET = Table(
         IS_CARRIED,
     ),
     ("copy", "offsets_partition", "record_offset"),
+    since=(1, 0),
+    history=ByLog(("offsets_partition",), OFFSETS_TOPIC, has_repeats=True),
+    log_key_length=2,
 )
 
 _COMPARED = (
@@ -861,6 +917,9 @@ REPLICA_COMPARISON = Table(
         *(column._replace(nullable=True) for column in BATCH.columns if column.name in _COMPARED),
     ),
     ("replica_id", "base_offset"),
+    since=(1, 1),
+    history=OneRun.INDEPENDENT,
+    why_key_unchecked=KEY_OF_INPUT,
 )
 
 _RECORD = {
@@ -903,6 +962,9 @@ CONTENT_REPEAT = Table(
         ),
     ),
     ("replica_id", "label", "later_offset"),
+    since=(1, 1),
+    history=OneRun.INDEPENDENT,
+    why_key_unchecked=KEY_OF_INPUT,
 )
 
 TABLES = (

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from schemas.table import Column, Table
+from schemas.table import (
+    KEY_OF_INPUT,
+    Column,
+    OneRun,
+    Table,
+)
 
 
 class StoreKind(StrEnum):
@@ -184,6 +189,8 @@ CHANGELOG = Table(
         ),
     ),
     ("copy", "topic", "partition"),
+    since=(1, 2),
+    history=OneRun.INDEPENDENT,
 )
 
 _KEY_COUNTS = tuple(
@@ -254,6 +261,9 @@ STATE_STORE = Table(
         ),
     ),
     ("instance", "folder", "task", "store"),
+    since=(1, 2),
+    history=OneRun.INDEPENDENT,
+    why_key_unchecked=KEY_OF_INPUT,
 )
 
 TABLES = (CHANGELOG, STATE_STORE)

@@ -7,6 +7,7 @@ without Spark.
 from __future__ import annotations
 
 import re
+from enum import Enum, auto
 from typing import NamedTuple
 
 from schemas.codes import NAMES_BY_COLUMN
@@ -23,12 +24,14 @@ class Column(NamedTuple):
         type: Spark SQL type in DDL form, for example `long` or `array<struct<topic:string,partition:int>>`.
         doc: Meaning, unit and where Kafka defines it.
         nullable: Whether null is a possible value; null always means "does not apply" or "not known".
+        accepted: If the column has a fixed set of values, the gate refuses any other.
     """
 
     name: str
     type: str
     doc: str
     nullable: bool = False
+    accepted: tuple[int | str, ...] = ()
 
 
 IS_PROVISIONAL = Column(
@@ -47,6 +50,48 @@ IS_CARRIED = Column(
 )
 
 
+class OneRun(Enum):
+    """The history of a table that is complete in each run."""
+
+    INDEPENDENT = auto()
+    """No later night depends on its rows."""
+    CONTINUED = auto()
+    """The next night reads its rows."""
+    ONLY_NIGHTS = auto()
+    """The next night reads its rows, and only an incremental audit writes it."""
+
+
+class ByLog(NamedTuple):
+    """The history of a table to which each night adds the rows of what it has read.
+
+    Attributes:
+        columns: They name the log of a row: `replica_id`, or `topic` and `partition`, or a partition of the given
+            `topic`. Without any, all rows of a night count, so that no transaction loses a part.
+        has_repeats: A row with `is_carried` is a copy of a row that an earlier night has stored.
+        reset_in_earlier_runs: These columns are about the end of the log, so earlier nights get these values instead.
+        lasting_kind: A column and its value. Of earlier nights only such rows stay true, and several nights may
+            hold the same one. `lasting_key` identifies it.
+    """
+
+    columns: tuple[str, ...]
+    topic: str | None = None
+    has_repeats: bool = False
+    reset_in_earlier_runs: tuple[tuple[str, bool | None], ...] = ()
+    lasting_kind: tuple[str, str] | None = None
+    lasting_key: tuple[str, ...] = ()
+
+
+class DerivedFrom(NamedTuple):
+    """The history of a table of which a night stores only a part. Its view is computed from that of the source."""
+
+    source: Table
+
+
+BY_REPLICA = ByLog(("replica_id",))
+COSTLY_KEY = "The table is large, and is made from tables whose keys are checked."
+KEY_OF_INPUT = "The key comes from the input, so a repeated key would not be a fault of the audit."
+
+
 class Table(NamedTuple):
     """One logical table.
 
@@ -56,6 +101,12 @@ class Table(NamedTuple):
         doc: One paragraph: what a row is.
         columns: In the order in which they are stored; Arrow batches are read by position.
         key: Names of the columns that identify a row within a run.
+        since: The major and minor number of the first release that has it. Runs of earlier ones have not lost it.
+        history: How the nights of an incremental audit share its rows.
+        log_key_length: How many of the first columns of the key name a log. The gate checks keys log by log.
+        why_unchecked: The reason why the gate leaves the table out.
+        why_key_unchecked: The reason why the gate checks only its columns.
+        is_documented: Users can rely on its columns, and it has a view.
         parts: Where rows of several kinds are stored together: kind -> columns that its rows use. Such a table has a
             column `kind`.
         members: For a `union`, the tables that now store those kinds.
@@ -66,6 +117,12 @@ class Table(NamedTuple):
     doc: str
     columns: tuple[Column, ...]
     key: tuple[str, ...]
+    since: tuple[int, int]
+    history: OneRun | ByLog | DerivedFrom
+    log_key_length: int = 1
+    why_unchecked: str | None = None
+    why_key_unchecked: str | None = None
+    is_documented: bool = True
     parts: tuple[tuple[str, tuple[str, ...]], ...] = ()
     members: tuple[Table, ...] = ()
 
@@ -73,6 +130,11 @@ class Table(NamedTuple):
     def names(self) -> tuple[str, ...]:
         """Column names in order."""
         return tuple(column.name for column in self.columns)
+
+    @property
+    def full_name(self) -> str:
+        """A name such as `bronze.batch`."""
+        return f"{self.layer}.{self.name}"
 
     @property
     def view_name(self) -> str:
@@ -105,7 +167,7 @@ class Table(NamedTuple):
 
     def markdown(self) -> str:
         """The table's page: purpose, key, and one row a column."""
-        lines = [f"## {self.layer}.{self.name}", "", self.doc, ""]
+        lines = [f"## {self.full_name}", "", self.doc, ""]
         lines += [f"Key: {', '.join(f'`{name}`' for name in self.key)}", ""]
         lines += ["| column | type | null | meaning |", "|---|---|---|---|"]
         for column in self.add_code_names().columns:
@@ -121,7 +183,7 @@ def check(table: Table) -> None:
         ValueError: With the table's name and what is wrong.
     """
     names = table.names
-    where = f"{table.layer}.{table.name}"
+    where = table.full_name
     if len(set(names)) != len(names):
         raise ValueError(f"{where}: a column is declared twice")
     for name in names:
@@ -148,4 +210,5 @@ def union(name: str, doc: str, *tables: Table) -> Table:
                 raise ValueError(f"{name}: {column.name} is {existing.type} and {column.type}")
     parts = tuple((table.name, table.names) for table in tables)
     key = ("kind", *tables[0].key)
-    return Table(tables[0].layer, name, doc, tuple(columns.values()), key, parts, tables)
+    declared = tables[0].layer, name, doc, tuple(columns.values()), key
+    return Table(*declared, (1, 0), OneRun.INDEPENDENT, parts=parts, members=tables)

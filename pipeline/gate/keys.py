@@ -24,13 +24,6 @@ from pipeline.storage.search import Search
 from schemas import silver
 from schemas.table import Table
 
-_LOG_COLUMN_COUNTS = {
-    silver.COORDINATOR_STEP: 2,
-    silver.TRANSACTION: 2,
-    silver.TRANSACTION_PARTITION: 3,
-    silver.COMMITTED_OFFSET: 2,
-}
-"""How many of the first columns of a key name the log, if that takes more than one."""
 _MULTIPLIER = np.uint64(0x9E3779B97F4A7C15)
 
 Log = tuple[Any, ...]
@@ -50,15 +43,16 @@ class _Repeats(NamedTuple):
 
 def count_duplicate_keys(select: Select, output: str, run_id: str) -> dict[str, int]:
     """Returns for each checked table, by `layer.name`, how many of its rows repeat the key of another."""
+    checked = [table for table in TABLES if not table.why_key_unchecked]
     shares = defaultdict(list)
-    for table, share in map_shares(_check_share, output, run_id):
+    for table, share in map_shares(_check_share, checked, output, run_id):
         shares[table].append(share)
     return {
-        f"{table.layer}.{table.name}": sum(
+        table.full_name: sum(
             row.repeat_count
             for row in select(_build_query(table), suspects=_find_suspects(shares[table]))
         )
-        for table in TABLES
+        for table in checked
     }
 
 
@@ -75,7 +69,7 @@ def _list_hashed_columns(table: Table) -> list[str]:
 
 
 def _list_log_columns(table: Table) -> list[str]:
-    return _list_key(table)[: _LOG_COLUMN_COUNTS.get(table, 1)]
+    return _list_key(table)[: table.log_key_length]
 
 
 def _find_offset_column(table: Table) -> str | None:

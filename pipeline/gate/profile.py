@@ -17,31 +17,18 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from numpy.typing import NDArray
 
-from pipeline.gate.accepted import ACCEPTED
+import schemas
 from pipeline.storage import parquet, stored, workers
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from pipeline.storage.nights import read_progress
 from pipeline.storage.search import Search
 from pipeline.storage.workers import Result
-from schemas import bronze, gold, silver
+from schemas import bronze, silver
 from schemas.table import Table
 
 ENTRIES = (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT)
-TABLES = (
-    *ENTRIES,
-    bronze.SEGMENT,
-    silver.REPLICA,
-    silver.COORDINATOR_STEP,
-    silver.TRANSACTION,
-    silver.OWNER,
-    silver.PARTITION_TXN,
-    silver.TRANSACTION_PARTITION,
-    silver.SEQUENCE_EVENT,
-    silver.COMMITTED_OFFSET,
-    gold.FINDING,
-    gold.METRIC,
-)
+TABLES = [table for table in schemas.TABLES if not table.why_unchecked]
 _SUMMED = {silver.TRANSACTION: ["partition_count"], silver.PARTITION_TXN: ["record_count"]}
 _BATCH_NUMBERS = ("base_offset", "last_offset", "records_count", "producer_id")
 _IN_FOLDER_NAMES = (parquet.RUN, parquet.KIND)
@@ -103,15 +90,19 @@ class Profile(NamedTuple):
 
 
 def map_shares(
-    function: Callable[[Table, list[DataFile]], Result], output: str, run_id: str
+    function: Callable[[Table, list[DataFile]], Result],
+    tables: Sequence[Table],
+    output: str,
+    run_id: str,
 ) -> Iterator[tuple[Table, Result]]:
-    """Calls a function for each share of the files of all `TABLES`. In an audit with a large table, Spark tasks do."""
+    """Calls a function for each share of the files of some tables. In an audit with a large table, Spark tasks do."""
     shares = [
         (table, files)
-        for table in TABLES
+        for table in tables
         for files in stored.divide_files(stored.list_files(table, output, run_id))
     ]
-    has_large_table = len(shares) > len(dict(shares))
+    decoded = [table for table, _ in shares if not table.why_key_unchecked]
+    has_large_table = len(decoded) > len(set(decoded))
     run = workers.run_tasks if has_large_table else map
     results = run(lambda share: function(*share), shares)
     return zip((table for table, _ in shares), results, strict=True)
@@ -120,7 +111,7 @@ def map_shares(
 def build_profile(output: str, run_id: str) -> Profile:
     """Counts the tables of a run."""
     totals = {table: TableCounts() for table in TABLES}
-    for table, counts in map_shares(_count_share, output, run_id):
+    for table, counts in map_shares(_count_share, TABLES, output, run_id):
         totals[table].add(counts)
     stored_types = {
         table: {
@@ -167,8 +158,12 @@ def _count_share(table: Table, files: list[DataFile]) -> TableCounts:
         else next(name for name in table.key if name != parquet.RUN)
     )
     required, restricted = _find_columns_to_check(table, files)
-    accepted, summed = ACCEPTED.get(table, {}), _SUMMED.get(table, [])
+    accepted, summed = _list_accepted(table), _SUMMED.get(table, [])
     columns = {first_key, *required, *restricted, *summed}
+    if table.why_key_unchecked and not required and not restricted:
+        return (
+            totals  # The footers have answered, and no expectation counts the rows of such a table.
+        )
     if table == bronze.BATCH:
         columns |= {*_BATCH_NUMBERS, "is_control"}
     for piece in Search(schema, sorted(columns)).read(files):
@@ -183,6 +178,10 @@ def _count_share(table: Table, files: list[DataFile]) -> TableCounts:
         )
         totals.add(counts)
     return totals
+
+
+def _list_accepted(table: Table) -> dict[str, Sequence[Any]]:
+    return {column.name: column.accepted for column in table.columns if column.accepted}
 
 
 def _find_columns_to_check(table: Table, files: list[DataFile]) -> tuple[set[str], set[str]]:
@@ -209,7 +208,7 @@ def _find_columns_to_check(table: Table, files: list[DataFile]) -> tuple[set[str
             }
             with_other_values |= {
                 name
-                for name, values in ACCEPTED.get(table, {}).items()
+                for name, values in _list_accepted(table).items()
                 if not _is_range_accepted(statistics.get(name), values)
             }
     return with_nulls, with_other_values

@@ -12,8 +12,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from pipeline.model.advice import ANY_CLUSTER, Advice, Paragraph, Role, are_plain
-from schemas import applications, gold, silver, streams
-from schemas.table import Table
+from schemas import silver
 
 MADE_TOGETHER = {
     member: union
@@ -24,9 +23,6 @@ MADE_TOGETHER = {
 
 UNSTORED_TABLES = dict.fromkeys((silver.LSO, silver.PRODUCER_EPOCH), silver.PARTITION_HISTORY)
 """Output formats 1 and 2 do not store these tables, but only the union from whose rows they are computed."""
-
-LATER_TABLES = frozenset({gold.FIGURE, *applications.TABLES, *streams.TABLES})
-"""The tables that an output may lack although its runs are complete."""
 
 INDEXED_COLUMNS = "delta.dataSkippingNumIndexedCols"
 """The property of a Delta table that says for how many columns its log has statistics."""
@@ -42,14 +38,6 @@ _COMMAND = re.compile(
     rf"kafka-[a-z-]+\.sh (?:{ANY_CLUSTER}|--bootstrap-server {_SHELL_WORD}(?: --command-config {_SHELL_WORD})?)"
     r"(?: [A-Za-z0-9._:/=@-]+)+(?=$|[;.)]|:? [A-Za-z(])"
 )
-
-
-def map_silver_tables(version: str | None) -> dict[Table, Table]:
-    """Returns each silver table that a version of the audit offered, with the Delta table that it needs."""
-    if version != "1.0.0":
-        return {table: table for table in silver.TABLES if table not in LATER_TABLES}
-    alone = {table: table for table in (silver.REPLICA, silver.COMMITTED_OFFSET)}
-    return alone | MADE_TOGETHER | UNSTORED_TABLES
 
 
 def lacks_statistics(properties: Mapping[str, str]) -> bool:

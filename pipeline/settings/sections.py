@@ -24,12 +24,11 @@ from pipeline.settings.values import (
     WebAddress,
     Whole,
 )
-from schemas import bronze, gold, silver
+from schemas import DOCUMENTED
+from schemas.table import OneRun
 
 TABLES = {
-    f"{table.layer}.{table.name}": table
-    for layer in (bronze, silver, gold)
-    for table in layer.TABLES
+    name: table for name, table in DOCUMENTED.items() if table.history is not OneRun.ONLY_NIGHTS
 }
 Severity = Literal["critical", "major", "minor", "info"]
 Certainty = Literal["proven", "proven_if_complete", "consistent_with", "suspicion"]

@@ -12,10 +12,10 @@ from pipeline.model.earlier_formats import UNSTORED_TABLES
 from pipeline.silver.alignment import build_rows
 from pipeline.silver.producer_state import DERIVED
 from pipeline.silver.stateful import group_sorted
-from pipeline.storage import stored, tables
+from pipeline.storage import nights, stored, tables
 from pipeline.storage.nights import History
 from pipeline.storage.parquet import RUN, with_run
-from schemas import bronze, nights, silver
+from schemas import bronze, silver
 from schemas.codes import NAMES_BY_COLUMN
 from schemas.table import IS_CARRIED, NAME_SUFFIX, Table
 

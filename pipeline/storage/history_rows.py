@@ -13,13 +13,13 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.storage import stored, workers
+from pipeline.storage import nights, stored, workers
 from pipeline.storage.commits import DataFile
 from pipeline.storage.nights import EarlierLog, History, list_excluding_flags
 from pipeline.storage.parquet import RUN
 from pipeline.storage.search import Search
 from pipeline.storage.workers import Result
-from schemas import bronze, nights
+from schemas import bronze
 from schemas.table import IS_CARRIED, Table
 
 Only = Mapping[str, Collection[Any]]

@@ -6,16 +6,17 @@ Their rows would be read as none, which looks like nothing open or written. So a
 
 from __future__ import annotations
 
-from pipeline.model.earlier_formats import map_silver_tables
+import schemas
+from pipeline.model.earlier_formats import MADE_TOGETHER, UNSTORED_TABLES
 from pipeline.model.summary import Summary, parse_summary
 from pipeline.storage import commits, store, stored
 from pipeline.storage.parquet import RUN
 from schemas import bronze, gold, nights, silver
-from schemas.table import Table
+from schemas.table import OneRun, Table
 
 
 def find_lost_tables(output: str, run_id: str | None) -> dict[Table, str]:
-    """Returns each documented table that a completed run has lost, with its folder, such as `bronze/entry`."""
+    """Returns each table that a completed run has lost, with its folder, such as `bronze/entry`."""
     for run in stored.read_completed_runs(output):
         if run["run_id"] == run_id:
             return _compare_with_summary(output, run["run_id"], parse_summary(run["summary"]))
@@ -23,21 +24,22 @@ def find_lost_tables(output: str, run_id: str | None) -> dict[Table, str]:
 
 
 def _compare_with_summary(output: str, run_id: str, summary: Summary) -> dict[Table, str]:
-    # `gold.figure` is left out, because it is computed again.
+    release = tuple(map(int, summary["version"].split(".")[:2]))
+    unions = MADE_TOGETHER | UNSTORED_TABLES if release == (1, 0) else {}
     places = {
-        table: stored.get_physical_table(table)
-        for table in (*bronze.TABLES, gold.FINDING, gold.METRIC)
+        table: unions.get(table) or stored.get_physical_table(table)
+        for table in schemas.TABLES
+        if table.since <= release and table is not gold.FIGURE  # Figures are computed again.
+        if table.history is not OneRun.ONLY_NIGHTS or "night" in summary
     }
-    places |= map_silver_tables(summary.get("version"))
     # A later audit creates a removed table again, without the rows of earlier runs.
     coverage = summary["coverage"]
     has_rows = {
         bronze.ENTRY: coverage["records"] > 0,
         bronze.SEGMENT: coverage["segments"] > 0,
         silver.REPLICA: coverage["replicas"] > 0,
+        nights.PROGRESS: "night" in summary and bool(summary["night"]["continued_from"]),
     }
-    if "night" in summary and summary["night"]["continued_from"]:
-        places[nights.PROGRESS], has_rows[nights.PROGRESS] = nights.PROGRESS, True
 
     def is_lost(place: Table) -> bool:
         folder = store.join(output, place.layer, place.name)
@@ -46,10 +48,9 @@ def _compare_with_summary(output: str, run_id: str, summary: Summary) -> dict[Ta
         return not commits.is_table(folder)
 
     lost = set(filter(is_lost, set(places.values())))
-    if (
-        nights.PROGRESS in lost
-    ):  # Without it, the rows of one night would pass for the whole history.
-        spread = (*nights.LOG_COLUMNS, silver.LSO, silver.PRODUCER_EPOCH)
+    if nights.PROGRESS in lost and has_rows[nights.PROGRESS]:
+        # Without it, the rows of one night would pass for the whole history.
+        spread = [table for table in places if not isinstance(table.history, OneRun)]
         places |= {table: nights.PROGRESS for table in spread if places.get(table) not in lost}
     return {
         table: f"{place.layer}/{place.name}" for table, place in places.items() if place in lost

@@ -12,22 +12,16 @@ from collections.abc import Collection, Mapping
 from copy import copy
 from typing import Any, NamedTuple
 
+import schemas
 from pipeline.model.summary import parse_summary
 from pipeline.storage import commits, stored
 from pipeline.storage.parquet import RUN
-from schemas import applications, bronze, nights, silver
-from schemas.table import IS_CARRIED, IS_PROVISIONAL, Table
+from schemas import applications, nights
+from schemas.table import IS_CARRIED, IS_PROVISIONAL, ByLog, DerivedFrom, OneRun, Table
 
 TopicPartition = tuple[str, int]
 MAX_LEDGER_ROWS = 1_000_000
 """The rules about applications look at so many commits and outputs of earlier nights."""
-_COUNTED = (
-    *dict.fromkeys(map(stored.get_physical_table, nights.LOG_COLUMNS)),
-    *nights.STATE_TABLES,
-    nights.PROGRESS,
-    bronze.SEGMENT,
-    silver.SEQUENCE_EVENT,
-)
 
 
 class Progress(NamedTuple):
@@ -63,20 +57,23 @@ def read_progress(output: str, run_id: str) -> dict[TopicPartition, Progress]:
 
 def count_rows(output: str) -> defaultdict[str, dict[str, int]]:
     """Counts, for each run, the rows that later runs rely on. Only the logs of the Delta tables are read."""
-    names = {table: f"{table.layer}.{table.name}" for table in _COUNTED}
-    counts: defaultdict[str, dict[str, int]] = defaultdict(lambda: dict.fromkeys(names.values(), 0))
-    with stored.refuse_tables({}):  # Those are the lost tables of one run only.
-        for table, name in names.items():
-            for file in stored.list_files(table, output):
-                live = file.row_count if file.live_rows is None else file.live_rows.true_count
-                counts[file.partition[RUN]][name] += live
+    names = {
+        stored.get_physical_table(table).full_name: stored.locate(table, output)
+        for table in schemas.TABLES
+        if table.history is not OneRun.INDEPENDENT and not isinstance(table.history, DerivedFrom)
+    }
+    counts: defaultdict[str, dict[str, int]] = defaultdict(lambda: dict.fromkeys(names, 0))
+    for name, folder in names.items():
+        for file in commits.list_files(folder) or ():
+            live = file.row_count if file.live_rows is None else file.live_rows.true_count
+            counts[file.partition[RUN]][name] += live
     return counts
 
 
 def is_intact(run: Mapping[str, Any], counts: Mapping[str, dict[str, int]]) -> bool:
-    """Whether a row of `gold.run` is that of an incremental audit that still has its rows in `count_rows`."""
+    """Whether a row of `gold.run` is that of an incremental audit that still has the rows that it counted."""
     night = parse_summary(run["summary"]).get("night")
-    return night is not None and night["rows"] == counts[run["run_id"]]
+    return night is not None and night["rows"].items() <= counts[run["run_id"]].items()
 
 
 class History:
@@ -146,8 +143,12 @@ class History:
         return sorted(filter(self.get_kept_offset, self.progress))
 
     def has_expired(self, table: Table) -> bool:
-        """Whether a table of `nights.LOG_COLUMNS` may lack rows because they have expired."""
-        return any(nights.LOG_COLUMNS[table][0] in (None, key[0]) for key in self.list_expired())
+        """Whether a table may lack rows because they have expired."""
+        if isinstance(by_log := table.history, DerivedFrom):
+            return self.has_expired(by_log.source)
+        return isinstance(by_log, ByLog) and any(
+            by_log.topic in (None, topic) for topic, _ in self.list_expired()
+        )
 
     def may_have_expired(self, time_ms: int | None) -> bool:
         """Whether rows from around a time may have expired. None stands for any time."""
@@ -161,14 +162,13 @@ class History:
         self, table: Table, replica_ids: Collection[int] | None = None
     ) -> dict[str, list[EarlierLog]]:
         """Returns the logs whose rows of a table count, by run, newest first. Replica ids may narrow them down."""
-        if table not in nights.LOG_COLUMNS:
+        if not isinstance(by_log := table.history, ByLog):
             return {}
-        topic, column = nights.LOG_COLUMNS[table]
         by_run: dict[str, list[EarlierLog]] = {run_id: [] for run_id in self._ends_ms}
         for key, logs in self.logs.items():
-            if column == "replica_id" and replica_ids is not None:
+            if "replica_id" in by_log.columns and replica_ids is not None:
                 logs = [log for log in logs if log.replica_id in replica_ids]
-            for log in logs if topic in (None, key[0]) else ():
+            for log in logs if by_log.topic in (None, key[0]) else ():
                 by_run[log.run_id].append(log)
         return {run_id: logs for run_id, logs in by_run.items() if logs}
 
@@ -181,5 +181,20 @@ class History:
 def list_excluding_flags(table: Table, *, is_earlier: bool) -> list[str]:
     """Names the columns that mark the rows of a run which another run holds too."""
     flags = [IS_PROVISIONAL.name] if is_earlier and IS_PROVISIONAL in table.columns else []
-    is_repeating = table in nights.REPEATING and (is_earlier or table not in nights.OF_NEWEST_RUN)
+    by_log = table.history
+    is_repeating = (
+        isinstance(by_log, ByLog)
+        and by_log.has_repeats
+        and (is_earlier or not by_log.reset_in_earlier_runs)
+    )
     return [*flags, IS_CARRIED.name] if is_repeating else flags
+
+
+_SPREAD = {table: table.history for table in schemas.TABLES if isinstance(table.history, ByLog)}
+LOG_COLUMNS = {table: (log.topic, ("copy", *log.columns)[-1]) for table, log in _SPREAD.items()}
+REPEATING = [table for table, log in _SPREAD.items() if log.has_repeats]
+OF_NEWEST_RUN = {
+    table: dict(log.reset_in_earlier_runs)
+    for table, log in _SPREAD.items()
+    if log.reset_in_earlier_runs
+}

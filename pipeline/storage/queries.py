@@ -14,15 +14,16 @@ import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import ArrayType, DataType, StructType
 
+import schemas
 from pipeline.model.query import Argument, Query, RowT, build_row
 from pipeline.spark_compat import collect_arrow, make_nullable
 from pipeline.storage import store, stored, tables
 from pipeline.storage.arrow import parse_ddl
 from pipeline.storage.nights import History
-from schemas import applications, bronze, gold, silver
+from schemas import applications
 from schemas.table import Table
 
-TABLES = {table.name: table for table in (*bronze.TABLES, *silver.TABLES, *gold.TABLES)}
+TABLES = {table.name: table for table in schemas.TABLES}
 Arguments = Mapping[str, Any]
 
 _PYTHON_ROWS = 10_000

@@ -20,11 +20,10 @@ from pipeline.model.replica_ids import is_further
 from pipeline.spark_compat import collect_arrow, create_frame
 from pipeline.storage import commits, parquet, store, stored
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
-from pipeline.storage.nights import History, list_excluding_flags
+from pipeline.storage.nights import LOG_COLUMNS, OF_NEWEST_RUN, History, list_excluding_flags
 from pipeline.storage.parquet import KIND, File, Function, TableRows
 from pipeline.storage.parquet import RUN as RUN
 from pipeline.storage.search import Search
-from schemas.nights import LOG_COLUMNS, OF_NEWEST_RUN
 from schemas.table import Table
 
 _LOGS = "run_id string, topic string, partition int, replica_id bigint, new_id bigint"

@@ -9,11 +9,19 @@ from pyspark.sql import SparkSession
 
 from pipeline.model.errors import OutputConflict
 from pipeline.storage import commits, stored, tables
-from schemas.table import Column, Table
+from schemas.table import Column, OneRun, Table
 from tests.spark.audits import kill_at
 
 pytestmark = pytest.mark.spark
-THING = Table("gold", "thing", "A thing.", (Column("name", "string", "Name."),), ("name",))
+THING = Table(
+    "gold",
+    "thing",
+    "A thing.",
+    (Column("name", "string", "Name."),),
+    ("name",),
+    (1, 0),
+    OneRun.INDEPENDENT,
+)
 
 
 def write(spark: SparkSession, output: Path, run_id: str, *names: str) -> None:

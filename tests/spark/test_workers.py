@@ -17,7 +17,7 @@ from pyspark.sql.functions import pandas_udf
 from pipeline.model.installation import ONLY_AUDIT_VARIABLE, ROOT
 from pipeline.spark.daemon import drop_archives
 from pipeline.storage import parquet
-from schemas.table import Column, Table
+from schemas.table import Column, OneRun, Table
 
 NUMBERS = Table(
     "gold",
@@ -29,6 +29,8 @@ NUMBERS = Table(
         Column("all", "array<struct<topic:string,offset:bigint>>", "More."),
     ),
     ("name",),
+    since=(1, 0),
+    history=OneRun.INDEPENDENT,
 )
 
 

@@ -18,6 +18,11 @@ from pipeline.spark import session
 from pipeline.storage import store
 
 RELEASES = ["9a8810f", "afb2346", "185c43f2"]
+SERIES = "64369160"
+"""Four incremental audits of the shop, cut at 45, 62, 85 and 100 % of its time. The first has expired.
+
+They have the short tolerances and the short overlap of `tests/nights/test_history.py`.
+"""
 RUNS = ["monday", "tuesday", "wednesday"]
 
 

@@ -13,9 +13,17 @@ from deltalake import DeltaTable, write_deltalake
 from pipeline.run.expiry import expire_runs, withdraw_expiring_runs
 from pipeline.storage import commits, store, stored
 from schemas import gold
-from schemas.table import Column, Table
+from schemas.table import Column, OneRun, Table
 
-THING = Table("silver", "thing", "A thing.", (Column("name", "string", "Name."),), ("name",))
+THING = Table(
+    "silver",
+    "thing",
+    "A thing.",
+    (Column("name", "string", "Name."),),
+    ("name",),
+    (1, 0),
+    OneRun.INDEPENDENT,
+)
 
 
 def write_run(output: Path, night: int, end: str = "completed") -> None:

@@ -23,7 +23,7 @@ from pipeline.run import rejudge
 from pipeline.storage import lease, store, stored
 from pipeline.storage.store import FailureCause
 from schemas import bronze
-from schemas.table import Column, Table
+from schemas.table import Column, OneRun, Table
 from tests import s3_server
 from tests.e2e.processes import run_module
 from tests.recordings import recording
@@ -33,7 +33,15 @@ from tests.storage.servers import KEY, SECRET, make_bucket, start_proxy, start_s
 from tests.unit.inputs.test_segment_cache import is_cached, write_segment
 
 pytestmark = pytest.mark.slow
-THING = Table("gold", "thing", "A thing.", (Column("name", "string", "Name."),), ("name",))
+THING = Table(
+    "gold",
+    "thing",
+    "A thing.",
+    (Column("name", "string", "Name."),),
+    ("name",),
+    (1, 0),
+    OneRun.INDEPENDENT,
+)
 Capture = pytest.CaptureFixture[str]
 on_seaweedfs = pytest.mark.parametrize(
     "endpoint", [pytest.param("seaweedfs", marks=pytest.mark.full)], indirect=True

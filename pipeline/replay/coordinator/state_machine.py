@@ -38,23 +38,6 @@ from pipeline.wire.log_dir import partition_for
 FENCE_FOLLOW_UP_MS = 30_000
 """An `Empty` this soon after CompleteAbort is the retried InitProducerId that fenced (version 2)."""
 
-CAUSES = {
-    "first_retained": "first record that the log still holds of this id",
-    "init": "first InitProducerId",
-    "init_again": "InitProducerId of a new or returning instance, nothing open",
-    "init_retry": "InitProducerId repeated, epoch kept",
-    "epoch_exhausted": "new producer id because the epoch was used up",
-    "add_partitions": "AddPartitionsToTxn, AddOffsetsToTxn, or the first write under version 2",
-    "client_commit": "EndTxn commit",
-    "client_abort": "EndTxn abort",
-    "timeout": "aborted by the coordinator after the transaction timeout",
-    "fence": "aborted by InitProducerId of another instance",
-    "empty_abort": "abort of a transaction that wrote nothing (version 2)",
-    "complete": "all markers answered",
-    "expiry": "tombstone: id idle for transactional.id.expiration.ms",
-    "repeated_append": "attempt whose append failed or that was written again",
-}
-
 
 @dataclass(slots=True)
 class Step:

@@ -77,7 +77,8 @@ def read_applications(
     only = {"group_id": [group_id]} if group_id and are_plain(group_id) else None
 
     def read_by_group(table: Table, columns: Sequence[str]) -> dict[str, list[Row]]:
-        rows = stored.read_rows(table, output, summary["run_id"], columns, only).to_pylist()
+        with stored.refuse_tables({}):  # `limits` names a lost table.
+            rows = stored.read_rows(table, output, summary["run_id"], columns, only).to_pylist()
         named = (row for row in rows if row["group_id"] is not None)
         return group_rows(named, lambda row: sanitise(row["group_id"]))
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.replay.coordinator.state_machine import CAUSES
+from schemas.codes import STEP_CAUSES
 from tests.unit.replay.histories import (
     BEGIN,
     COMPLETE_ABORT,
@@ -319,7 +319,7 @@ def test_the_cause_of_each_record(name: str) -> None:
     history = replay(rows, version)
     assert list_violations(history) == []
     assert list_causes(history) == expected
-    assert set(expected) <= set(CAUSES)
+    assert set(expected) <= set(STEP_CAUSES)
 
 
 LATE = {"wait_ms": 2_000}
