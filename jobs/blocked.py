@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import replace
 
 from pipeline.answers.blocked import Blocked
@@ -16,6 +15,7 @@ from pipeline.cluster.visit import visit_cluster
 from pipeline.coverage.log_coverage import Tolerances
 from pipeline.ingest.redaction import redact_visit
 from pipeline.model.errors import UsageError
+from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.replay.markers.outcome import Records
 from pipeline.replay.markers.visit_judgement import judge_visited
@@ -61,7 +61,7 @@ def run(config: Config, style: str) -> int:
         unread=unread,
         address=(connection.bootstrap_server, connection.command_config),
         launcher=get_launcher(),
-        own_options=shlex.join(options),
+        own_options=quote_words(*options),
     )
     if config.redact:
         answer = _redact(answer)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 
 from jobs import lock
 from jobs.progress import show_progress
@@ -11,6 +10,7 @@ from pipeline.cluster.fetch import FetchProgress, FetchResult, fetch_cluster
 from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.coverage.fetched_copies import describe_fetch, list_failures, list_limits
 from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import format_count, format_size, sanitise
 from pipeline.settings.config import Config
@@ -54,6 +54,6 @@ def _show(result: FetchResult, root: str, missing: list[str], style: str) -> Non
         *(f"Missing   {text}" for text in missing),
         *(f"Note      {text}" for text in limits),
         *(f"Fetched   {text}" for text in notes),
-        f"Next      {get_launcher()} --input {shlex.quote(root)}",
+        f"Next      {get_launcher()} --input {quote_words(root)}",
     ]
     print("\n".join(map(sanitise, lines)))

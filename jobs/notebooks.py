@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 import sys
 from importlib.util import find_spec
 from pathlib import Path
 
 from pipeline.model.errors import UsageError
+from pipeline.model.escaping import quote_words
 from pipeline.model.installation import IS_WHEEL, NOTEBOOKS, ROOT
 from pipeline.model.text import sanitise
 
@@ -29,10 +29,10 @@ def run(folder: str) -> int:
         print(
             sanitise(f"wrote {target}" if is_new else f"kept  {target}, because it already exists")
         )
-    python = shlex.quote(sys.executable)
+    python = quote_words(sys.executable)
     if find_spec("jupyterlab") is None:
         print(sanitise(f"To install Jupyter, run: {python} -m pip install jupyterlab"))
-    print(sanitise(f"To open the notebooks, run: {python} -m jupyterlab {shlex.quote(folder)}"))
+    print(sanitise(f"To open the notebooks, run: {python} -m jupyterlab {quote_words(folder)}"))
     return 0
 
 

@@ -41,6 +41,10 @@ This page lists the Delta tables that a run writes into its output, with all the
 In all tables, a range of offsets includes its last offset, unless the name of the column says otherwise. Times are
 milliseconds since 1970, in UTC. Null means "does not apply" or "not known".
 
+Bronze and silver tables hold group ids and transactional ids unchanged. `gold.finding` holds them as reports print
+them: a control character or another invisible character is written as `\\xNN`, once for each of its UTF-8 bytes. For
+example, a line break becomes the four characters `\\x0a`. Use that form to filter or join findings by such a name.
+
 ## How to query the tables
 
 The command `sql` runs a query. This example uses the output of the bundled sample:

@@ -188,6 +188,7 @@ class Blocked:
             is_redacted=self.config.redact or ANY_CLUSTER in (outlook.txn.transactional_id or ""),
             has_config=bool(self.config.cluster.command_config),
             sasl_mechanism=self.visit.sasl_mechanism,
+            launcher=self.launcher,
         )
 
     def _list_groups(self, txn: OpenTransaction) -> list[str]:

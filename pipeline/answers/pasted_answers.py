@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
@@ -17,6 +16,7 @@ from pipeline.answers.id_history import trace_writer
 from pipeline.answers.mentions import Mentions, parse_place, parse_writer
 from pipeline.answers.partitions import cite_finding
 from pipeline.answers.pasted import describe_pasted
+from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.report.words import MAX_NAMED, join_some, name_partition
 
@@ -70,7 +70,7 @@ def answer_errors(text: str, clues: Clues | None = None) -> list[Answer]:
                 NextStep(
                     "explain",
                     "Read what this error means for your records, and how to continue:",
-                    f"{get_launcher()} explain {shlex.quote(error.names[0])}",
+                    f"{get_launcher()} explain {quote_words(error.names[0])}",
                 )
             ],
         )

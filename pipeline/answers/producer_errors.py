@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pipeline.answers.answer import Cause
 from pipeline.answers.error_page import ClientError, define_traced, define_unless
+from pipeline.model.advice import ACL_WARNING
 
 _SEND = r"error encountered sending record|partition was not added|got error produce response"
 _COMMIT = r"endtxn|(failed|unable) to commit|trying to commit|kafkacommitter"
@@ -269,7 +270,7 @@ ERRORS = (
         "next producer starts.",
         log="They show nothing of the refused request.",
         steps=(
-            "Add ACLs that allow Write and Describe on the transactional id.",
+            f"Add ACLs that allow Write and Describe on the transactional id. {ACL_WARNING}.",
             "Create a new producer.",
         ),
         codes=(53,),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -16,6 +15,7 @@ from pipeline.answers.offset_causes import (
     Lag,
 )
 from pipeline.model.advice import ANY_CLUSTER
+from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import format_span
 from pipeline.report.words import mention_rest
@@ -174,7 +174,8 @@ def _describe_row(row: Cells, audited: Collection[str]) -> _Reading:
         "while a coordinator knows it.",
         NextStep(
             "list",
-            "Check whether a coordinator knows this producer:",
+            "Look for the transactional id of this producer. The list omits ids that ACLs hide from you, so a "
+            "missing row is no reason to abort:",
             f"kafka-transactions.sh {ANY_CLUSTER} list",
         ),
     )
@@ -243,7 +244,7 @@ def _describe_state(row: Cells) -> _Reading:
     if OFFSETS_TOPIC in partitions:
         text += " A group with offsets in it cannot fetch them until it ends."
     action = (
-        f"describe --transactional-id={shlex.quote(name)}" if "transactionalId" in row else "list"
+        f"describe --transactional-id={quote_words(name)}" if "transactionalId" in row else "list"
     )
     step = NextStep(
         "describe", "Check its current state:", f"kafka-transactions.sh {ANY_CLUSTER} {action}"

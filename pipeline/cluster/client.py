@@ -25,8 +25,10 @@ from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 from pipeline.cluster.connection import Address, Connection
 from pipeline.cluster.messages import (
+    ALL_NAMES,
     EARLIEST,
     EARLIEST_LOCAL,
+    AclPattern,
     ActiveProducer,
     Configs,
     EpochOffset,
@@ -66,7 +68,7 @@ _CONSUMER, _ANY_REPLICA = -1, -2
 _TOPIC_CONFIG, _BROKER_CONFIG = 2, 4
 _SET_ON_TOPIC = 1
 """A `config_source`. Lower values mean that it is unknown (Kafka: `DescribeConfigsResponse.ConfigSource`)."""
-_ANY, _ALL_OPERATIONS, _DESCRIBE, _DENY = 1, 2, 8, 2
+_ANY, _LITERAL = 1, 3
 _TLS_ALERT = b"\x15\x03"
 _HOSTNAME_MISMATCHES = (62, 64)
 _REMOTE_WAIT_MS = 10_000
@@ -318,8 +320,8 @@ class Client:
         answer = self._find_channel(broker).ask(admin.ListGroupsRequest)
         return _read_error(answer) or [row.group_id for row in answer.groups]
 
-    def list_denied_names(self, resource: Resource) -> list[str] | Refusal:
-        """Returns the names and prefixes on which an ACL denies Describe to anybody."""
+    def list_acl_patterns(self, resource: Resource) -> list[AclPattern] | Refusal:
+        """Returns the names and prefixes that have an ACL, whatever it allows or denies to whom."""
         answer = self._ask_any(
             lambda channel: channel.ask(
                 admin.DescribeAclsRequest,
@@ -329,15 +331,16 @@ class Client:
                 principal_filter=None,
                 host_filter=None,
                 operation=_ANY,
-                permission_type=_DENY,
+                permission_type=_ANY,
             )
         )
         if answer.error_code == errors.SecurityDisabledError.errno:
             return []
         return _read_error(answer) or [
-            row.resource_name
+            ALL_NAMES
+            if (row.resource_name, row.pattern_type) == ("*", _LITERAL)
+            else AclPattern(row.resource_name, is_prefix=row.pattern_type != _LITERAL)
             for row in answer.resources
-            if any(acl.operation in (_ALL_OPERATIONS, _DESCRIBE) for acl in row.acls)
         ]
 
     def _find_channel(self, broker: int) -> _Channel:

@@ -6,11 +6,11 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import NamedTuple
 
 import javaproperties
 
+from pipeline.cluster.login_files import read_login_file
 from pipeline.cluster.sasl import Sasl, read_sasl
 from pipeline.cluster.tls import Tls, read_tls
 from pipeline.model.errors import ConfigError, UsageError
@@ -18,6 +18,9 @@ from pipeline.model.errors import ConfigError, UsageError
 _ADDRESS = re.compile(r"(?:\w+://)?(?:\[([0-9a-fA-F:.%\w]+)\]|([\w.-]+))(?::([0-9]{1,5}))?")
 _ANY_PORT = 0
 _PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+_BLANKS = "".join(map(chr, range(ord(" ") + 1)))
+"""What Kafka trims from a setting after it has resolved the variables (Java's `String.trim`)."""
+_NOT_UTF_8 = "the file was not saved as UTF-8."
 _VARIABLE = re.compile(r"\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}")
 
 
@@ -89,9 +92,11 @@ def load_connection(
 
 
 def _apply_properties(connection: Connection, path: str) -> Connection:
-    written = _read_properties(path)
+    written = _read_properties(path, "ISO-8859-1")
     properties = {
-        name: _VARIABLE.sub(lambda variable: _resolve_variable(variable, written), value)
+        name: _VARIABLE.sub(lambda variable: _resolve_variable(variable, written), value).strip(
+            _BLANKS
+        )
         for name, value in written.items()
     }
     protocol = properties.get("security.protocol", "PLAINTEXT").upper()
@@ -110,11 +115,15 @@ def _apply_properties(connection: Connection, path: str) -> Connection:
     )
 
 
-def _read_properties(path: str) -> dict[str, str]:
+def _read_properties(path: str, encoding: str) -> dict[str, str]:
+    """Kafka reads client.properties as ISO 8859-1, but the file of a `FileConfigProvider` as UTF-8."""
     try:
-        properties = javaproperties.loads(Path(path).read_bytes().removeprefix(b"\xef\xbb\xbf"))
+        content = read_login_file(path).removeprefix(b"\xef\xbb\xbf")
+        properties: dict[str, str] = javaproperties.loads(content.decode(encoding))
     except OSError as error:
         raise ConfigError(f"the file cannot be read: {error.strerror}") from None
+    except UnicodeDecodeError:
+        raise ConfigError(_NOT_UTF_8) from None
     except ValueError:
         raise ConfigError(
             "the file contains a \\u that is not followed by four hexadecimal digits. "
@@ -123,32 +132,38 @@ def _read_properties(path: str) -> dict[str, str]:
     if any("\0" in name + value for name, value in properties.items()):
         # No setting would be recognised, and the connection would be PLAINTEXT.
         raise ConfigError(
-            "the file is binary or was saved as UTF-16. Save it as ASCII or ISO 8859-1."
+            f"the file is binary or was saved as UTF-16. Save it as ASCII or {encoding}."
         )
-    return {name: value.strip() for name, value in properties.items()}
+    return properties
 
 
 def _resolve_variable(variable: re.Match[str], properties: Mapping[str, str]) -> str:
     """Resolves `${provider:path:key}` with Kafka's three config providers (KIP-297)."""
     provider, path, key = variable.groups("")
-    java_class = properties.get(f"config.providers.{provider}.class")
-    if java_class is None:
+    java_class = properties.get(f"config.providers.{provider}.class", "").strip(_BLANKS)
+    if not java_class:
         return variable[0]
     try:
         if java_class.endswith(".EnvVarConfigProvider"):
             return os.environ[key]
         if java_class.endswith(".FileConfigProvider"):
-            return _read_properties(path)[key]
+            return _read_properties(path, "UTF-8")[key]
         if java_class.endswith(".DirectoryConfigProvider"):
-            return Path(path, key).read_text(encoding="utf-8")
-    except (KeyError, OSError, UnicodeError, ConfigError):
+            return read_login_file(os.path.join(path, key)).decode()
+    except KeyError:
+        cause = "its value does not exist."
+    except OSError as error:
+        cause = f"the file cannot be read: {error.strerror}"
+    except UnicodeError:
+        cause = _NOT_UTF_8
+    except ConfigError as error:
+        cause = str(error)
+    else:
         raise ConfigError(
-            f"the variable {variable[0]} cannot be resolved, because its value does not exist or cannot be read."
-        ) from None
-    raise ConfigError(
-        f"the config provider {java_class} is not supported. Use "
-        "EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider."
-    )
+            f"the config provider {java_class} is not supported. Use "
+            "EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider."
+        )
+    raise ConfigError(f"the variable {variable[0]} cannot be resolved, because {cause}")
 
 
 def _read_seconds(properties: Mapping[str, str], name: str) -> float:

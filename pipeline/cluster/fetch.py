@@ -20,6 +20,7 @@ from pipeline.cluster.fetch_plan import Planner
 from pipeline.cluster.messages import LATEST, TopicPartition
 from pipeline.collect import MANIFEST
 from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes
+from pipeline.model.advice import ACL_WARNING
 from pipeline.model.errors import StorageError
 from pipeline.model.text import AnnouncedStage, format_count, format_size, format_span
 from pipeline.settings.config import Config
@@ -35,9 +36,9 @@ _SHARE_BYTES = 256 * MIB
 _RATE_PER_SHARE = 32 * MIB
 """The rate that one connection can reach. Under a rate limit, only as many shares are made as the limit needs."""
 _MAY_HIDE_TOPICS = (
-    "the copy may lack a topic that a DENY rule hides from this user. This user cannot list the "
-    f"rules, and {TXN_TOPIC} does not name every topic that transactions have used. Grant "
-    "Describe on the cluster, or list the topics by name in --topics."
+    "the copy may lack a topic that an ACL hides from this user. This user cannot list the "
+    f"ACLs, and {TXN_TOPIC} does not name every topic that transactions have used. Grant "
+    f"Describe on the cluster, or list the topics by name in --topics. {ACL_WARNING}."
 )
 _LOG_COST_BYTES, _GUESSED_RECORD_BYTES = MIB, 500
 

@@ -35,6 +35,19 @@ class Resource(Enum):
     TRANSACTIONAL_ID = 5
 
 
+class AclPattern(NamedTuple):
+    """The names that an ACL applies to. The wildcard resource `*` is the empty prefix."""
+
+    name: str
+    is_prefix: bool
+
+    def __str__(self) -> str:
+        return f"{self.name}*" if self.is_prefix else self.name
+
+
+ALL_NAMES = AclPattern("", is_prefix=True)
+
+
 class Refusal(NamedTuple):
     """An error code in an answer, such as TOPIC_AUTHORIZATION_FAILED."""
 

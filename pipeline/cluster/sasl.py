@@ -9,14 +9,14 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from importlib.util import find_spec
-from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from pipeline.cluster.login_files import read_login_file
 from pipeline.model.errors import ConfigError
 
 OAUTHBEARER, MSK_IAM = "OAUTHBEARER", "AWS_MSK_IAM"
 _WITH_PASSWORD = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
-_OPTION = re.compile(r"""([\w.$-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;"']+)""")
+_OPTION = re.compile(r"""([\w.$-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\0- ;"']+)""")
 _MODULE = re.compile(r"[\w.$]+\s+(?:required|requisite|sufficient|optional)\s*;?", re.IGNORECASE)
 _ESCAPES = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _OAUTH_ALIASES = {
@@ -52,7 +52,11 @@ class Sasl:
             if not endpoint.startswith("file:"):
                 return self._request_token(endpoint)
             try:
-                return Path(unquote(urlsplit(endpoint).path)).read_text("latin-1").strip()
+                return (
+                    read_login_file(unquote(urlsplit(endpoint).path))
+                    .strip()
+                    .decode(errors="replace")
+                )
             except OSError as error:
                 raise ConfigError(
                     f"the OAuth token file {endpoint} cannot be read: {error.strerror}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import secrets
 import ssl
@@ -10,7 +11,6 @@ import tempfile
 import textwrap
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import NamedTuple
 
 from cryptography import x509
@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, pkcs12
 
+from pipeline.cluster.login_files import read_login_file
 from pipeline.model.errors import ConfigError
 
 _JKS_MAGICS = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
@@ -133,7 +134,7 @@ def _read_source(name: str, value: str) -> bytes:
     if not name.endswith(".location") or "-----BEGIN " in value:
         return value.encode()
     try:
-        return Path(value).expanduser().read_bytes()
+        return read_login_file(os.path.expanduser(value))
     except OSError as error:
         raise ConfigError(
             f"the file {value}, which {name} names, cannot be read: {error.strerror}"

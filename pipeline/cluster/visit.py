@@ -23,6 +23,7 @@ from typing import TypeVar
 
 from pipeline.cluster.client import Answers, Client
 from pipeline.cluster.messages import (
+    ALL_NAMES,
     EARLIEST,
     LATEST,
     ActiveProducer,
@@ -35,8 +36,9 @@ from pipeline.cluster.messages import (
     Unreachable,
 )
 from pipeline.cluster.visit_followers import check_followers
-from pipeline.cluster.visit_hidden import find_hidden_topics, list_denied_names
+from pipeline.cluster.visit_hidden import choose_probes, find_hidden_topics, list_acl_patterns
 from pipeline.cluster.visit_requests import Obstacle, Owners, Requests, explain_refusal
+from pipeline.model.advice import ACL_WARNING
 from pipeline.settings.patterns import fits
 from pipeline.wire.log_dir import partition_for
 from pipeline.wire.sidecars.visit_file import (
@@ -303,21 +305,27 @@ class _Visitor:
         """Says why a producer id that no coordinator has listed since a roll call may still have an owner."""
         if self._call_roll() != roll:
             return _MOVED
-        denied = list_denied_names(self._client, Resource.TRANSACTIONAL_ID)
-        if isinstance(denied, Obstacle):
-            return denied._replace(
-                cause="a DENY rule could hide its transactional id. The rules could "
-                f"not be checked, because {denied.cause}"
+        patterns = list_acl_patterns(self._client, Resource.TRANSACTIONAL_ID)
+        if isinstance(patterns, Obstacle):
+            return patterns._replace(
+                cause="an ACL could hide its transactional id. The ACLs could "
+                f"not be checked, because {patterns.cause}"
             )
-        return self._try_ids(denied, "Describe on transactional ids with a DENY rule")
+        probes = sorted(choose_probes({ALL_NAMES, *patterns}))
+        return self._try_ids(
+            probes, "Describe on some transactional ids that have an ALLOW or DENY rule"
+        )
 
     def _try_ids(self, ids: list[str], permission: str) -> Obstacle | None:
-        for answers in self._describe_everywhere(ids).values() if ids else ():
+        for answers in self._describe_everywhere(ids).values():
             if isinstance(answers, Obstacle):
                 return answers
             for answer in answers.values():
                 if isinstance(answer, Refusal) and answer.is_missing_right:
-                    return explain_refusal(answer, permission)
+                    obstacle = explain_refusal(answer, permission)
+                    return obstacle._replace(
+                        cause=f"its transactional id may be hidden: {obstacle.cause}. {ACL_WARNING}"
+                    )
         return None
 
     def _describe_everywhere(

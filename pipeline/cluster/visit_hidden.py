@@ -1,17 +1,26 @@
-"""Finds out whether the cluster hides topics from a visit.
+"""Finds out whether the cluster hides topics or transactional ids from a visit.
 
-Metadata silently omits a topic that the user may not describe, but refuses one that is asked for by name, whether or
-not it exists. So a pattern is tested with an unused name that begins as the pattern does.
+A list silently omits what the user may not describe. But a request for such a name is refused, whether or not it
+exists. Kafka's authorizer decides by the ACLs that match a name, so names that match the same ACLs get the same answer.
+It is therefore enough to ask for each name that has an ACL, for one unused name under each prefix that has one, and for
+one name that has none. These names are the *probes*. The broker itself then applies principals, hosts, implied
+operations and super users, which a client cannot know.
+
+Every ACL counts. With `allow.everyone.if.no.acl.found=true`, any ACL for another user closes a name that was open
+(Kafka: `StandardAuthorizerData.findAclRule`).
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
+from itertools import chain, count
+from string import ascii_letters, digits
 from typing import NamedTuple
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.messages import (
+    AclPattern,
     Metadata,
     Partition,
     Refusal,
@@ -21,10 +30,12 @@ from pipeline.cluster.messages import (
 )
 from pipeline.cluster.sasl import MSK_IAM
 from pipeline.cluster.visit_requests import Obstacle, Requests, explain_refusal
+from pipeline.model.advice import ACL_WARNING
 from pipeline.settings.patterns import fits, split
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
-_UNUSED_TOPIC = "0-0-audit-probe"
+_PROBE_ENDING = "-0-audit-probe"
+_NAMED_PATTERNS = 20
 _FROM_WILDCARD = re.compile(r"[*?\[].*")
 GRANT_IT = "grant that permission, or "
 _NAME_THE_TOPICS = "list the topics by name in --topics, without wildcards"
@@ -47,29 +58,37 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
     """Checks whether the list of all topics can lack `__consumer_offsets`, or a topic that fits the patterns."""
     prefixes = {pattern: _FROM_WILDCARD.sub("", pattern) for pattern in split(patterns)}
     literals = {pattern for pattern, prefix in prefixes.items() if pattern == prefix}
+    wildcards = {AclPattern(prefixes[pattern], True) for pattern in prefixes.keys() - literals}
+    rules = list_acl_patterns(requests.client, Resource.TOPIC) if wildcards else []
+    beginnings = tuple(wildcard.name for wildcard in wildcards)
+    settled = {TXN_TOPIC, OFFSETS_TOPIC, *literals, *(key.topic for key in listing.partitions)}
     probes = {
-        prefix + _UNUSED_TOPIC: prefix
-        for pattern, prefix in prefixes.items()
-        if pattern not in literals
+        name: rule
+        for name, rule in choose_probes(
+            wildcards if isinstance(rules, Obstacle) else wildcards.union(rules)
+        ).items()
+        if rule.name.startswith(beginnings)
+        and (rule.is_prefix or (fits(name, patterns) and name not in settled))
     }
-    rules = list_denied_names(requests.client, Resource.TOPIC) if probes else []
-    denied = set() if isinstance(rules, Obstacle) else set(rules) - {TXN_TOPIC, OFFSETS_TOPIC}
-    denied = {name for name in denied - literals if name.startswith(tuple(probes.values()))}
-    named = requests.client.read_metadata(sorted({OFFSETS_TOPIC, *literals, *probes, *denied}))
+    named = requests.client.read_metadata(sorted({OFFSETS_TOPIC, *literals, *probes}))
 
     refused = {
         name: error for name, error in named.refused_topics.items() if error.is_missing_right
     }
-    # A refusal shows a DENY rule of this user only where the user may describe the names around it.
-    allowed = tuple(prefix for probe, prefix in probes.items() if probe not in refused)
-    doubts, notes = [], []
+    # An ACL is to blame only where the user may describe the names around it.
+    allowed = tuple(
+        rule.name for name, rule in probes.items() if rule in wildcards and name not in refused
+    )
+    doubts, notes, blamed = [], [], []
     for name, error in sorted(refused.items()):
-        if name in probes:
-            doubts.append(explain_hidden_prefix(probes[name], error))
-        elif name == OFFSETS_TOPIC or name in literals:
+        if name not in probes:
             doubts.append(explain_refused_topic(name, error))
+        elif probes[name] in wildcards:
+            doubts.append(explain_hidden_prefix(probes[name].name, error))
         elif name.startswith(allowed):
-            doubts.append(explain_deny_rule(name, error))
+            blamed.append(name)
+    if blamed:
+        doubts.append(explain_hiding_acls([probes[name] for name in blamed], refused[blamed[0]]))
     doubts += [
         f"the topic {name} was not checked, because the broker answered with the error {error.name}"
         for name, error in listing.refused_topics.items()
@@ -89,18 +108,33 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
     if isinstance(rules, Obstacle):
         grant = GRANT_IT if rules.refusal and rules.refusal.is_missing_right else ""
         notes.append(
-            f"a topic that a DENY rule hides from this user would be missed, because {rules.cause}. "
-            f"To rule that out, {grant}{_NAME_THE_TOPICS}."
+            f"a topic that an ACL hides from this user would be missed, because {rules.cause}. "
+            f"To rule that out, {grant}{_NAME_THE_TOPICS}." + (f" {ACL_WARNING}." if grant else "")
         )
     return HiddenTopics(named.partitions, doubts, notes, isinstance(rules, Obstacle))
 
 
-def list_denied_names(client: Client, resource: Resource) -> list[str] | Obstacle:
-    """Returns the names and prefixes that a DENY rule hides from any user, or why the rules cannot be read."""
+def choose_probes(patterns: Collection[AclPattern]) -> dict[str, AclPattern]:
+    """Returns one name for each pattern. No narrower pattern matches that name."""
+    beginnings = {name[: end + 1] for name, _ in patterns for end in range(len(name))}
+
+    def extend(prefix: str) -> str:
+        # Characters that are valid in a topic name come first.
+        characters = chain(digits, ascii_letters, map(chr, count(0x100)))
+        unused = next(character for character in characters if prefix + character not in beginnings)
+        return prefix + unused + _PROBE_ENDING
+
+    return {
+        extend(pattern.name) if pattern.is_prefix else pattern.name: pattern for pattern in patterns
+    }
+
+
+def list_acl_patterns(client: Client, resource: Resource) -> list[AclPattern] | Obstacle:
+    """Returns the names and prefixes that have an ACL, or why the ACLs cannot be read."""
     if client.connection.sasl and client.connection.sasl.mechanism == MSK_IAM:
         return Obstacle("IAM policies cannot be read", may_pass=False)
     try:
-        names = client.list_denied_names(resource)
+        names = client.list_acl_patterns(resource)
     except UnsupportedRequest:
         return Obstacle("the cluster does not show its ACLs", may_pass=False)
     return (
@@ -112,14 +146,18 @@ def explain_refused_topic(name: str, error: Refusal) -> str:
     subject = "offset commits were" if name == OFFSETS_TOPIC else f"the topic {name} was"
     return (
         f"{subject} not checked, because this user is not allowed to describe {name} ({error.name}). "
-        "Grant Read on that topic, and remove any DENY rule that hides it from this user."
+        f"Grant Read on that topic, and remove any DENY rule that hides it from this user. {ACL_WARNING}."
     )
 
 
-def explain_deny_rule(name: str, error: Refusal) -> str:
+def explain_hiding_acls(patterns: Sequence[AclPattern], error: Refusal) -> str:
+    more = len(patterns) - _NAMED_PATTERNS
+    names = ", ".join(map(str, patterns[:_NAMED_PATTERNS]))
+    rest = f" and {more:,} more" if more > 0 else ""
     return (
-        f"a DENY rule hides the topic or prefix {name} from this user ({error.name}), so it was "
-        f"not checked. Use a login that is allowed to read it, or {_NAME_THE_TOPICS}."
+        f"these topics, if they exist, were not checked, because ACLs hide them from this user ({error.name}): "
+        f"{names}{rest}. Either a DENY rule applies to this user, or none of their ACLs allows this user to describe "
+        f"them. Use a login that is allowed to read them, or {_NAME_THE_TOPICS}."
     )
 
 
@@ -128,7 +166,8 @@ def explain_hidden_prefix(prefix: str, error: Refusal) -> str:
     resource = f"the topic prefix {prefix} or on " if prefix else ""
     return (
         f"{topics} may be hidden, because this user is not allowed to describe all of them ({error.name}). "
-        f"Grant Read on {resource}the topic resource `*`, with no DENY rule against it, or {_NAME_THE_TOPICS}."
+        f"Grant Read on {resource}the topic resource `*`, with no DENY rule against it, or {_NAME_THE_TOPICS}. "
+        f"{ACL_WARNING}."
     )
 
 

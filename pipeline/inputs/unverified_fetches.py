@@ -22,7 +22,7 @@ STOPPED_EARLY = (
 )
 _UNLISTED = (
     "the cluster did not list it, although a transaction or a consumer group used it. Either it "
-    "was deleted, or a DENY rule hides it. The next fetch finds out which"
+    "was deleted, or an ACL hides it. The next fetch finds out which"
 )
 _SHARE_BYTES = 4 << 20
 

@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from itertools import count
 from typing import NamedTuple
 
+from pipeline.model.escaping import quote_words
+
 ANY_CLUSTER = "--bootstrap-server <host:port>"
 """Commands hold this where the cluster's address is not known."""
 CONSOLE_CONSUMER = "kafka-console-consumer.sh"
+REMOVE_GROUP_ID = "The tool fails if the file in --consumer.config sets group.id. In that case, use a copy without it."
+ACL_WARNING = (
+    "Read docs/permissions.md before you add an ACL: with allow.everyone.if.no.acl.found=true (the default on "
+    "Amazon MSK), the first ACL that matches a resource locks all other users out of it"
+)
+"""Follows each advice to grant a permission. It has no full stop, so that it can also end a cause."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]*")
 _STORED_WORDS = re.compile(r"\.? ?(?:(?P<number>\d+\. )|(?P<dash>- ))?(?P<text>.*)", re.DOTALL)
 
@@ -140,15 +147,15 @@ def _parse_piece(words: str, command: str | None) -> Paragraph:
 
 def fill_command(command: str, bootstrap_server: str, command_config: str | None) -> str:
     """Does for one command what `Advice.fill_address` does."""
-    tool, _, arguments = command.partition(" ")
-    if not arguments.startswith(ANY_CLUSTER):
+    tool, placeholder, arguments = command.partition(f" {ANY_CLUSTER}")
+    if not placeholder or " -" in tool:  # After the first option, that text is a part of a name.
         return command
     options = ["--bootstrap-server", bootstrap_server]
     if command_config:
         # The console consumer takes --command-config only from Kafka 4.2 on.
         flag = "--consumer.config" if tool == CONSOLE_CONSUMER else "--command-config"
         options += [flag, command_config]
-    return f"{tool} {shlex.join(options)}{arguments.removeprefix(ANY_CLUSTER)}"
+    return f"{tool} {quote_words(*options)}{arguments}"
 
 
 def are_plain(*names: str | None) -> bool:
@@ -166,4 +173,4 @@ def format_option(option: str, value: str) -> str:
 
     A value with a leading dash is joined to its option by `=`, because Kafka's tools would take it for another option.
     """
-    return option + ("=" if value.startswith("-") else " ") + shlex.quote(value)
+    return option + ("=" if value.startswith("-") else " ") + quote_words(value)

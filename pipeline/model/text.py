@@ -1,46 +1,19 @@
-r"""Makes untrusted text safe to show, and formats numbers for messages.
-
-Transactional, group and client ids, host names, file names and checkpoint text come out of copied
-files and may hold terminal escapes, line breaks or characters that reorder what a person reads.
-Here they become visible ``\xNN`` text.
-"""
+"""Formats names, numbers and times for messages, and removes secrets from them."""
 
 from __future__ import annotations
 
 import difflib
 import re
-import unicodedata
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from functools import lru_cache
 from urllib.parse import urlsplit, urlunsplit
 
+from pipeline.model.escaping import sanitise as sanitise
 from pipeline.model.installation import PROGRAM
 
-_SAFE_ASCII = re.compile(r"[\x20-\x7e]*")
-_UNSAFE_CATEGORIES = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 _SECRET_PARAMETER = re.compile(
     r"(?i)\b([\w.-]*(?:secret|token|password|passwd|credential|access[._-]?key)[\w.-]*)=[^\s&]+"
 )
-
-
-@lru_cache(maxsize=4096)
-def _escape_character(character: str) -> str:
-    if unicodedata.category(character) not in _UNSAFE_CATEGORIES:
-        return character
-    return "".join(f"\\x{byte:02x}" for byte in character.encode("utf-8", "surrogatepass"))
-
-
-def sanitise(text: str) -> str:
-    r"""Make every character that a terminal, log or page could act on visible.
-
-    Control characters (C0, DEL, C1), format and bidirectional characters, line and paragraph
-    separators, private and unassigned code points and lone surrogates become ``\xNN`` of their
-    UTF-8 bytes. A backslash stays as it is, so sanitising twice changes nothing.
-    """
-    if _SAFE_ASCII.fullmatch(text):
-        return text
-    return "".join(_escape_character(character) for character in text)
 
 
 def redact(text: str) -> str:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import replace
 from typing import NamedTuple
 
 from pipeline.model.advice import Role
+from pipeline.model.escaping import quote_words
 from pipeline.model.finding import Finding
 from pipeline.model.installation import LAUNCHER, get_launcher
 from pipeline.model.summary import Summary
@@ -44,7 +44,7 @@ def hide_output(summary: Summary, output: str) -> str:
 
 def format_run_options(output: str, run_id: str | None) -> str:
     """Returns the options that choose a run. Without `run_id`, they choose the newest."""
-    return shlex.join(["--output", output, *(["--run-id", run_id] if run_id else [])])
+    return quote_words("--output", output, *(["--run-id", run_id] if run_id else []))
 
 
 def format_show_command(
@@ -58,7 +58,7 @@ def format_question(
     question: str, output: str, run_id: str | None = None, launcher: str | None = None
 ) -> str:
     """Returns the shell command that asks `show`, by default about the newest run and as the user started us."""
-    options, quoted = format_run_options(output, run_id), shlex.quote(question)
+    options, quoted = format_run_options(output, run_id), quote_words(question)
     words = f"{options} -- {quoted}" if question.startswith("-") else f"{quoted} {options}"
     return f"{launcher or get_launcher()} show {words}"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from pipeline.model.advice import ANY_CLUSTER, format_option
+from pipeline.model.advice import ANY_CLUSTER, REMOVE_GROUP_ID, format_option
 from pipeline.model.summary import Check, Summary
 from pipeline.model.text import format_count, plural, sanitise
 from pipeline.report import run_text
@@ -26,7 +26,7 @@ def describe_rules(summary: Summary, output: str, cluster: Cluster | None) -> li
     by_evidence: dict[tuple[str, ...], list[Check]] = {}
     for check in run_text.select_rules(summary, "failed", "unknown"):
         by_evidence.setdefault((check["outcome"], *check["evidence"]), []).append(check)
-    lines = []
+    lines, has_read_commands = [], False
     for checks in by_evidence.values():
         check, names = checks[0], ", ".join(check["name"] for check in checks)
         answer, *examples = check["evidence"] or [check["promise"]]
@@ -43,6 +43,9 @@ def describe_rules(summary: Summary, output: str, cluster: Cluster | None) -> li
             name = f"{place['topic']}-{place['partition']}@{place['offset']}"
             lines.append(f"  To read {name} while the broker is still running:")
             lines.append(f"    {_format_read_command(place, cluster)}")
+            has_read_commands = True
+    if has_read_commands and cluster and cluster.command_config:
+        lines.append(f"  {REMOVE_GROUP_ID}")
     return list(map(sanitise, [*lines, *_list_other_reasons(summary)]))
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple, Protocol
 
@@ -18,6 +17,7 @@ from pipeline.coverage.doubts import (
 from pipeline.detect import get_detector, lso_pinned
 from pipeline.model.advice import ANY_CLUSTER
 from pipeline.model.detector_state import Extent
+from pipeline.model.escaping import quote_words
 from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import Summary
@@ -215,5 +215,5 @@ def _list_steps_for_text(summary: Summary) -> Iterator[_NextStep]:
         yield _NextStep("To make a complete dump that the audit can check:", DUMP_COMMAND)
     elif DoubtKind.TOOL_TABLE in kinds:
         path, *others = summary["input"]["paths"]
-        file = shlex.quote(path) if not others and os.path.isfile(path) else "FILE"
+        file = quote_words(path) if not others and os.path.isfile(path) else "FILE"
         yield _NextStep("To look up the rows of the table:", f"{get_launcher()} show --from={file}")

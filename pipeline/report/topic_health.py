@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from typing import Literal
 
 from pipeline.coverage.fetched_state import NO_OFFSET
+from pipeline.model.advice import ACL_WARNING
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.words import Row, format_utc, join_some
 from pipeline.storage import stored
@@ -69,6 +70,7 @@ class TopicHealth:
         text = f"{label} is {'; '.join(parts)} (as of {format_utc(self._until_ms)})."
         if self._is_fetched and self.topics.keys() & unset:
             text += " To read a topic's settings, the Kafka user needs the permission DescribeConfigs on it."
+            text += f" {ACL_WARNING}."
         if any(map(is_risky, by_value)):
             return "look", f"{text} {risk}"
         return "unknown" if unset else "good", text

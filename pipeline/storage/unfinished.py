@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import shlex
-
+from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import sanitise
 from pipeline.storage import store
@@ -37,7 +36,7 @@ def is_marked(output: str) -> bool:
 
 def format_step_command(step: str, output: str, run_id: str) -> str:
     """Returns the command that continues a run."""
-    return f"{get_launcher()} {step} --output {shlex.quote(output)} --run-id {shlex.quote(run_id)}"
+    return f"{get_launcher()} {step} --output {quote_words(output)} --run-id {quote_words(run_id)}"
 
 
 def describe_next_step(output: str, run_id: str | None = None) -> str | None:

@@ -147,7 +147,7 @@ def test_redaction_hides_ids_and_the_address(planted, tmp_path):
         ((READ, CLUSTER), "legal", "unknown", "Describe ... ids ... `*`"),
         ((READ, CLUSTER, "allow Describe id care*"), "legal", "unknown", "ids ... `*`"),
         ((READ, IDS, CLUSTER, "deny Describe id pay*"), "legal", "unknown", "DENY"),
-        ((READ, IDS, "deny Describe id payments"), "legal", "unknown", "DENY"),
+        ((READ, IDS, "deny Describe id payments"), "legal", "unknown", "ACL ... Describe ... cluster"),
         (("allow Describe topic *", IDS), "unlisted", "unknown", "Read ... topic"),
         (("allow Read topic legal", IDS), "*", "unknown", "Read ... topic ... `*`"),
         (("allow Read topic legal", IDS), "legal", "unknown", "__consumer_offsets"),

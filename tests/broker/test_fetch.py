@@ -143,7 +143,7 @@ def test_a_denied_topic_is_noticed_without_describe_on_the_cluster(lab, tmp_path
     _commit(lab, lab.create_topic("deleted", 1), [1])
     lab.ask.delete("deleted")
     notes = " ".join(run_fetch(tmp_path / "whole", *lab.create_user(*rules))["limits"])
-    assert "DENY" in notes
+    assert "ACL" in notes
     assert "DescribeConfigs" in notes
     options = lab.create_user(*rules, "deny Read topic late", "deny Describe topic late")
     (reason,) = run_fetch(tmp_path / "denied", *options, exit_code=3)["missing"]

@@ -105,11 +105,8 @@ def test_the_advice_of_two_plain_copies_frees_every_consumer(
     for (topic, partition, _), finding in aborts.items():
         *saves, check, abort = find_commands(finding["advice"])
         assert len(saves) == (finding["record_outcome"] == "unknown")
-        if check.endswith(" list"):
-            assert str(finding["producer_id"]) not in list_producer_ids(run_check(check))
-            assert str(fleet.legal["legal-busy"].producer.producer_id) in list_producer_ids(
-                run_check(check)
-            )
+        if " blocked " in check:
+            assert abort.partition(" abort ")[2] in run_check(check)
         elif topic == "expired":
             with pytest.raises(AssertionError, match="could not be found"):
                 run_check(check)
@@ -122,11 +119,6 @@ def test_the_advice_of_two_plain_copies_frees_every_consumer(
             for key, end in ends.items()
         )
     )
-
-
-def list_producer_ids(table: str) -> list[str]:
-    header, *rows = map(str.split, table.splitlines())
-    return [row[header.index("ProducerId")] for row in rows]
 
 
 def test_a_stopped_follower_gets_no_legal_transaction_aborted(fleet: Fleet) -> None:

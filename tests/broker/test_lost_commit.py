@@ -150,10 +150,10 @@ def save_abort_and_send_again(lab, hang):
     saved = save(lab, hang)
     _, check, abort = list_commands(hang)
     answer = lab.ask.run_line(check)
-    assert f"{TOPIC}-{hang['partition']}" not in answer
-    assert (
-        check.endswith(hang["transactional_id"] or "list") or hang["transactional_id"] not in answer
-    )
+    if hang["transactional_id"]:
+        assert f"{TOPIC}-{hang['partition']}" not in answer
+    else:
+        assert abort in answer
     lab.ask.run_line(abort)
     values = re.findall(r"^Offset:\d+\tNO_HEADERS\tk\t(.+)$", saved, re.MULTILINE)
     commit_by_hand(lab, "repair", hang["partition"], *values)

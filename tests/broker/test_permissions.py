@@ -87,7 +87,7 @@ def test_a_deny_rule_of_this_user_is_named_or_admitted_to_be_invisible(lab):
     assert all(name in doubt for name in ("DENY", "payments"))
     options = lab.create_user(*rules)
     (doubt,) = ask_blocked(*options)["could_not_judge"]
-    assert "DENY" in doubt
+    assert "ACL" in doubt
     assert has_parts(doubt, "Describe ... cluster")
     assert ask_blocked(*options, "--topics", "payments")["verdict"] == "unknown"
 

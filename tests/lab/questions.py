@@ -12,6 +12,7 @@ from kafka import KafkaAdminClient, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType
 from kafka.protocol.consumer.offsets import IsolationLevel, OffsetSpec
 
+from tests.lab.blocked import run_blocked
 from tests.lab.broker import Cluster
 from tests.lab.program import run_tool
 
@@ -22,7 +23,7 @@ _MAIN_CLASSES = {
     "kafka-topics.sh": "org.apache.kafka.tools.TopicCommand",
     "kafka-transactions.sh": "org.apache.kafka.tools.TransactionsCommand",
 }
-_COMMAND = re.compile(r"kafka-[a-z-]+\.sh .*?(?=;| \(|\)|\. |\.?$)")
+_COMMAND = re.compile(r"(?:kafka-[a-z-]+|\./spark-submit)\.sh .*?(?=;| \(|\)|\. |\.?$)")
 
 
 def find_commands(advice: str) -> list[str]:
@@ -196,5 +197,7 @@ class Questions:
     def run_line(self, line: str, jars: Path | None = None) -> str:
         """Runs a line as an operator would paste it, with the cluster's own tools unless `jars` has others."""
         script, *arguments = shlex.split(line.replace("<host:port>", self._cluster.bootstrap))
+        if arguments[0] == "blocked":
+            return run_blocked(*arguments[1:]).out
         assert arguments[:2] == ["--bootstrap-server", self._cluster.bootstrap], line
         return run_tool(jars or self._cluster.jars, _MAIN_CLASSES[script], arguments)

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.serialization import (
     PrivateFormat,
     pkcs12,
 )
-from kafka.protocol.admin import CreateAclsRequest, DescribeAclsRequest
+from kafka.protocol.admin import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
 
 from tests.lab.broker import HOST, Broker, Cluster, find_free_port
 from tests.lab.lab import Lab, wait_until
@@ -38,7 +38,15 @@ SCRAM_MODULE = _MODULES + "scram.ScramLoginModule required"
 OAUTH_MODULE = _MODULES + "oauthbearer.OAuthBearerLoginModule required"
 _LISTENERS = {"SSL": "SSL", "SASL_SSL": "SASL_SSL", "SASL": "SASL_PLAINTEXT", "HIDDEN": "PLAINTEXT"}
 _RESOURCES = {"topic": 2, "group": 3, "cluster": 4, "id": 5}
-_OPERATIONS = {"Read": 3, "Alter": 7, "Describe": 8, "ClusterAction": 9, "DescribeConfigs": 10}
+_OPERATIONS = {
+    "Read": 3,
+    "Write": 4,
+    "Alter": 7,
+    "Describe": 8,
+    "ClusterAction": 9,
+    "DescribeConfigs": 10,
+}
+_ANY_RULE = (1, None, 1, None, None, 1, 1)
 SESSION_MS = 3000
 
 
@@ -154,19 +162,31 @@ class SecuredLab(Lab):
         return ["--bootstrap-server", self.addresses[listener], "--command-config", file]
 
     def create_user(self, *rules: str) -> list[str]:
-        """Returns the options for a new user with rules such as `allow Read topic orders*` or `deny Describe id x`."""
-        user, creations = next(self._users), []
+        """Returns the options for a new user with some rules."""
+        user = next(self._users)
+        self.add_rules(user, *rules)
+        return self.build_options("SASL_SSL", self.build_login("PLAIN", user))
+
+    def add_rules(self, user: str, *rules: str, host: str = "*") -> None:
+        """Adds rules such as `allow Read topic orders*` or `deny Describe id x`."""
+        creations, expected_count = [], self._count_rules() + len(rules)
         for rule in rules:
             permission, operation, resource, name = rule.split()
             is_prefix = name != "*" and name.endswith("*")
             pattern = (name[:-1], 4) if is_prefix else (name, 3)
             access = (_OPERATIONS[operation], 3 if permission == "allow" else 2)
-            creations.append((_RESOURCES[resource], *pattern, f"User:{user}", "*", *access))
+            creations.append((_RESOURCES[resource], *pattern, f"User:{user}", host, *access))
         for result in self.raw.ask(CreateAclsRequest[1](creations)).results:
             check(result.error_code)
-        listing = DescribeAclsRequest[1](1, None, 1, f"User:{user}", None, 1, 1)
-        wait_until(lambda: sum(len(r.acls) for r in self.raw.ask(listing).resources) == len(rules))
-        return self.build_options("SASL_SSL", self.build_login("PLAIN", user))
+        wait_until(lambda: self._count_rules() == expected_count)
+
+    def remove_rules(self) -> None:
+        self.raw.ask(DeleteAclsRequest[1]([_ANY_RULE]))
+        wait_until(lambda: self._count_rules() == 0)
+
+    def _count_rules(self) -> int:
+        resources = self.raw.ask(DescribeAclsRequest[1](*_ANY_RULE)).resources
+        return sum(len(resource.acls) for resource in resources)
 
 
 @contextmanager

@@ -21,6 +21,7 @@ from pipeline.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
     LATEST,
+    AclPattern,
     ActiveProducer,
     Configs,
     EpochOffset,
@@ -211,12 +212,12 @@ class SimulatedClient:
     def list_groups(self, broker):
         return [f"group-{owner}" for owner in self._life.story] if broker == 1 else []
 
-    def list_denied_names(self, resource):
+    def list_acl_patterns(self, resource):
         cluster = self._cluster
         if cluster.hidden_by == DENIED_SECRETLY:
             return Refusal("CLUSTER_AUTHORIZATION_FAILED", is_retriable=False)
         is_denied = resource is Resource.TOPIC and cluster.hidden_by == DENIED
-        return [cluster.hidden_topic] if is_denied else []
+        return [AclPattern(cluster.hidden_topic, is_prefix=False)] if is_denied else []
 
     def describe_topic_configs(self, topics, keys):
         def describe(topic):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
 import unicodedata
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pipeline.model.advice import format_option
 from pipeline.model.text import format_count, plural, redact, sanitise, suggest_nearest
 
 
@@ -64,3 +67,15 @@ def test_redacts_secrets(text: str, shown: str) -> None:
 def test_suggests_only_what_is_near() -> None:
     assert suggest_nearest("adit", ["audit", "doctor"]) == " (did you mean 'audit'?)"
     assert suggest_nearest("zzzzz", ["audit", "doctor"]) == ""
+
+
+@pytest.mark.parametrize(
+    "name", ["two\nlines", r"two\x0alines", "it's\ta\\b $HOME", "ü\u202eabc", "end\n", "path\udcff"]
+)
+def test_a_shell_passes_a_printed_name_on_unchanged(name: str) -> None:
+    command = sanitise(f"printf %s {format_option('--group', name)}")
+    assert subprocess.check_output(["bash", "-c", command]) == os.fsencode(f"--group{name}")
+
+
+def test_a_name_that_no_shell_can_pass_does_not_become_another_name() -> None:
+    assert "billing" not in format_option("--group", "billing\0old")

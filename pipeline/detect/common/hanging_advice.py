@@ -17,12 +17,14 @@ from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, Outlook
 from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
 from pipeline.model.advice import (
     CONSOLE_CONSUMER,
+    REMOVE_GROUP_ID,
     Advice,
     Case,
     Step,
     format_option,
     make_command,
 )
+from pipeline.model.installation import LAUNCHER
 from pipeline.model.text import format_value, sanitise
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.replay.markers.txn_judgement import UNLISTED
@@ -57,6 +59,7 @@ OUTCOME_UNKNOWN = (
     "The outcome is not known. The {records} may have been committed, and only the marker "
     "may have been lost."
 )
+_REPEAT_AFTER_ERROR = "If you get any other error, fix it and repeat this step."
 _ALREADY_DELETED = "The records have already been deleted, so an abort does not hide any of them."
 
 
@@ -115,6 +118,7 @@ class Hang:
         has_config: The commands get the `--command-config` with which the cluster was read.
         sasl_mechanism: How that reading logged in.
         is_one_of_many: Only the commands name it, so that several hangs can share the words.
+        launcher: The command that starts this program.
     """
 
     outlook: Outlook
@@ -124,6 +128,7 @@ class Hang:
     has_config: bool = False
     sasl_mechanism: str | None = None
     is_one_of_many: bool = False
+    launcher: str = LAUNCHER
 
     def list_instructions(self) -> list[Instruction]:
         basis = self._txn.basis
@@ -383,14 +388,20 @@ class Hang:
             _PRINT_COMMITS if self.is_offsets else _PRINT_RECORDS,
             format_option(">", f"saved-{txn.name}-{txn.open_offset}.txt"),
         )
+        expected = (
+            "the offsets of the group"
+            if self.is_offsets
+            else "the offset at which the transaction hangs"
+        )
         tools = ", with the tools of Kafka 3.9 or later" if self.is_offsets else ""
         yield Instruction(
             Stage.SAVE,
             f"Save the {self._records} to a file{tools}:",
             command.command,
             (
-                "A TimeoutException at the end is normal. Check that the file includes the offset at which the "
-                "transaction hangs.",
+                *([REMOVE_GROUP_ID] if self.has_config else []),
+                "A TimeoutException at the end is normal. Newer tools begin the file with deprecation warnings, even "
+                f"if they fail. Check that it includes {expected}.",
                 "The file can also hold records of other producers, committed or not. So do not send it again as "
                 "it is.",
             ),
@@ -462,6 +473,7 @@ class Hang:
         return ""
 
     def _check(self) -> Instruction:
+        """The tool's command `list` is no check: it omits the ids that a user may not describe, without an error."""
         txn, name = self._txn, self._txn.transactional_id
         if self._is_stuck:
             return Instruction(
@@ -476,35 +488,32 @@ class Hang:
             )
         opening = "Check whether the transaction is still active:"
         producer = "the hanging producer's id" if self.is_one_of_many else txn.producer_id
-        command = make_command(_TOOL, "list").command
-        is_listed = (
-            f"If the output lists {self._partition}, the transaction is active. {DO_NOT_ABORT}"
-        )
-        if not (name and txn.can_commit):
-            opening = "Check whether a transactional id still uses the producer id:"
+        command = self._describe()
+        if not name or self.is_redacted or sanitise(name) != name:
+            # To `describe`, a pseudonym or a garbled name would look like an id that has expired.
+            topics = format_option("--topics", txn.topic)
+            command = make_command(f"{self.launcher} blocked", topics).command
+            place = "the transaction" if self.is_one_of_many else f"{txn.name}@{txn.first_offset}"
             cases = [
-                _warn_of_acls("all transactional ids", "rows"),
-                f"If a row has {producer} as its ProducerId, the transaction may be active. {DO_NOT_ABORT}",
-                "If you get an error, or a partition of __transaction_state is offline, fix that and repeat this step.",
-                "Otherwise, go to the next step.",
+                f"If the output lists {place} as Blocked, and also prints an abort for it, go to the next step.",
+                "If it is Unchecked, fix the cause and repeat this step. If you cannot, run a new audit with "
+                "--bootstrap-server, and go on only if that audit prints the same abort.",
+                f"In any other case, an abort may not be safe. {DO_NOT_ABORT}",
             ]
-        elif self.is_redacted or sanitise(name) != name:
-            # A pseudonym or an escaped name would look like an id that has expired.
+        elif not txn.can_commit:
+            opening = "Check whether the transactional id still uses the producer id:"
             cases = [
-                _warn_of_acls("all transactional ids and on the topic", "rows or partitions"),
-                f"If a row has {producer} as its ProducerId, run the tool's command describe for the "
-                "TransactionalId of that row. Do not use the name in this report.",
-                is_listed,
-                "If it does not list the partition, or there is no such row, go to the next step.",
-                "If you get an error, fix it and repeat this step.",
+                f"If the output has {producer} as its ProducerId, the transaction may be active. {DO_NOT_ABORT}",
+                'If it has another ProducerId, or says "could not be found", go to the next step.',
+                _REPEAT_AFTER_ERROR,
             ]
         else:
-            command = self._describe()
             cases = [
-                _warn_of_acls("the topic", "the partition"),
-                is_listed,
+                "If the cluster uses ACLs, your login needs Describe on the topic. Without it, the output "
+                "omits the partition and shows no error, so an active transaction looks like a hang.",
+                f"If the output lists {self._partition}, the transaction is active. {DO_NOT_ABORT}",
                 'If it does not list the partition, or says "could not be found", go to the next step.',
-                "If you get any other error, fix it and repeat this step.",
+                _REPEAT_AFTER_ERROR,
             ]
         if not self.has_new_brokers:
             wait = (
@@ -517,14 +526,6 @@ class Hang:
                 "next step only if the last stable offset has not moved."
             )
         return Instruction(Stage.CHECK, opening, command, tuple(cases))
-
-
-def _warn_of_acls(resources: str, omitted: str) -> str:
-    """Logs do not show whether a cluster has ACLs, so every check that passes on an absence has this warning."""
-    return (
-        f"If the cluster uses ACLs, your login needs Describe on {resources}. Without it, the output omits "
-        f"{omitted} and shows no error, so an active transaction looks like a hang."
-    )
 
 
 def _describe_restart(commit: CommittedOffset) -> str:

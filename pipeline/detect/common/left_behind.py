@@ -5,7 +5,6 @@ A subtask commits its transactions in order. Once it has committed a later one, 
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
@@ -16,6 +15,7 @@ from pipeline.detect.common.rows import (
     PartitionTxn,
 )
 from pipeline.model.advice import Advice, Step, make_command
+from pipeline.model.escaping import quote_words
 from pipeline.model.query import Query
 from pipeline.replay.application import FLINK_SINK_ID
 from pipeline.silver.facts import Facts
@@ -41,7 +41,7 @@ class LeftBehind(NamedTuple):
 
     def list_steps(self) -> list[Step]:
         """Returns how to end it early."""
-        name = shlex.quote(self.transactional_id)
+        name = quote_words(self.transactional_id)
         return [
             Step(
                 "You can end the transaction before its deadline. This aborts its records permanently, as the "

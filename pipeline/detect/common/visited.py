@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, make_hang_doubt
 from pipeline.coverage.visits import find_visits, list_unanswered
@@ -20,15 +22,30 @@ from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
     PartitionTxn,
 )
+from pipeline.model.query import Query
 from pipeline.replay.markers.outcome import Records
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
-from pipeline.replay.markers.visit_judgement import judge_visited
+from pipeline.replay.markers.visit_judgement import HIDDEN_OWNER, judge_visited
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 from schemas.codes import (
     OFFSETS_TOPIC,
+)
+
+
+class OwnedProducer(NamedTuple):
+    """A producer id that a transactional id holds at the end of its coordinator's log."""
+
+    producer_id: int
+
+
+_OWNED_PRODUCERS = Query(
+    OwnedProducer,
+    "SELECT producer_id FROM {owner} LEFT SEMI JOIN {producers} USING (copy, producer_id) WHERE is_current",
+    needs=("owner", "producers"),
+    inputs={"producers": "copy int, producer_id bigint"},
 )
 
 
@@ -69,13 +86,23 @@ def list_unreplayed(facts: Facts) -> Iterator[Outlook]:
     get_key = attrgetter("copy", "topic", "partition", "producer_id", "first_offset")
     for copy, visit in find_visits(facts.plan).items():
         replayed = set(map(get_key, facts.select(UNUSUAL_TXNS)))
-        for seen in visit.open_transactions:
-            outlook = build_outlook(seen, visit, facts.config, copy)
-            is_read = seen.topic == OFFSETS_TOPIC or fits(
-                seen.topic, facts.config.selection.topics or "*"
+        unreplayed = [
+            seen
+            for seen in visit.open_transactions
+            if (copy, seen.topic, seen.partition, seen.producer_id, seen.first_offset)
+            not in replayed
+            and (
+                seen.topic == OFFSETS_TOPIC
+                or fits(seen.topic, facts.config.selection.topics or "*")
             )
-            if is_read and get_key(outlook.txn) not in replayed:
-                yield outlook
+        ]
+        orphans = [
+            (copy, seen.producer_id) for seen in unreplayed if not (seen.owner or seen.doubt)
+        ]
+        owned = {row.producer_id for row in facts.select(_OWNED_PRODUCERS, producers=orphans)}
+        for seen in unreplayed:
+            doubt = HIDDEN_OWNER if seen.producer_id in owned else seen.doubt
+            yield build_outlook(replace(seen, doubt=doubt), visit, facts.config, copy)
 
 
 def list_visit_doubts(facts: Facts) -> Iterator[Doubt]:

@@ -72,6 +72,7 @@ class Records(NamedTuple):
         is_history_whole: The coordinator's log is unbroken from before the first batch until after the last one.
         is_log_whole: The partition was read from offset 0, so no marker can have been cut away.
         skew_ms: The largest tolerated difference between two brokers' clocks.
+        has_owner: At the end of the coordinator's log, a transactional id holds the producer id.
     """
 
     min_epoch: int
@@ -84,6 +85,7 @@ class Records(NamedTuple):
     is_history_whole: bool
     is_log_whole: bool
     skew_ms: int
+    has_owner: bool = False
 
     def may_belong_to(self, txn: ExpectedMarker) -> bool:
         """Times exclude only a transaction whose marker may exist, never a commit that is known to have lost it."""

@@ -200,6 +200,7 @@ class PartitionTransaction(NamedTuple):
             and self._does_history_reach_the_end(),
             is_log_whole=self.partition.history_start_offset == 0,
             skew_ms=self.tolerances.clock_skew_ms,
+            has_owner=self.owner is not None and self.owner.is_current,
         )
 
     def _is_unended(self, expected: ExpectedMarker) -> bool:

@@ -16,6 +16,8 @@ from pipeline.replay.markers.txn_judgement import (
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas.codes import STATE_NAMES
 
+HIDDEN_OWNER = "__transaction_state has a transactional id for its producer, but no coordinator shows it to this user"
+"""An authorizer can have rules that it does not show as ACLs. It cannot filter the records of a log."""
 _STATES = {name: state for state, name in STATE_NAMES.items()}
 
 
@@ -26,6 +28,8 @@ def judge_visited(
     owner = seen.owner
     if seen.doubt is not None:
         return Judgement(UNACCOUNTED, seen.doubt)
+    if owner is None and records is not None and records.has_owner:
+        return Judgement(UNACCOUNTED, HIDDEN_OWNER)
     if owner is None:
         reason, basis = "every coordinator was asked", decide_outcome(records)
         return Judgement("orphan_producer", reason, outcome_basis=basis, can_commit=False)

@@ -128,7 +128,7 @@ class Visit:
         typed_doubts: The same doubts with their values. Earlier releases stored and read only `doubts`.
         notes: Limits of the visit. They name no topic, id or host, so redaction keeps them.
         sasl_mechanism: How the visit logged in, if it used SASL. Some logins cannot abort a transaction.
-        may_miss_denied_topics: Whether a DENY rule could hide a selected topic without the visit noticing. `notes`
+        may_miss_denied_topics: Whether an ACL could hide a selected topic without the visit noticing. `notes`
             says why, and what to do.
     """
 

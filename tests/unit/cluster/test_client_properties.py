@@ -8,6 +8,7 @@ import pytest
 
 from pipeline.cluster import client
 from pipeline.cluster.connection import Address, load_connection
+from pipeline.cluster.login_files import MAX_BYTES
 from pipeline.model.errors import UsageError
 from pipeline.model.installation import ROOT
 from tests.lab.secured import KEY_PASSWORD, PASSWORD, write_stores
@@ -20,6 +21,10 @@ OAUTH = (
     "sasl.oauthbearer.token.endpoint.url=https://login.invalid/token\n"
 )
 KEYS = f"security.protocol=SSL\nssl.keystore.password={PASSWORD}\nssl.keystore.location="
+PROVIDERS = (
+    "config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider \n"
+    "config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider\n"
+)
 TRUST = "security.protocol=SSL\nssl.truststore.location="
 
 
@@ -139,3 +144,32 @@ def test_utf_16_does_not_mean_plaintext(tmp_path, encoding):
     (tmp_path / "saved").write_text("security.protocol=SSL\r\n", encoding)
     with pytest.raises(UsageError, match="UTF-16"):
         load_connection("kafka:9092", str(tmp_path / "saved"))
+
+
+@pytest.mark.parametrize(
+    "written", ["${file:secrets:key}", "${dir:.:secret}", r"Gr\u00fc\u00dfe-\u00e0\u00a0"]
+)
+def test_values_are_decoded_and_trimmed_as_kafka_does(load, stores, written):
+    value = "Grüße-à\xa0"
+    (stores / "secrets").write_text(f"key={value} \n", "utf-8")
+    (stores / "secret").write_text(f"{value}\n", "utf-8")
+    assert load(f"{PROVIDERS}client.id={written} ").client_id == value
+
+
+def test_the_properties_themselves_are_latin_1(tmp_path):
+    (tmp_path / "saved").write_text("client.id=Grüße", "latin-1")
+    assert load_connection("kafka:9092", str(tmp_path / "saved")).client_id == "Grüße"
+
+
+def test_every_file_has_a_size_limit(load, stores):
+    with (stores / "huge").open("wb") as file:
+        file.truncate(MAX_BYTES + 1)
+    limit = f"{MAX_BYTES:,}"
+    with pytest.raises(UsageError, match=limit):
+        load_connection("kafka:9092", "huge")
+    for text in (f"{TRUST}huge", f"{KEYS}huge", "a=${file:huge:key}", "a=${dir:.:huge}"):
+        with pytest.raises(UsageError, match=limit):
+            load(PROVIDERS + text)
+    sasl = load(f"{OAUTH}sasl.oauthbearer.token.endpoint.url={(stores / 'huge').as_uri()}").sasl
+    with pytest.raises(UsageError, match=limit):
+        sasl.fetch_token()

@@ -1,4 +1,4 @@
-"""The audit of a copy with `visit.json` and without `__transaction_state`."""
+"""The audit of a copy with `visit.json`, usually without `__transaction_state`."""
 
 from dataclasses import replace
 
@@ -126,3 +126,27 @@ def test_an_unreadable_visit_proves_nothing(audit_of_unreadable_visit):
     audit, doubts = audit_of_unreadable_visit
     assert [file.name for file in audit.plan.unread] == [VISIT_FILE]
     assert MAY_HANG in doubts
+
+
+@shared_fixture
+def audit_with_hidden_owner(root, has_batch):
+    value = builders.txn_value(
+        builders.ONGOING,
+        producer_id=7,
+        partitions=[("orders", 0)],
+        last_update_ms=START_MS,
+        start_ms=START_MS,
+    )
+    (root / "__transaction_state-0").mkdir()
+    (root / "__transaction_state-0" / f"{0:020}.log").write_bytes(
+        builders.txn_entry(0, "payments", value, timestamp_ms=START_MS)
+    )
+    audit = _audit(root, ORPHAN, end=10 + has_batch, has_batch=has_batch)
+    return audit.findings, _join_doubts(audit)
+
+
+@pytest.mark.parametrize("has_batch", [True, False])
+def test_an_owner_in_the_log_overrules_a_visit_that_saw_none(audit_with_hidden_owner, has_batch):
+    findings, doubts = audit_with_hidden_owner
+    assert select_hangs(findings) == {}
+    assert (MAY_HANG in doubts) == (not has_batch)

@@ -3,18 +3,30 @@
 from types import SimpleNamespace
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from pipeline.cluster.connection import Address
-from pipeline.cluster.messages import EpochOffset, Metadata, Partition, Refusal, UnsupportedRequest
+from pipeline.cluster.messages import (
+    ALL_NAMES,
+    AclPattern,
+    EpochOffset,
+    Metadata,
+    Partition,
+    Refusal,
+    UnsupportedRequest,
+)
 from pipeline.cluster.sasl import MSK_IAM, Sasl
 from pipeline.cluster.visit import visit_cluster
 from pipeline.cluster.visit_hidden import (
     GRANT_IT,
-    explain_deny_rule,
+    choose_probes,
     explain_hidden_prefix,
+    explain_hiding_acls,
     explain_refused_topic,
 )
 from pipeline.ingest.redaction import redact_visit
+from pipeline.model.advice import ACL_WARNING
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.wire.sidecars.visit_file import read_visit
 from schemas.codes import OFFSETS_TOPIC
@@ -23,6 +35,10 @@ REFUSED = Refusal("TOPIC_AUTHORIZATION_FAILED", False)
 UNKNOWN = Refusal("UNKNOWN_TOPIC_OR_PARTITION", True)
 NO_ACLS = Refusal("CLUSTER_AUTHORIZATION_FAILED", False)
 TOPICS = ("orders", "payments", OFFSETS_TOPIC)
+
+
+def _explain_prefix_acl(name, error):
+    return explain_hiding_acls([AclPattern(name, is_prefix=True)], error)
 
 
 class GuardedClient:
@@ -48,10 +64,12 @@ class GuardedClient:
         brokers = {1: Address("kafka", 9092)}
         return Metadata("id", brokers, partitions, {} if topics is None else refused)
 
-    def list_denied_names(self, resource):
+    def list_acl_patterns(self, resource):
         if self.rules is None:
             raise UnsupportedRequest("no DescribeAcls")
-        return self.rules if isinstance(self.rules, Refusal) else [*self.rules, *self.denied]
+        if isinstance(self.rules, Refusal):
+            return self.rules
+        return [AclPattern(name, is_prefix=True) for name in (*self.rules, *self.denied)]
 
     def list_groups(self, broker):
         return list(self.groups)
@@ -74,8 +92,8 @@ class GuardedClient:
         ({"allowed": TOPICS, "rules": ["pay"]}, "orders,payments", None, None),
         ({"allowed": TOPICS, "rules": ["pay"]}, "ord*,payments", explain_hidden_prefix, "ord"),
         ({"allowed": TOPICS, "rules": ["pay"]}, "orders*,p*", explain_hidden_prefix, "p"),
-        ({"denied": ("pay",)}, None, explain_deny_rule, "pay"),
-        ({"denied": ("pay",)}, "p*", explain_deny_rule, "pay"),
+        ({"denied": ("pay",)}, None, _explain_prefix_acl, "pay"),
+        ({"denied": ("pay",)}, "p*", _explain_prefix_acl, "pay"),
         ({"denied": ("pay",)}, "paym*", explain_hidden_prefix, "paym"),
         ({"denied": ("pay",)}, "o*", None, None),
         ({"denied": ("pay",), "rules": NO_ACLS}, "payments", explain_refused_topic, "payments"),
@@ -104,7 +122,7 @@ def test_invisible_deny_rules_matter_unless_each_topic_is_named(script, cause, t
     assert (result.may_miss_denied_topics, result.doubts) == (True, ())
     assert cause in note
     assert "--topics" in note
-    assert (GRANT_IT in note) == (cause == NO_ACLS.name)
+    assert (GRANT_IT in note) == (ACL_WARNING in note) == (cause == NO_ACLS.name)
     named = visit_cluster(GuardedClient(**script), "orders,payments")
     assert (named.may_miss_denied_topics, named.notes, named.doubts) == (False, (), ())
 
@@ -141,3 +159,23 @@ def test_redaction_keeps_the_error_code():
 def test_a_visit_of_an_earlier_release_loads():
     stored = read_visit(b'{"cluster_id": "id", "brokers": [1], "notes": [], "version": 1}')
     assert (stored.may_miss_denied_topics, stored.follower_transactions) == (False, ())
+
+
+@pytest.mark.parametrize("explain", [explain_hidden_prefix, explain_refused_topic])
+def test_the_advice_to_grant_has_the_warning(explain):
+    assert ACL_WARNING in explain("pay", REFUSED)
+
+
+NAMES = st.text("01-", min_size=1, max_size=3)
+
+
+@given(st.sets(st.builds(AclPattern, NAMES, st.booleans())), NAMES)
+def test_every_name_has_a_probe_that_matches_the_same_acls(patterns, name):
+    def match(text):
+        return {
+            pattern
+            for pattern in patterns
+            if text == pattern.name or (pattern.is_prefix and text.startswith(pattern.name))
+        }
+
+    assert match(name) in map(match, choose_probes({ALL_NAMES, *patterns}))

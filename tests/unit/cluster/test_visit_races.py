@@ -44,7 +44,7 @@ class ScriptedClient:
     def list_groups(self, broker):
         return []
 
-    def list_denied_names(self, resource):
+    def list_acl_patterns(self, resource):
         return []
 
     def list_offsets(self, broker, partitions, timestamp_ms):

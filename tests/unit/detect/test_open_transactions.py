@@ -10,10 +10,10 @@ from pipeline.coverage.segments import Segment
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common import open_transactions
 from pipeline.detect.common.hanging_advice import DO_NOT_ABORT, FIND_COORDINATOR_EPOCH, Hang
-from pipeline.detect.common.open_transactions import RESTORE, list_outlooks
+from pipeline.detect.common.open_transactions import RESTORE, Outlook, list_outlooks
 from pipeline.detect.common.rows import PartitionTxn
 from pipeline.gold.findings import run_detector
-from pipeline.model.advice import Role
+from pipeline.model.advice import REMOVE_GROUP_ID, Role
 from pipeline.model.finding import Finding
 from pipeline.model.query import build_row
 from pipeline.replay.markers.outcome import Basis
@@ -237,7 +237,7 @@ def test_records_and_bytes_that_wait(backlogs, records, size_bytes):
 
 TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
 DESCRIBE = f"{TOOL} describe --transactional-id payments-1"
-LIST = f"{TOOL} list"
+BLOCKED = "./spark-submit.sh blocked --bootstrap-server <host:port> --topics orders"
 ABORT = f"{TOOL} abort --topic orders --partition 0 --start-offset 5"
 OLD_ABORT = f"{TOOL} abort --topic orders --partition 0 --producer-id 7 --producer-epoch 1 --coordinator-epoch"
 
@@ -274,12 +274,11 @@ def hangs_on_new_and_old_brokers(judgement):
 @pytest.mark.parametrize("judgement", ["not_in_transaction", "epoch_mismatch", "orphan_producer"])
 def test_old_brokers_get_another_check_than_describe(hangs_on_new_and_old_brokers, judgement):
     new, old = hangs_on_new_and_old_brokers
-    first = [LIST] if judgement == "orphan_producer" else [DESCRIBE]
-    assert extract_commands(Finding.from_row(new)) == [*first, ABORT]
-    assert extract_commands(Finding.from_row(old)) == [*first, ABORT, f"{OLD_ABORT} 0"]
-    (instead,) = set(list_cases(old, first[0])) - set(list_cases(new, first[0]))
+    assert extract_commands(Finding.from_row(new)) == [DESCRIBE, ABORT]
+    assert extract_commands(Finding.from_row(old)) == [DESCRIBE, ABORT, f"{OLD_ABORT} 0"]
+    (instead,) = set(list_cases(old, DESCRIBE)) - set(list_cases(new, DESCRIBE))
     assert "3.0" in find_numbers(instead)
-    assert ("payments-1" in instead) == (DESCRIBE in first)
+    assert ("payments-1" in instead) == (judgement != "orphan_producer")
     assert (FIND_COORDINATOR_EPOCH in new["advice"], FIND_COORDINATOR_EPOCH in old["advice"]) == (
         False,
         True,
@@ -293,7 +292,11 @@ def hang_after_marker():
 
 def test_old_brokers_get_the_epoch_of_the_last_marker(hang_after_marker):
     """They refuse a lower one."""
-    assert extract_commands(Finding.from_row(hang_after_marker)) == [LIST, ABORT, f"{OLD_ABORT} 6"]
+    assert extract_commands(Finding.from_row(hang_after_marker)) == [
+        DESCRIBE,
+        ABORT,
+        f"{OLD_ABORT} 6",
+    ]
     assert FIND_COORDINATOR_EPOCH not in hang_after_marker["advice"]
 
 
@@ -308,7 +311,11 @@ def test_a_transaction_without_batches_is_ended_on_old_brokers_too(
 ):
     finding = hang_without_batches
     assert finding["class"] == "snapshot_only"
-    assert extract_commands(Finding.from_row(finding)) == [LIST, ABORT, f"{OLD_ABORT} {printed}"]
+    assert extract_commands(Finding.from_row(finding)) == [
+        DESCRIBE,
+        ABORT,
+        f"{OLD_ABORT} {printed}",
+    ]
     assert (FIND_COORDINATOR_EPOCH in finding["advice"]) == (epoch is None)
 
 
@@ -319,15 +326,15 @@ def hang_with_basis(basis, judgement, can_commit):
 
 @pytest.mark.parametrize("basis", [*Basis, None])
 @pytest.mark.parametrize(
-    ("judgement", "can_commit", "check"),
+    ("judgement", "can_commit"),
     [
-        ("not_in_transaction", True, DESCRIBE),
-        ("epoch_mismatch", False, LIST),
-        ("past_deadline", False, DESCRIBE),
+        ("not_in_transaction", True),
+        ("epoch_mismatch", False),
+        ("past_deadline", False),
     ],
 )
 def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(
-    hang_with_basis, basis, can_commit, check
+    hang_with_basis, basis, can_commit
 ):
     finding = hang_with_basis
     commands = extract_commands(Finding.from_row(finding))
@@ -335,11 +342,11 @@ def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(
         assert ABORT not in commands
         return
     *saves, first, last = commands
-    assert (first, last) == (check, ABORT)
+    assert (first, last) == (DESCRIBE, ABORT)
     assert len(saves) == (finding["record_outcome"] != "not_committed")
-    cases = " ".join(list_cases(finding, check))
+    cases = " ".join(list_cases(finding, DESCRIBE))
     assert DO_NOT_ABORT in cases
-    assert ("could not be found" in cases) == (check == DESCRIBE)
+    assert "could not be found" in cases
 
 
 @shared_fixture
@@ -348,7 +355,9 @@ def outlooks_of_unknown_name(name):
     return list_outlooks(make_facts(), [build_row(PartitionTxn, row)])
 
 
-@pytest.mark.parametrize(("name", "is_redacted"), [("id-5f3a", True), ("pay\x1bments", False)])
+@pytest.mark.parametrize(
+    ("name", "is_redacted"), [("id-5f3a", True), ("pay\x1bments", False), (None, False)]
+)
 def test_a_name_that_the_broker_cannot_know_is_not_taken_for_expired(
     outlooks_of_unknown_name, is_redacted
 ):
@@ -356,8 +365,15 @@ def test_a_name_that_the_broker_cannot_know_is_not_taken_for_expired(
     advice = str(
         hanging_transaction.describe_hanging(Hang(outlook, is_redacted=is_redacted)).advice
     )
-    assert LIST in advice
+    assert BLOCKED in advice
     assert "--transactional-id" not in advice
+
+
+@pytest.mark.parametrize("has_config", [True, False])
+def test_saving_with_a_login_file_warns_of_its_group(has_config):
+    txn = build_row(PartitionTxn, make_transaction(outcome_basis=Basis.HISTORY_CUT))
+    instructions = Hang(Outlook(txn, "", ""), has_config=has_config).list_instructions()
+    assert any(REMOVE_GROUP_ID in instruction.cases for instruction in instructions) == has_config
 
 
 def make_commit(group_id, partition, committed, before):

@@ -26,7 +26,8 @@ ACCUSATIONS = ("zombie_write", "write_outside_transaction")
 
 def list_actions(hang):
     commands = [step["command"].split() for step in hang["advice_steps"] if step["command"]]
-    return ["save" if "console" in words[0] else words[3] for words in commands]
+    actions = {"kafka-console-consumer.sh": "save", "./spark-submit.sh": "blocked"}
+    return [actions.get(words[0], words[3]) for words in commands]
 
 
 def select_hangs(findings):
@@ -168,7 +169,7 @@ def audit_of_hang(root, history):
         (lost_commit_of_version_2, "lost_commit", ["save"], None),
         (two_lost_commits_of_version_2, "lost_commit", ["save"], None),
         (surviving_decision, "lost_commit", ["save"], None),
-        (lost_commit_of_a_replaced_producer_id, "lost_commit", ["save", "list", "abort", "abort"], None),
+        (lost_commit_of_a_replaced_producer_id, "lost_commit", ["save", *CHECK_AND_ABORT], None),
         (lost_commit_then_late_write, "partly_lost_commit", ["save"], None),
         (lost_commit_then_lost_abort, "partly_lost_commit", ["save"], None),
         (surviving_completion, "signs_of_lost_commit", ["save"], None),
