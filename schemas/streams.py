@@ -33,6 +33,14 @@ class ChangelogStatus(StrEnum):
     UNKNOWN_APPLICATION = "unknown_application"
 
 
+class Deletion(StrEnum):
+    """Whether the settings of a changelog let the broker delete its oldest records."""
+
+    TIME_TO_LIVE = "time_to_live"
+    ALLOWED = "allowed"
+    NOT_SHOWN = "not_shown"
+
+
 class StoreStatus(StrEnum):
     """The result of checking a store. The three mappings below explain each value."""
 
@@ -55,6 +63,7 @@ class StoreStatus(StrEnum):
     LOCKED = "locked"
     UNREADABLE = "unreadable"
     DAMAGED = "damaged"
+    ZLIB_COMPRESSED = "zlib_compressed"
     HALF_COPIED = "half_copied"
     DAMAGED_CHECKPOINT = "damaged_checkpoint"
     CHECKPOINT_TOO_LARGE = "checkpoint_too_large"
@@ -95,6 +104,7 @@ NOT_CHECKED = {
     StoreStatus.LOCKED: "a running process has locked its state directory",
     StoreStatus.UNREADABLE: "its files could not be opened or copied",
     StoreStatus.DAMAGED: "RocksDB finds files of it damaged or missing",
+    StoreStatus.ZLIB_COMPRESSED: "it is compressed with zlib, which the audit cannot read",
     StoreStatus.HALF_COPIED: "its copy is incomplete, or was taken during a write",
     StoreStatus.DAMAGED_CHECKPOINT: "its checkpoint is damaged",
     StoreStatus.CHECKPOINT_TOO_LARGE: "the checkpoints of its task exceed the limit of 256 KiB",
@@ -154,9 +164,9 @@ CHANGELOG = Table(
         Column(
             "status",
             "string",
-            "whole, expiring (old windows were deleted, as intended), trimmed or recreated. Three more values mean "
-            "that the changelog was not checked: start_moved (its first records were deleted, and the store may be a "
-            "window store), incomplete (a part is not in the copy) and unknown_application.",
+            "whole, expiring (old records expire as those of windows do), trimmed or recreated. Three more "
+            "values mean that the changelog was not checked: start_moved (its first records were deleted, and the "
+            "store may be a window store), incomplete (a part is not in the copy) and unknown_application.",
         ),
         Column(
             "recreated_ms", "long", "When an earlier topic of this name was last deleted.", True
@@ -185,6 +195,20 @@ CHANGELOG = Table(
             "is_end_repeated",
             "boolean",
             "Whether the last of these keys got the same value again, after the same number of records.",
+            True,
+        ),
+        Column(
+            "is_confirmed",
+            "boolean",
+            "Whether [more than its name](streams-state.md#which-topics-are-changelogs) shows that the topic is a "
+            "changelog of this application.",
+            True,
+        ),
+        Column(
+            "deletion",
+            "string",
+            "time_to_live (`compact,delete` with a `retention.ms` on the topic), allowed (any other `cleanup.policy` "
+            "that has or had `delete`) or not_shown.",
             True,
         ),
     ),

@@ -6,8 +6,7 @@ store can restore it. After a crash under exactly-once, Kafka Streams wipes a st
 
 Rule: Every audit checks the changelogs. With `--state-dir` it also checks the stores, and with `deep: true` it compares
 their contents. The manual's page on Kafka Streams state has the details.
-* `changelog_trimmed`: The changelog of a key-value store has or had `delete` in its cleanup.policy, and its oldest
-  records are gone.
+* `changelog_trimmed`: The changelog of a key-value store no longer begins at offset 0.
 * `changelog_recreated`: The topic was deleted and created again, but the group continued from its old offsets.
 * `unsafe_changelog`: The topic deletes old records of a key-value store, allows unclean leader elections, or replaces
   the timestamps of its records.
@@ -62,8 +61,8 @@ CLASSES = (
         "changelog_trimmed",
         (MAJOR,),
         PROVEN,
-        "The changelog of a key-value store has lost its oldest records. This is only consistent_with if nothing "
-        "but the topic's retention suggests that the store has no windows.",
+        "The changelog of a key-value store has lost its oldest records. This is only consistent_with if the store "
+        "may have windows, if its entries may be meant to expire, or if the topic may be no changelog.",
     ),
     FindingClass(
         "changelog_recreated",
@@ -75,7 +74,8 @@ CLASSES = (
         "unsafe_changelog",
         (MINOR,),
         PROVEN,
-        "A setting of the changelog topic puts the store at risk.",
+        "A setting of the changelog topic puts the store at risk. This is only consistent_with in the same cases as "
+        "changelog_trimmed.",
     ),
     FindingClass(
         "offset_beyond_end", (MAJOR,), PROVEN, "A store is ahead of the end of its changelog."
@@ -84,7 +84,8 @@ CLASSES = (
         "checkpoint_outlived_crash",
         (MINOR,),
         PROVEN,
-        "A store will not be wiped, although its process had a transaction aborted. This proves only the risk.",
+        "A store will not be wiped, although its process had a transaction aborted. This proves only the risk. "
+        "It is only consistent_with unless the store holds aborted writes, because an older copy looks the same.",
     ),
     FindingClass(
         "aborted_writes",
@@ -96,7 +97,8 @@ CLASSES = (
         "store_differs",
         (MAJOR,),
         PROVEN,
-        "A store has other keys or values than its committed changelog.",
+        "A store has other keys or values than its committed changelog. This is only consistent_with if a time to "
+        "live on the changelog explains the difference.",
     ),
     FindingClass(
         "changed_after_abort",
@@ -142,10 +144,15 @@ def _list_doubts(facts: Facts) -> Iterator[Doubt]:
 
 
 def _list_exceptions(facts: Facts) -> Iterator[str]:
-    gaps = Counter(gap for row in facts.select(_CHANGELOGS) for gap in _list_gaps(row))
+    stores = list(facts.select(_STORES))
+    topics = {row.topic for row in stores}
+    gaps = Counter(
+        gap
+        for row in facts.select(_CHANGELOGS)
+        for gap in _list_gaps(row, has_store=row.topic in topics)
+    )
     for gap, count in sorted(gaps.items()):
         yield f"{format_count(count, 'changelog partition')} {gap}"
-    stores = list(facts.select(_STORES))
     statuses = Counter(row.status for row in stores)
     for status, cause in (NOT_CHECKED | NOT_COMPARED).items():
         if statuses[status]:
@@ -154,11 +161,13 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
         yield "the contents of all stores, which need deep: true"
 
 
-def _list_gaps(row: ChangelogRow) -> Iterator[str]:
+def _list_gaps(row: ChangelogRow, *, has_store: bool) -> Iterator[str]:
     if row.status == ChangelogStatus.UNKNOWN_APPLICATION:
         yield "of no known Kafka Streams application"
     elif row.status == ChangelogStatus.START_MOVED:
         yield "without its start, where the input does not show whether the store has windows"
+    elif row.status == ChangelogStatus.EXPIRING and not has_store:
+        yield "without its start, where only the topic's settings or name suggest a window store"
     elif row.status == ChangelogStatus.INCOMPLETE:
         yield "not completely in the copy"
     elif row.status == ChangelogStatus.WHOLE and row.recreated_ms is not None:

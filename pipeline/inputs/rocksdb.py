@@ -30,6 +30,8 @@ _MAX_OPEN_FILES = 200
 """RocksDB holds the index of each open file in memory."""
 _LOG_BLOCK_BYTES = 32_768
 _LOG_HEADER = struct.Struct("<IHB")  # checksum, length, type
+_ZLIB_FAILURE = re.compile(r"compress[a-z ]+: Zlib")
+"""`rocksdict` cannot decompress zlib. RocksDB verifies a block's checksum first, so this message shows no damage."""
 _CREATION_TIME = b"file.creation.time"
 _PROPERTIES_BYTES = 65_536
 """The properties of a table file lie this close to its end."""
@@ -172,5 +174,6 @@ def _find_last_table(names: dict[str, int] | list[str]) -> int:
 def _hide_messages() -> Iterator[None]:
     try:
         yield
-    except Exception:  # `rocksdict` raises nothing more specific.
-        raise StoreError(StoreStatus.DAMAGED) from None
+    except Exception as error:  # `rocksdict` raises nothing more specific.
+        is_zlib = _ZLIB_FAILURE.search(str(error))
+        raise StoreError(StoreStatus.ZLIB_COMPRESSED if is_zlib else StoreStatus.DAMAGED) from None

@@ -15,7 +15,8 @@ import json
 import os
 import re
 import uuid
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from pipeline.inputs import rocksdb
@@ -184,18 +185,22 @@ def _read_task(task: StoreFolder) -> list[StoreFolder]:
         except StoreError as error:
             task = task._replace(status=error.status)
     stores = [
-        _read_store(task._replace(store=sanitise(name), kind=kind), folders, checkpoint)
+        _read_store(
+            task._replace(store=sanitise(name), kind=kind), folders, checkpoint, databases.keys()
+        )
         for name, (kind, folders) in databases.items()
     ]
     named = {store.topic for store in stores}
+    prefix = f"{_find_prefix(task, databases, checkpoint)}-"
+    has_source = any(store.status is StoreStatus.SOURCE_TOPIC for store in stores)
     for (topic, _), offset in checkpoint.items():
-        if topic.endswith(CHANGELOG_SUFFIX) and topic not in named and offset >= 0:
-            name = topic.removesuffix(CHANGELOG_SUFFIX).removeprefix(f"{task.application}-")
-            stores.append(
-                task._replace(
-                    store=name, path="", topic=topic, offset=offset, status=StoreStatus.HALF_COPIED
-                )
-            )
+        may_be_own = topic.endswith(CHANGELOG_SUFFIX) and (
+            topic.startswith(prefix) or not has_source
+        )
+        if may_be_own and topic not in named and offset >= 0:
+            name = topic.removesuffix(CHANGELOG_SUFFIX).removeprefix(prefix)
+            absent = task._replace(path="", status=StoreStatus.HALF_COPIED, is_absent=True)
+            stores.append(absent._replace(store=name, topic=topic, offset=offset))
     if not stores and task.status in _CHECKPOINT_FAILURES:
         return [task._replace(path="")]
     return stores
@@ -248,11 +253,14 @@ def _read_checkpoints(task: str) -> Offsets:
     return offsets
 
 
-def _read_store(store: StoreFolder, databases: list[str], checkpoint: Offsets) -> StoreFolder:
+def _read_store(
+    store: StoreFolder, databases: list[str], checkpoint: Offsets, names: Collection[str]
+) -> StoreFolder:
+    """`names` are those of all stores that share the checkpoint."""
     store = store._replace(path=databases[0] if store.kind is StoreKind.KEY_VALUE else "")
     if store.status is StoreStatus.GLOBAL_STORE:
         return store
-    store = _find_changelog(store, checkpoint)
+    store = _name_changelog(store, _find_prefix(store, names, checkpoint))
     if store.status is not None:
         return store
     try:
@@ -263,27 +271,54 @@ def _read_store(store: StoreFolder, databases: list[str], checkpoint: Offsets) -
         return store._replace(status=error.status)
     if None not in times and (times_ms := [time for time in times if time]):
         store = store._replace(first_written_ms=min(times_ms), written_ms=max(times_ms))
-    offsets = checkpoint if opened.offsets is None else opened.offsets
-    store = _find_changelog(store, offsets)
+    offsets = checkpoint
+    if opened.offsets is not None:
+        offsets, names = opened.offsets, [store.store or ""]
+    prefix = _find_prefix(store, names, offsets)
+    store = _name_changelog(store, prefix)
+    changelogs = {f"{prefix}-{name}{CHANGELOG_SUFFIX}" for name in names}
     offset = offsets.get((store.topic or "", store.partition or 0))
     return store._replace(
         version=version,
         offset=None if offset is None or offset < 0 else offset,
         has_checkpoint=opened.offsets is None and offset is not None,
-        status=_explain_exclusion(store, opened, offsets),
+        status=_explain_exclusion(store, opened, offsets, changelogs),
     )
 
 
-def _find_changelog(store: StoreFolder, offsets: Offsets) -> StoreFolder:
-    """Sets the changelog topic. Its prefix is not the folder's name in a named topology or a renamed copy."""
-    ending = f"-{store.store}{CHANGELOG_SUFFIX}"
-    topics = [topic for topic, _ in offsets if topic.endswith(ending)]
-    return store._replace(topic=min(topics, key=len, default=store.application + ending))
+def _find_prefix(task: StoreFolder, names: Collection[str], offsets: Offsets) -> str:
+    """Returns what the changelogs of some stores begin with. They share it, so no two stores get the same topic.
+
+    It is not the folder's name in a named topology or a renamed copy. `ChangelogOwners` checks it against the logs.
+    """
+    topics = [topic for topic, _ in offsets if topic.endswith(CHANGELOG_SUFFIX)]
+    if not task.has_named_topology and any(
+        topic.startswith(f"{task.application}-") for topic in topics
+    ):
+        return task.application
+    endings = [f"-{name}{CHANGELOG_SUFFIX}" for name in names]
+    counts = Counter(
+        topic.removesuffix(ending)
+        for topic in topics
+        for ending in endings
+        if topic.endswith(ending)
+    )
+    return min(counts, key=lambda prefix: (-counts[prefix], len(prefix)), default=task.application)
 
 
-def _explain_exclusion(store: StoreFolder, opened: _Opened, offsets: Offsets) -> StoreStatus | None:
+def _name_changelog(store: StoreFolder, prefix: str) -> StoreFolder:
+    is_expected = prefix == store.application or store.has_named_topology
+    return store._replace(
+        topic=f"{prefix}-{store.store}{CHANGELOG_SUFFIX}",
+        topic_prefix=None if is_expected else prefix,
+    )
+
+
+def _explain_exclusion(
+    store: StoreFolder, opened: _Opened, offsets: Offsets, changelogs: set[str]
+) -> StoreStatus | None:
     if (store.topic, store.partition) not in offsets:
-        has_source = any(not topic.endswith(CHANGELOG_SUFFIX) for topic, _ in offsets)
+        has_source = any(topic not in changelogs for topic, _ in offsets)
         return StoreStatus.SOURCE_TOPIC if has_source else StoreStatus.WILL_BE_RESTORED
     if opened.is_marked_open:
         return StoreStatus.WILL_BE_RESTORED

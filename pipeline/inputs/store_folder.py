@@ -22,6 +22,8 @@ class StoreFolder(NamedTuple):
         has_checkpoint: A file names the offset, and not RocksDB. Such a file says nothing about later writes.
         first_written_ms: When RocksDB wrote its oldest file, rounded down to the second.
         written_ms: The same for its newest file.
+        topic_prefix: The `application.id` that `topic` implies, if that is not the name of the application's folder.
+        is_absent: A checkpoint names the topic, but the task has no folder for it.
     """
 
     application: str
@@ -39,6 +41,13 @@ class StoreFolder(NamedTuple):
     has_checkpoint: bool = False
     first_written_ms: int | None = None
     written_ms: int | None = None
+    topic_prefix: str | None = None
+    is_absent: bool = False
+
+    @property
+    def has_named_topology(self) -> bool:
+        """The topics of a named topology need not begin with the `application.id`."""
+        return "/" in self.task
 
     def redact(self, names: Pseudonyms) -> StoreFolder:
         """Replaces all displayed names with pseudonyms. The path stays."""
@@ -49,5 +58,6 @@ class StoreFolder(NamedTuple):
             process_id=self.process_id and names.process_id(self.process_id),
             task=names.path(topology) + separator + task,
             store=self.store and names.name(self.store),
+            topic_prefix=self.topic_prefix and names.name(self.topic_prefix),
             topic=self.topic and names.topic(self.topic),
         )

@@ -1,8 +1,7 @@
-"""Makes the rows of `silver.changelog`: whose each changelog is, and whether it can still rebuild its store."""
+"""Makes the rows of `silver.changelog`: whether each changelog can still rebuild its store."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from functools import cached_property
 from operator import attrgetter
 from typing import NamedTuple
@@ -13,13 +12,14 @@ from pipeline.coverage.replica_facts import ReplicaFacts, has_gap
 from pipeline.inputs.inventory import LOG
 from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
 from pipeline.model.query import Query
-from pipeline.replay.application import identify_application
 from pipeline.replay.cluster_history import ClusterHistory
+from pipeline.silver.changelog_owners import ChangelogOwner, ChangelogOwners, Evidence
 from pipeline.silver.changelog_settings import (
     CLEANUP_POLICY,
     KEY_VALUE_KINDS,
     TopicHistory,
     decide_kind,
+    list_inherited,
 )
 from pipeline.silver.facts import Facts, group_rows
 from schemas.codes import ControlType
@@ -48,6 +48,8 @@ class ChangelogRow(NamedTuple):
     rewritten_key_count: int | None = None
     changed_key_count: int | None = None
     is_end_repeated: bool | None = None
+    is_confirmed: bool | None = None
+    deletion: str | None = None
 
 
 class Changelog(NamedTuple):
@@ -55,6 +57,7 @@ class Changelog(NamedTuple):
 
     Attributes:
         is_read_whole: The copy has every batch from the log start to the end.
+        is_transactional: Its last batch belongs to a transaction.
         was_replaced: An earlier topic had this name, even if the application was reset then.
         first_abort_offset: The first offset of the first aborted transaction that a committed one follows.
     """
@@ -70,7 +73,7 @@ class Changelog(NamedTuple):
 
 class _Writers(NamedTuple):
     replica_id: int
-    transactional_id: str | None
+    last_offset: int
     first_abort_offset: int | None
     last_commit_offset: int | None
 
@@ -78,27 +81,13 @@ class _Writers(NamedTuple):
 _WRITERS = Query(
     _Writers,
     f"""SELECT replica_id,
-        max_by(transactional_id, if(transactional_id IS NULL, NULL, first_offset)) AS transactional_id,
+        max(coalesce(marker_offset, last_offset)) AS last_offset,
         min(first_offset) FILTER (WHERE marker_type = {ControlType.ABORT:d}) AS first_abort_offset,
         max(first_offset) FILTER (WHERE marker_type = {ControlType.COMMIT:d}) AS last_commit_offset
     FROM {{partition_txn}} LEFT SEMI JOIN {{logs}} USING (replica_id)
     WHERE :logs AND is_transactional AND record_count > 0 GROUP BY replica_id""",
     needs=("logs", "partition_txn"),
     inputs={"logs": "replica_id bigint"},
-    spans_nights=True,
-)
-
-
-class _StreamsGroup(NamedTuple):
-    replica_id: int
-    group_id: str
-
-
-_STREAMS_GROUPS = Query(
-    _StreamsGroup,
-    """SELECT DISTINCT replica_id, group_id FROM {group_metadata}
-    WHERE exists(members, member -> member.process_id IS NOT NULL)""",
-    needs=("group_metadata",),
     spans_nights=True,
 )
 
@@ -154,9 +143,9 @@ class Changelogs:
             for replica in facts.replicas
             if replica.is_replayed and replica.topic.endswith(CHANGELOG_SUFFIX)
         ]
-        self._stores = group_rows(facts.plan.stores, attrgetter("topic"))
+        self.owners = ChangelogOwners(facts, self._replicas)
+        self._stores = group_rows(self.owners.stores, attrgetter("topic"))
         self._writers = self._find_writers()
-        self._groups = self._find_groups()
         self._sizes = self._measure_sizes()
 
     def describe(self) -> list[Changelog]:
@@ -191,7 +180,8 @@ class Changelogs:
                     replica=replica,
                     is_read_whole=is_read_whole,
                     has_payloads=folder.has_payloads,
-                    is_transactional=writers is not None,
+                    is_transactional=writers is not None
+                    and writers.last_offset + 1 >= replica.log_end_offset,
                     was_replaced=row.recreated_ms is not None,
                     first_abort_offset=first_abort,
                 )
@@ -219,17 +209,20 @@ class Changelogs:
         self, replica: ReplicaFacts, is_read_whole: bool, has_continued: bool
     ) -> ChangelogRow:
         key, start = (replica.copy, replica.topic), self._find_start(replica)
-        history, group = self._topics[key], self._groups[key]
-        stores = self._stores.get(replica.topic, [])
+        history, owner = self._topics[key], self.owners.by_topic[key]
+        is_confirmed = owner is not None and _is_confirmed(owner, history)
+        group = owner.group_id if owner else None
+        stores = [row for row in self._stores[replica.topic] if self.owners.get_group(row) == group]
+        is_plausible = is_confirmed or stores or history.infer_kind() is StoreKind.KEY_VALUE
+        if replica.topic in self.owners.consumed_topics and not is_plausible:
+            group = None  # A restore commits no offsets, so this looks like an ordinary topic.
         store = next((row.store for row in stores), None)
         if group and replica.topic.startswith(f"{group}-"):
             store = store or replica.topic[len(group) + 1 : -len(CHANGELOG_SUFFIX)]
         kind = decide_kind(history, store, stores)
         if group is None:
             status = ChangelogStatus.UNKNOWN_APPLICATION
-        elif (
-            start and kind in KEY_VALUE_KINDS and (history.is_deleting or history.was_ever_deleting)
-        ):
+        elif start and kind in KEY_VALUE_KINDS:
             status = ChangelogStatus.TRIMMED
         elif has_continued and not start:
             status = ChangelogStatus.RECREATED
@@ -253,6 +246,8 @@ class Changelogs:
             status=status,
             recreated_ms=self._deleted_ms.get(key),
             has_unread_aborts=False,
+            is_confirmed=is_confirmed,
+            deletion=history.classify_deletion(start),
         )
 
     def _find_start(self, replica: ReplicaFacts) -> int:
@@ -297,11 +292,17 @@ class Changelogs:
             copy: group_rows(history.settings, attrgetter("topic"))
             for copy, history in self._histories.items()
         }
+        plan = self._facts.plan
+        fetches = {
+            copy: [folder.fetch for folder in plan.log_dirs if folder.fetch and folder.copy == copy]
+            for copy in self._histories.keys() - plan.histories.keys()
+        }
         return {
             (copy, topic): TopicHistory(
                 self._histories.get(copy, ClusterHistory()),
                 topic,
                 settings[copy][topic] if copy in settings else [],
+                list_inherited(topic, fetches[copy]) if copy in fetches else (),
             )
             for copy, topic in {(replica.copy, replica.topic) for replica in self._replicas}
         }
@@ -318,38 +319,16 @@ class Changelogs:
 
     def _list_deletions(self) -> list[tuple[int, str, str, int]]:
         return [
-            (copy, group, topic, self._deleted_ms[copy, topic])
-            for (copy, topic), group in self._groups.items()
-            if group and (copy, topic) in self._deleted_ms
+            (copy, owner.group_id, topic, self._deleted_ms[copy, topic])
+            for (copy, topic), owner in self.owners.by_topic.items()
+            if owner and (copy, topic) in self._deleted_ms
         ]
 
-    def _find_groups(self) -> dict[tuple[int, str], str | None]:
-        """Any topic may have such a name, so only an application that is known to use Kafka Streams can own it."""
-        groups: dict[tuple[int, str], str | None] = dict.fromkeys(sorted(self._topics))
-        for replica in self._replicas:
-            writers = self._writers.get(replica.replica_id)
-            writer = identify_application((writers and writers.transactional_id) or "")
-            # The pseudonym of a topic does not begin with that of its application.
-            fits = self._facts.config.redact or replica.topic.startswith(f"{writer.name}-")
-            if writer.framework.is_streams and fits:
-                groups[replica.copy, replica.topic] = writer.name
-        if None in groups.values():
-            names = {row.group_id for row in self._facts.select(_STREAMS_GROUPS)}
-            for (copy, topic), group in groups.items():
-                owners = [store.application for store in self._stores.get(topic, ())]
-                groups[copy, topic] = (
-                    group
-                    or _find_prefix(topic, owners)
-                    or _find_prefix(topic, names)
-                    or min(owners, default=None)
-                )
-        return groups
 
-
-def _find_prefix(topic: str, applications: Iterable[str]) -> str | None:
-    stem = topic.removesuffix(CHANGELOG_SUFFIX)
-    fitting = (name for name in applications if stem.startswith(f"{name}-"))
-    return max(fitting, key=len, default=None)
+def _is_confirmed(owner: ChangelogOwner, history: TopicHistory) -> bool:
+    if owner.evidence is Evidence.ONLY_CANDIDATE:
+        return history.has_streams_settings
+    return owner.evidence is Evidence.LISTED
 
 
 def _find_first_abort(writers: _Writers | None) -> int | None:

@@ -13,6 +13,8 @@ from pipeline.coverage.log_coverage import ALWAYS, NEVER
 from pipeline.inputs.store_folder import StoreFolder
 from pipeline.model.query import Query
 from pipeline.settings.patterns import fits
+from pipeline.silver.changelog_owners import PROCESS_ID, ChangelogOwners
+from pipeline.silver.changelog_settings import CLEANUP_POLICY
 from pipeline.silver.changelogs import Changelog
 from pipeline.silver.facts import Facts
 from schemas.codes import ControlType
@@ -21,8 +23,6 @@ from schemas.streams import NOT_CHECKED, StoreStatus
 _ROUNDING_MS = 1_000
 """RocksDB notes times in whole seconds."""
 _WITHOUT_OFFSET = (StoreStatus.WILL_BE_RESTORED, StoreStatus.SOURCE_TOPIC)
-PROCESS_ID = "regexp_extract(transactional_id, '-([0-9a-f-]{{36}})-[0-9]+$', 1)"
-"""SQL for the process id in `APPLICATION-PROCESS-THREAD` (Kafka: `ActiveTaskCreator`)."""
 
 
 class StoreRow(NamedTuple):
@@ -77,27 +77,7 @@ class Comparison(NamedTuple):
 
 
 CompareStores = Callable[[Mapping[int, tuple[StoreFolder, Changelog]]], Mapping[int, Comparison]]
-"""Takes stores by their number in the plan, each with its changelog."""
-
-
-class _Process(NamedTuple):
-    copy: int
-    process_id: str
-    is_transactional: bool
-
-
-_PROCESSES = Query(
-    _Process,
-    f"""SELECT copy, process_id, max(is_transactional) AS is_transactional
-    FROM (
-        SELECT copy, {PROCESS_ID} AS process_id, true AS is_transactional FROM {{owner}}
-        UNION ALL
-        SELECT copy, explode(members.process_id), false FROM {{group_metadata}} JOIN {{replica}} USING (replica_id)
-    ) LEFT SEMI JOIN {{processes}} USING (process_id) GROUP BY copy, process_id""",
-    needs=("processes",),
-    inputs={"processes": "process_id string"},
-    spans_nights=True,
-)
+"""Takes stores by a number, each with its changelog."""
 
 
 class _Abort(NamedTuple):
@@ -131,9 +111,13 @@ class StoreJudge:
     """
 
     def __init__(
-        self, facts: Facts, changelogs: Iterable[Changelog], count_bytes: Callable[[int, int], int]
+        self,
+        facts: Facts,
+        changelogs: Iterable[Changelog],
+        owners: ChangelogOwners,
+        count_bytes: Callable[[int, int], int],
     ) -> None:
-        self._facts, self._count_bytes = facts, count_bytes
+        self._facts, self._owners, self._count_bytes = facts, owners, count_bytes
         self._margin_ms = _ROUNDING_MS + facts.config.clock_skew_ms
         self._newest_ms: dict[int, int] = {}
         for log in facts.replicas:
@@ -143,14 +127,10 @@ class StoreJudge:
         self._changelogs: dict[tuple[str | None, int | None], Changelog] = {
             (log.row.topic, log.row.partition): log for log in oldest_first
         }
-        ids = sorted({(store.process_id,) for store in facts.plan.stores if store.process_id})
-        processes = list(facts.select(_PROCESSES, processes=ids))
-        self._known_ids = {row.process_id for row in processes}
-        self._transactional_ids = {row.process_id for row in processes if row.is_transactional}
 
     def list_rows(self, compare: CompareStores | None) -> list[StoreRow]:
         """Returns a row for each store of the plan. Without `compare`, no contents are read."""
-        stores = dict(enumerate(self._facts.plan.stores))
+        stores = dict(enumerate(self._owners.stores))
         obstacles = {number: self._find_obstacle(store) for number, store in stores.items()}
         judged = {
             number: (store, self._changelogs[store.topic, store.partition])
@@ -170,14 +150,14 @@ class StoreJudge:
     def _find_obstacle(self, store: StoreFolder) -> StoreStatus | None:
         """Says why not even the offset of a store can be checked."""
         has_changelog = (store.topic, store.partition) in self._changelogs
-        if store.status is StoreStatus.GLOBAL_STORE:
+        if store.status in (StoreStatus.GLOBAL_STORE, StoreStatus.NO_CHANGELOG):
             return store.status
         topics = self._facts.config.selection.topics
         if topics is not None and store.topic and not fits(store.topic, topics):
             return StoreStatus.NOT_SELECTED
         if store.status in NOT_CHECKED:
             return store.status
-        if store.process_id not in self._known_ids:
+        if store.process_id not in self._owners.processes:
             return StoreStatus.UNKNOWN_INSTANCE
         if store.status in _WITHOUT_OFFSET:
             if has_changelog:
@@ -209,7 +189,7 @@ class StoreJudge:
         is_logged = status not in (StoreStatus.SOURCE_TOPIC, StoreStatus.NO_CHANGELOG)
         return StoreRow(
             copy=log.row.copy if log else max(self._newest_ms, default=0),
-            group_id=(log and log.row.group_id) or store.application,
+            group_id=self._owners.get_group(store),
             instance=store.instance,
             folder=store.application,
             process_id=store.process_id,
@@ -241,7 +221,7 @@ class StoreJudge:
     ) -> StoreRow:
         status = self._judge_offset(store, log)
         if status is None and compared is not None:
-            status = self._judge_contents(store, log, compared)
+            status = self._judge_contents(store, log, compared, has_own_abort=abort is not None)
         if status in (None, StoreStatus.AGREES) and abort:
             status = StoreStatus.OUTLIVED_CRASH
         row = self._start_row(store, status or store.status or StoreStatus.OFFSET_VALID)
@@ -254,6 +234,7 @@ class StoreJudge:
             status in (StoreStatus.AGREES, StoreStatus.OUTLIVED_CRASH, StoreStatus.ABORTED_WRITES)
             and not (counts.extra_key_count or counts.different_key_count)
             and not (log.row.log_start_offset or log.was_replaced)
+            and CLEANUP_POLICY not in log.row.unsafe_settings
         )
         return row._replace(**counts._asdict(), can_rebuild=can_rebuild)
 
@@ -266,7 +247,7 @@ class StoreJudge:
         return StoreStatus.BEYOND_END if is_older else StoreStatus.NEWER_THAN_LOGS
 
     def _judge_contents(
-        self, store: StoreFolder, log: Changelog, compared: Comparison
+        self, store: StoreFolder, log: Changelog, compared: Comparison, *, has_own_abort: bool
     ) -> StoreStatus | None:
         counts = compared.counts
         if counts is None:
@@ -279,18 +260,26 @@ class StoreJudge:
             return StoreStatus.UNKNOWN_FORMAT
         if not self._is_older_than_log(store, log):
             return StoreStatus.NEWER_THAN_LOGS
-        if counts.aborted_key_count:
+        if counts.aborted_key_count and has_own_abort:
             return StoreStatus.ABORTED_WRITES
         if counts.undecided_key_count:
             return StoreStatus.OPEN_TRANSACTION
-        if not (log.is_transactional or store.process_id in self._transactional_ids):
+        if not self._is_exactly_once(store, log):
             return StoreStatus.AT_LEAST_ONCE
         # The cleaner removes tombstones, with which a restore would have deleted keys. Each has a marker after it.
         next_offset = 0 if store.offset is None else store.offset + 1
         cleaned_until = max(log.replica.cleaner_offset or 0, log.replica.history_start_offset)
         if log.row.log_start_offset <= next_offset < cleaned_until - 1:
             return StoreStatus.BEHIND_COMPACTION
-        return StoreStatus.DIFFERS
+        return StoreStatus.ABORTED_WRITES if counts.aborted_key_count else StoreStatus.DIFFERS
+
+    def _is_exactly_once(self, store: StoreFolder, log: Changelog) -> bool:
+        """An application may have turned exactly-once off, so the newest evidence counts."""
+        by_commits = self._owners.commits_in_transactions(
+            log.row.copy, self._owners.get_group(store)
+        )
+        by_id = self._owners.processes[store.process_id or ""].is_transactional
+        return log.is_transactional or (by_id if by_commits is None else by_commits)
 
     def _is_older_than_log(self, store: StoreFolder, log: Changelog) -> bool:
         """Whether the copy of the changelog reaches beyond the last write of the store."""

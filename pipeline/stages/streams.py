@@ -29,7 +29,7 @@ def list_rows(run: Run, read_txns: Callable[[], DataFrame]) -> dict[Table, Seque
     finder = Changelogs(facts)
     changelogs = finder.describe()
     reader = ContentReader(run, read_txns) if run.config.deep else None
-    judge = StoreJudge(facts, changelogs, finder.count_bytes)
+    judge = StoreJudge(facts, changelogs, finder.owners, finder.count_bytes)
     return {
         streams.CHANGELOG: reader.compare_aborts(changelogs)
         if reader

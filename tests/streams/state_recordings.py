@@ -13,12 +13,14 @@ from pathlib import Path
 from rocksdict import Options, Rdict
 
 _ARCHIVE = Path(__file__).with_name("recordings.tar.xz")
+CORRECT = Path(__file__).with_name("correct_applications.tar.xz")
+"""See `test_correct_applications.py`. It also holds `zlib-store`, which Kafka Streams wrote with that compression."""
 WHOLE_RECORDINGS = sorted(Path(__file__).parents[3].glob("shared/applications/*/state"))
 """The state folders of further recordings beside the repository, if there are any."""
 
 
-def unpack(folder):
-    with tarfile.open(_ARCHIVE) as archive:
+def unpack(folder, path=_ARCHIVE):
+    with tarfile.open(path) as archive:
         archive.extractall(folder, filter="data")
     return folder
 

@@ -212,3 +212,35 @@ def test_the_setting_is_not_replaced_by_the_default_of_the_keyword():
 def test_a_giant_checkpoint_is_refused_and_not_called_damaged(task):
     write_checkpoint(task, {(f"wallets-{number}-changelog", 0): 5 for number in range(20_000)})
     assert read_statuses(task) == {"counts": StoreStatus.CHECKPOINT_TOO_LARGE}
+
+
+@pytest.mark.parametrize("folder", ["wallets", "backup"])
+@pytest.mark.parametrize(
+    ("sources", "status"),
+    [
+        ([], StoreStatus.WILL_BE_RESTORED),
+        (["counts"], StoreStatus.SOURCE_TOPIC),
+        (["crm-changelog"], StoreStatus.SOURCE_TOPIC),
+    ],
+)
+def test_a_changelog_belongs_to_one_store(task, folder, sources, status):
+    write_store(task / "rocksdb/daily-counts", {b"k": b"v"})
+    write_checkpoint(
+        task, {(topic, 0): 3 for topic in ("wallets-daily-counts-changelog", *sources)}
+    )
+    renamed = task.parent.rename(task.parent.with_name(folder))
+    assert read_statuses(renamed / task.name) == {"counts": status, "daily-counts": None}
+
+
+def test_zlib_is_told_from_damage(tmp_path):
+    store = state_recordings.unpack(tmp_path, state_recordings.CORRECT) / "zlib-store"
+
+    def read_status():
+        with pytest.raises(rocksdb.StoreError) as caught, rocksdb.open_copy(str(store)) as database:
+            list(database.read_entries())
+        return caught.value.status
+
+    assert read_status() is StoreStatus.ZLIB_COMPRESSED
+    for table in store.glob("*.sst"):
+        table.write_bytes(b"\xff" * 20 + table.read_bytes()[20:])
+    assert read_status() is StoreStatus.DAMAGED

@@ -14,14 +14,14 @@ import pytest
 import kafka_transaction_audit as kta
 from pipeline import audit
 from pipeline.detect import streams_state
-from pipeline.detect.common.store_findings import DELETE_TASK
+from pipeline.detect.common.store_findings import DELETE_TASK, RESTORE_LOST_ENTRIES
 from pipeline.gold.findings import run_detector
 from pipeline.inputs.rocksdb import TIMESTAMPED
 from pipeline.inputs.state_dirs import read_state_dirs
 from pipeline.replay.cluster_history import Setting, Topic
 from pipeline.run import handover
 from pipeline.settings.config import Config
-from pipeline.silver import changelogs, state_stores
+from pipeline.silver import changelog_owners, changelogs, state_stores
 from pipeline.silver.store_contents import ContentReader
 from pipeline.stages import streams as stage
 from pipeline.wire.sidecars.checkpoints import read_offset_checkpoint
@@ -39,6 +39,8 @@ TRIMMED = "changelog_trimmed", "major", "proven"
 RECREATED = "changelog_recreated", "major", "consistent_with"
 DIFFERS = "store_differs", "major", "proven"
 OUTLIVED = "checkpoint_outlived_crash", "minor", "proven"
+MAY_HAVE_OUTLIVED = "checkpoint_outlived_crash", "minor", "consistent_with"
+MAY_BE_TRIMMED = "changelog_trimmed", "major", "consistent_with"
 CHANGED = "changed_after_abort", "major", "suspicion"
 EXPECTED = {
     "streams_changelog_recreated": {RECREATED, ("offset_beyond_end", "major", "proven")},
@@ -50,7 +52,7 @@ EXPECTED = {
     "streams_flushed_killed_restarted": {CHANGED},
     "streams_flushed_killed_restarted_first_run": {CHANGED},
     "streams_flushed_killed_restarted_elsewhere": {OUTLIVED},
-    "streams_killed": {OUTLIVED},
+    "streams_killed": {MAY_HAVE_OUTLIVED},
 }
 """The findings for each kind of application in `truth.json`, unless its verdict is legal."""
 
@@ -77,7 +79,7 @@ def check_against_truth(findings, applications):
 
         if CHANGED in kinds:
             assert count("changed_after_abort") == measured["keysWithWrongCount"]
-        if OUTLIVED in kinds:
+        if kinds & {OUTLIVED, MAY_HAVE_OUTLIVED}:
             assert count("checkpoint_outlived_crash") == 0
         if kinds & {RECREATED, DIFFERS} and not measured["tasksWiped"]:
             lost_count = measured["keys"] - measured["keysInCommittedChangelog"]
@@ -308,6 +310,33 @@ def test_deleting_is_advised_only_if_every_store_of_the_task_can_be_rebuilt(fact
         assert not advises_deleting(instance)
 
 
+def test_writing_entries_back_is_advised_only_if_the_changelog_has_lost_records(facts):
+    for instance, is_advised in (("loyalty-a", True), ("unequal", False)):
+        findings = [row for row in find_in(facts, instance) if row.label == "store_differs"]
+        assert {
+            RESTORE_LOST_ENTRIES.paragraphs[0] in row.advice.paragraphs for row in findings
+        } == {is_advised}
+
+
+def test_a_store_behind_compaction_is_not_blamed_for_a_value_that_another_process_aborted(facts):
+    compared = state_stores.Comparison(state_stores.KeyCounts(2, 1, 1, 0, 0, 0, 0, 0))
+    rows = judge_again(facts, lambda stores: dict.fromkeys(stores, compared))
+    assert rows["stale"].status == "behind_compaction"
+
+
+def test_a_changelog_that_retention_can_cut_is_not_trusted_to_rebuild_a_store(facts):
+    finder = changelogs.Changelogs(facts)
+    logs = [
+        log._replace(row=log.row._replace(unsafe_settings=["cleanup.policy"]))
+        for log in finder.describe()
+    ]
+    compared = state_stores.Comparison(state_stores.KeyCounts(1, 1, 0, 0, 0, 0, 0, 0))
+    judge = state_stores.StoreJudge(facts, logs, finder.owners, finder.count_bytes)
+    assert not any(
+        row.can_rebuild for row in judge.list_rows(lambda stores: dict.fromkeys(stores, compared))
+    )
+
+
 def test_equal_findings_of_two_instances_name_both(facts):
     (finding,) = (
         row
@@ -330,7 +359,9 @@ def test_restore_bytes_are_those_of_the_batches_to_read(facts, recording):
 def judge_again(facts, compare=None):
     """Judges the stores with changed facts. Spark is not asked again, because the queries stay the same."""
     finder = changelogs.Changelogs(facts)
-    rows = state_stores.StoreJudge(facts, finder.describe(), finder.count_bytes).list_rows(compare)
+    rows = state_stores.StoreJudge(
+        facts, finder.describe(), finder.owners, finder.count_bytes
+    ).list_rows(compare)
     return {row.instance: row for row in rows if (row.partition, row.store) == (0, "counts")}
 
 
@@ -351,10 +382,10 @@ def test_a_copy_without_payloads_leaves_stores_not_checked(facts):
     ]
 
 
-def test_without_transactions_a_store_may_differ(facts):
+def test_after_exactly_once_was_turned_off_a_store_may_differ(facts):
     def select(query, **arguments):
         rows = facts.select(query, **arguments)
-        if query is state_stores._PROCESSES:
+        if query is changelog_owners._CONSUMPTION:
             return (row._replace(is_transactional=False) for row in rows)
         return rows
 
@@ -362,16 +393,20 @@ def test_without_transactions_a_store_may_differ(facts):
         counts = state_stores.KeyCounts(2, 1, 0, 0, 0, 1, 0, 0)
         return dict.fromkeys(stores, state_stores.Comparison(counts))
 
-    logs = changelogs.Changelogs(facts).describe()
+    finder = changelogs.Changelogs(replace(facts, select=select))
+    logs = finder.describe()
     for is_transactional, status in ((True, "differs"), (False, "at_least_once")):
         changed = [log._replace(is_transactional=is_transactional) for log in logs]
-        judge = state_stores.StoreJudge(replace(facts, select=select), changed, lambda *_: 0)
+        judge = state_stores.StoreJudge(facts, changed, finder.owners, lambda *_: 0)
         rows = judge.list_rows(compare)
         assert {row.status for row in rows if row.instance == "packing-a"} == {status}
 
 
 DAY_MS = 86_400_000
-DELETE, BOTH = {"cleanup.policy": "delete"}, {"cleanup.policy": "compact,delete"}
+CREATE_TIME = {"message.timestamp.type": "CreateTime"}
+DELETE = CREATE_TIME | {"cleanup.policy": "delete"}
+BOTH = CREATE_TIME | {"cleanup.policy": "compact,delete"}
+WINDOWS = {"retention.ms": DAY_MS + 60_000}
 
 
 @pytest.mark.parametrize(
@@ -380,22 +415,18 @@ DELETE, BOTH = {"cleanup.policy": "delete"}, {"cleanup.policy": "compact,delete"
         ("refunds-join", DELETE, False, "trimmed", [TRIMMED]),
         ("refunds-join", DELETE | {"retention.ms": DAY_MS + 60_000}, False, "start_moved", []),
         ("refunds-join", DELETE | {"retention.ms": 7 * DAY_MS}, False, "start_moved", []),
-        (
-            "refunds-join",
-            DELETE | {"retention.ms": 7 * DAY_MS},
-            True,
-            "trimmed",
-            [("changelog_trimmed", "major", "consistent_with")],
-        ),
-        ("refunds-join", BOTH, False, "expiring", []),
-        ("refunds-join", {}, False, "start_moved", []),
-        ("refunds-KSTREAM-JOINTHIS-0000000004-store", DELETE, False, "expiring", []),
+        ("refunds-join", DELETE | {"retention.ms": 7 * DAY_MS}, True, "start_moved", []),
+        ("refunds-join", BOTH, False, "trimmed", [TRIMMED]),
+        ("refunds-join", BOTH | WINDOWS, False, "expiring", []),
+        ("refunds-join", {}, False, "trimmed", [MAY_BE_TRIMMED]),
+        ("refunds-join", {"cleanup.policy": "delete"}, False, "trimmed", [MAY_BE_TRIMMED]),
+        ("refunds-KSTREAM-JOINTHIS-0000000004-store", DELETE | WINDOWS, False, "expiring", []),
         ("orders", DELETE, False, "unknown_application", []),
         ("refunds-same", DELETE, False, "whole", [("unsafe_changelog", "minor", "proven")]),
-        ("refunds-same", BOTH, False, "whole", []),
+        ("refunds-same", BOTH | WINDOWS, False, "whole", []),
         (
             "refunds-same",
-            {"cleanup.policy": "compact", "unclean.leader.election.enable": "true"},
+            CREATE_TIME | {"cleanup.policy": "compact", "unclean.leader.election.enable": "true"},
             False,
             "whole",
             [("unsafe_changelog", "minor", "proven")],

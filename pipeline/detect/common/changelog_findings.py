@@ -6,7 +6,12 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from operator import attrgetter
 
-from pipeline.detect.common.store_findings import KEEP_DIRECTORIES, RESTORE_LOST_ENTRIES, UPGRADE
+from pipeline.detect.common.store_findings import (
+    KEEP_DIRECTORIES,
+    REPROCESSING_COST,
+    RESTORE_LOST_ENTRIES,
+    UPGRADE,
+)
 from pipeline.model.advice import Advice, Step, format_option, make_command
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, Place
 from pipeline.model.text import format_count, format_utc
@@ -14,7 +19,7 @@ from pipeline.silver.changelog_settings import CLEANUP_POLICY, TIMESTAMP_TYPE
 from pipeline.silver.changelogs import ChangelogRow
 from pipeline.silver.facts import group_rows
 from pipeline.wire.internal_topics.metadata_records import UNCLEAN_ELECTION
-from schemas.streams import ChangelogStatus, StoreKind
+from schemas.streams import ChangelogStatus, Deletion, StoreKind
 
 _SAFE_VALUES = {CLEANUP_POLICY: "compact", UNCLEAN_ELECTION: "false", TIMESTAMP_TYPE: "CreateTime"}
 _DANGERS = {
@@ -23,6 +28,11 @@ _DANGERS = {
     UNCLEAN_ELECTION: "The topic allows unclean leader elections, which can remove committed records.",
     TIMESTAMP_TYPE: "The topic uses LogAppendTime, so a restored store gets other timestamps than the original "
     "store had.",
+}
+_KEEP_ALL_RECORDS = "retention.ms=-1,retention.bytes=-1"
+_DELETION_DOUBTS: dict[str | None, str] = {
+    Deletion.TIME_TO_LIVE: " The topic is compacted and has its own retention.ms, so entries may be meant to expire.",
+    Deletion.NOT_SHOWN: " The input shows no cleanup.policy that allows deletion, so check that the copy is complete.",
 }
 _IS_INTENDED = "a store whose entries are meant to expire, or a topic that is no changelog"
 
@@ -49,37 +59,59 @@ def _start_finding(row: ChangelogRow) -> partial[Finding]:
     )
 
 
-def _decide_certainty(row: ChangelogRow) -> str:
-    return CONSISTENT_WITH if row.store_kind == StoreKind.PROBABLY_KEY_VALUE else PROVEN
+def _is_key_value_changelog(row: ChangelogRow) -> bool:
+    return bool(row.is_confirmed) and row.store_kind == StoreKind.KEY_VALUE
 
 
-def _change_settings(topic: str, names: Sequence[str]) -> Step:
-    values = ",".join(f"{name}={_SAFE_VALUES[name]}" for name in names)
+def _explain_doubt(row: ChangelogRow, *, is_about_deletion: bool) -> str:
+    """Returns how a correct application can explain a finding. Without such an explanation, the finding is proven."""
+    if is_about_deletion and not _is_key_value_changelog(row):
+        return (
+            " The input does not prove that this is the changelog of a key-value store. Deletion is normal for a "
+            "window store or an ordinary topic. To check a persistent store, add --state-dir."
+        )
+    if not row.is_confirmed:
+        return " Only its name suggests that the topic is a changelog of this application."
+    return _DELETION_DOUBTS.get(row.deletion, "") if is_about_deletion else ""
+
+
+def _change_settings(row: ChangelogRow, names: Sequence[str]) -> Step:
+    """Compaction would destroy records of an ordinary topic, so it is advised only for a proven changelog."""
+    values = ",".join(
+        _KEEP_ALL_RECORDS
+        if name == CLEANUP_POLICY and not _is_key_value_changelog(row)
+        else f"{name}={_SAFE_VALUES[name]}"
+        for name in names
+    )
     return make_command(
         "kafka-configs.sh",
         "--alter --entity-type topics",
-        format_option("--entity-name", topic),
+        format_option("--entity-name", row.topic),
         f"--add-config {values}",
     )
 
 
 def _describe_trimmed(row: ChangelogRow) -> Finding:
+    doubt = _explain_doubt(row, is_about_deletion=True)
+    may_delete_more = CLEANUP_POLICY in row.unsafe_settings or row.cleanup_policy is None
     stop_deleting = Advice(
-        Step("If the entries of the store are not meant to expire, stop further deletion:"),
-        _change_settings(row.topic, [CLEANUP_POLICY]),
+        Step(
+            "If the topic belongs to a key-value store whose entries are not meant to expire, stop further deletion:"
+        ),
+        _change_settings(row, [CLEANUP_POLICY]),
     )
     return _start_finding(row)(
         label="changelog_trimmed",
-        certainty=_decide_certainty(row),
+        certainty=CONSISTENT_WITH if doubt else PROVEN,
         title=f"The changelog {row.topic}-{row.partition} has lost its oldest records, so it may not be able to "
         "rebuild its store",
         explanation=f"The changelog begins at offset {row.log_start_offset}, because retention or DeleteRecords "
         "removed the earlier records. A restored store lacks every key that was last written before that offset. "
         f"If an instance of {row.group_id} has restored this store since the deletion, its counts and other "
-        "aggregates started again for those keys.",
+        f"aggregates started again for those keys.{doubt}",
         advice=Advice(
             KEEP_DIRECTORIES,
-            stop_deleting if CLEANUP_POLICY in row.unsafe_settings else "",
+            stop_deleting if may_delete_more else "",
             RESTORE_LOST_ENTRIES,
         ),
         refuted_by=f"a later write of every key, {_IS_INTENDED}",
@@ -108,19 +140,20 @@ def _describe_recreated(row: ChangelogRow) -> Finding:
 
 
 def _describe_settings(row: ChangelogRow, names: Sequence[str]) -> Finding:
+    doubt = _explain_doubt(row, is_about_deletion=CLEANUP_POLICY in names)
     dangers = " ".join(_DANGERS[name] for name in names)
     return _start_finding(row)(
         label="unsafe_changelog",
-        certainty=_decide_certainty(row) if CLEANUP_POLICY in names else PROVEN,
+        certainty=CONSISTENT_WITH if doubt else PROVEN,
         title=f"The changelog {row.topic} has an unsafe {' and '.join(names)}",
-        explanation=f"Application {row.group_id} restores a store from this topic. {dangers}",
+        explanation=f"Application {row.group_id} restores a store from this topic. {dangers}{doubt}",
         advice=Advice(
-            dangers,
+            dangers + doubt,
             Step(
                 "If this is not intended, correct the setting in the application's configuration."
             ),
-            Step("Make the same change in the topic:"),
-            _change_settings(row.topic, names),
+            Step("In that case, also change the existing topic:"),
+            _change_settings(row, names),
         ),
         refuted_by=_IS_INTENDED,
         record_count=0,
@@ -150,6 +183,7 @@ def _describe_changed(row: ChangelogRow) -> Finding:
                 "If they are wrong, correct them or compute them again from the input. Deleting the state "
                 "directory does not help, because the changelog holds the same values."
             ),
+            REPROCESSING_COST,
             UPGRADE,
         ),
         refuted_by="results that depend on more than the input, such as the clock",

@@ -10,13 +10,13 @@ from dataclasses import replace
 from functools import partial
 from operator import attrgetter
 
-from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import Finding, Place
+from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.finding import CONSISTENT_WITH, PROVEN, Finding, Place
 from pipeline.model.text import format_count
 from pipeline.silver.changelogs import ChangelogRow
 from pipeline.silver.facts import group_rows
 from pipeline.silver.state_stores import StoreRow
-from schemas.streams import StoreStatus
+from schemas.streams import ChangelogStatus, Deletion, StoreStatus
 
 AFFECTED_RELEASES = "a defect of the Kafka Streams library from 3.8 to 4.2; 4.3 does not have it"
 UPGRADE = "One known cause of aborted writes in a store is the defect KAFKA-20685. Kafka Streams 4.3 does not have it."
@@ -27,13 +27,28 @@ KEEP_DIRECTORIES = Advice(
         "those moments."
     ),
 )
-RESTORE_LOST_ENTRIES = Step(
-    "If a store still has the lost entries, write them into the changelog again. Otherwise, if the input is still "
-    "complete, compute them again from the input."
+REPROCESSING_COST = (
+    "An application that processes its input again also sends its output a second time."
+)
+RESTORE_LOST_ENTRIES = Advice(
+    Step("Check whether the application still needs the entries that the changelog lacks."),
+    Case("They were meant to expire, or the topic is no changelog: stop here."),
+    Case(
+        "The application was reset on purpose: stop here. Move the state directories from before the reset to a "
+        "safe place, so that no instance starts on them."
+    ),
+    Step(
+        "If the store of the task's last owner still has the entries, let the application put them into the store "
+        "again, which also writes them to the changelog. Leave out each key that was written or deleted since, "
+        "because its old value would replace the newer one."
+    ),
+    Step(
+        f"If no store has them and the input is still complete, compute them again from the input. {REPROCESSING_COST}"
+    ),
 )
 DELETE_TASK = (
-    "Delete the task's folder {folder}. The comparison shows that the changelogs in this copy can "
-    "rebuild all stores of the task."
+    "Delete the task's folder {folder}, if its instance has not run since the folder was read or copied. The "
+    "comparison shows that the changelogs in this copy can rebuild all stores of the task."
 )
 _OTHER_DIRECTORY = "a state directory that was changed after the application had stopped"
 _get_task = attrgetter("instance", "folder", "task")
@@ -49,15 +64,16 @@ def describe_stores(
 ) -> Iterator[Finding]:
     """Yields the findings of all stores. Those with the same id, as of a store and its standby, become one."""
     tasks = group_rows(stores, _get_task)
-    ends = {(row.copy, row.topic, row.partition): row.log_end_offset for row in changelogs}
+    logs = {(row.copy, row.topic, row.partition): row for row in changelogs}
     store_findings = [
         (row, finding)
         for row in stores
         if row.topic is not None and row.partition is not None
+        if (log := logs.get((row.copy, row.topic, row.partition)))
         for finding in _describe_store(
             row,
             Place(row.topic, row.partition, row.stored_offset, "last offset in the store"),
-            ends.get((row.copy, row.topic, row.partition)),
+            log,
             can_delete=all(other.can_rebuild for other in tasks[_get_task(row)]),
         )
     ]
@@ -69,7 +85,7 @@ def describe_stores(
 
 
 def _describe_store(
-    row: StoreRow, place: Place, end_offset: int | None, *, can_delete: bool
+    row: StoreRow, place: Place, log: ChangelogRow, *, can_delete: bool
 ) -> Iterator[Finding]:
     path, changelog = format_path(row), f"{row.topic}-{row.partition}"
     abort = place._replace(offset=row.abort_offset, what="first aborted batch")
@@ -91,21 +107,27 @@ def _describe_store(
             label="offset_beyond_end",
             title=f"The store {path} is ahead of the end of its changelog",
             explanation=f"The store has applied offset {row.stored_offset} of {changelog}, but that partition ends "
-            f"before offset {end_offset}. The store was written before the logs were copied, so the changelog "
-            "lacks records that the store has applied. The changelog may have been truncated or created again, or "
-            "the store may come from another cluster. At its next start, Kafka Streams may wipe the store, or "
-            f"keep it without noticing the difference.{differences}",
+            f"before offset {log.log_end_offset}. The store was written before the logs were copied, so the "
+            "changelog lacks records that the store has applied. The changelog may have been truncated or created "
+            "again, or the store may come from another cluster. At its next start, Kafka Streams may wipe the "
+            f"store, or keep it without noticing the difference.{differences}",
             advice=Advice(KEEP_DIRECTORIES, RESTORE_LOST_ENTRIES),
             refuted_by="an instance that was moved to another cluster together with its state directory",
             record_count=wrong_count,
         )
     elif row.status == StoreStatus.DIFFERS:
+        may_have_expired = (
+            log.deletion == Deletion.TIME_TO_LIVE
+            and log.log_start_offset > 0
+            and wrong_count == row.extra_key_count
+        )
         yield start_finding(
             label="store_differs",
+            certainty=CONSISTENT_WITH if may_have_expired else PROVEN,
             title=f"The store {path} differs from its changelog in {format_count(wrong_count or 0, 'key')}",
             explanation=f"The store does not match the committed records of {changelog}.{differences} So the "
             "application's results depend on whether it uses this store or restores a new one.",
-            advice=_advise_on_differences(row),
+            advice=_advise_on_differences(row, log),
             record_count=wrong_count,
         )
     elif row.status == StoreStatus.ABORTED_WRITES:
@@ -121,8 +143,12 @@ def _describe_store(
             record_count=row.aborted_key_count,
         )
     if row.abort_offset is not None and row.status != StoreStatus.ABORTED_WRITES:
+        # A copy from before the instance's last start looks the same, unless it holds writes of that transaction.
+        has_aborted_writes = row.aborted_key_count or row.overwritten_aborted_key_count
         yield start_finding(
             label="checkpoint_outlived_crash",
+            certainty=PROVEN if has_aborted_writes else CONSISTENT_WITH,
+            refuted_by="a copy of the state directory that was taken before the instance last started",
             title=f"The store {path} kept its checkpoint although its process had a transaction aborted",
             explanation=f"After it wrote this checkpoint, the same process wrote to {changelog} from offset "
             f"{row.abort_offset} in a transaction that was aborted. Such a store should be wiped, but Kafka "
@@ -180,18 +206,20 @@ def _advise_after_crash(row: StoreRow, can_delete: bool) -> Advice:
         if row.key_count is None
         else "",
         Step(
-            "If you are sure that the changelogs are complete, move the folder to a safe place. Kafka Streams then "
-            "restores the task, and you keep the old entries."
+            "If you are sure that every store of the task has a complete changelog, move the folder to a safe place "
+            "while its instance is stopped. Kafka Streams then restores the task. A store without a changelog would "
+            "start empty."
         ),
         UPGRADE,
     )
 
 
-def _advise_on_differences(row: StoreRow) -> Advice:
-    if row.extra_key_count:
+def _advise_on_differences(row: StoreRow, log: ChangelogRow) -> Advice:
+    """Unless the changelog has lost records, a further key may be a deleted one whose tombstone the store missed."""
+    if row.extra_key_count and log.status in (ChangelogStatus.TRIMMED, ChangelogStatus.RECREATED):
         return Advice(KEEP_DIRECTORIES, RESTORE_LOST_ENTRIES)
     return Advice(
-        Step("Back up the state directory."),
+        KEEP_DIRECTORIES if row.extra_key_count else Step("Back up the state directory."),
         Step("Use the input to check whether the store or the changelog is right."),
         Step("Check the results that the application has published from this store."),
     )

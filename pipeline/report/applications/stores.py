@@ -31,7 +31,9 @@ _CHANGELOG_REMARKS = {
         "its oldest records were deleted, which is harmless only for a window or session store",
     ),
     ChangelogStatus.INCOMPLETE: Remark("look", "the copy lacks a part of it"),
-    ChangelogStatus.EXPIRING: Remark("good", "only old windows were deleted"),
+    ChangelogStatus.EXPIRING: Remark(
+        "neutral", "old records expire, which is normal for a window or session store"
+    ),
     ChangelogStatus.WHOLE: Remark("good", "no old records were deleted"),
 }
 _UNCHECKED_CHANGELOGS = (ChangelogStatus.START_MOVED, ChangelogStatus.INCOMPLETE)
