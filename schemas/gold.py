@@ -84,6 +84,13 @@ FINDING = Table(
             "unsafe design that has done no harm yet, and null if the number is not known.",
             True,
         ),
+        Column(
+            "application",
+            "string",
+            "The application of `transactional_id` as reports print it, usually the group whose offsets the id "
+            "commits. Null if the logs link the id to no group.",
+            True,
+        ),
     ),
     ("run_id", "finding_id"),
     since=(1, 0),

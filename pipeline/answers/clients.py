@@ -56,29 +56,41 @@ _NO_TRANSACTION_CAUSES: tuple[Cause[CopyTables], ...] = (
 
 
 def answer_application(copy: CopyTables, name: str) -> Iterator[Part]:
-    """Answers for a transactional id, or for all ids of the application of that name."""
-    if name in copy.transactional_ids:
+    """Answers for a transactional id, or for all ids of the application or group of that name."""
+    ids = {id_ for id_ in copy.transactional_ids if _belongs_to(copy, id_, name)}
+    committers = {id_ for id_ in ids if name in copy.applications.find(id_).group_ids}
+    if name in copy.transactional_ids and committers <= {name}:
         yield from _describe_writer(copy, name, "transactional_id", {name})
         yield from total_timeouts(copy, [Writer(name)])
         yield from describe_id_history(copy, Writer(name))
         yield from describe_expired_of_writers(copy, "transactional_id", {name})
-    elif ids := {id_ for id_ in copy.transactional_ids if _belongs_to(copy, id_, name)}:
+    elif ids:
         yield from total_timeouts(copy, [Writer(id_) for id_ in ids])
         yield from _describe_writer(copy, name, "transactional_id", ids)
-        yield Fact(
-            "Ids",
-            f"This answer is about the transactional ids that are named after {name}: {join_some(sorted(ids))}.",
+        kinds = {"commit offsets of group": committers, "are named after": ids - committers}
+        lists = (
+            f"that {link} {name}: {join_some(sorted(own))}" for link, own in kinds.items() if own
         )
+        yield Fact(
+            "Ids", f"This answer is about the transactional ids {'; and those '.join(lists)}."
+        )
+        if name in ids:
+            yield from describe_id_history(copy, Writer(name))
         yield from describe_expired_of_writers(copy, "transactional_id", ids)
 
 
 def _belongs_to(copy: CopyTables, transactional_id: str, name: str) -> bool:
-    """Whether an id is of that application, or of a source task in the Connect cluster of that name."""
-    application = copy.find_application(transactional_id)
+    """Whether an id is of that application, or of a source task in the Connect cluster of that name.
+
+    The beginning of an id is a name for it too, unless that is the name of a group to which the id does not belong.
+    """
+    application = copy.applications.find(transactional_id)
+    if name in (transactional_id, application.name, *application.group_ids):
+        return True
     if application.framework is not Framework.CONNECT_SOURCE:
-        return application.name == name
+        return copy.applications.guess(transactional_id).name == name and name not in copy.groups
     clusters = (group for group in copy.connect_groups if application.name.startswith(f"{group}-"))
-    return name in (application.name, max(clusters, key=len))
+    return name == max(clusters, key=len)
 
 
 def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Part]:

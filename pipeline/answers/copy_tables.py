@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
-from functools import cached_property, partial
+from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
@@ -20,7 +20,7 @@ from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
 from pipeline.model.finding import Finding
 from pipeline.model.query import RowT, build_row
 from pipeline.model.summary import PartialSummary
-from pipeline.replay.application import Application, find_connect_groups, identify_application
+from pipeline.replay.application import ApplicationIndex, Committer, find_connect_groups
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.report.row_counts import count_rows
 from pipeline.report.words import Row
@@ -58,7 +58,7 @@ _COLUMNS = {
     silver.COMMITTED_OFFSET: (
         "group_id", "topic", "partition", "offsets_partition", "record_offset", "committed_offset", "outcome",
         "producer_id", "append_ms", "previous_committed_offset", "previous_record_offset", "is_transactional",
-        "group_member_count",
+        "group_member_count", "group_protocol",
     ),
 }  # fmt: skip
 
@@ -253,6 +253,7 @@ class CopyTables:
                 OngoingTransaction, silver.TRANSACTION, state=[ONGOING], is_ended=[False]
             ),
             self._read_last_commits,
+            lambda _, name: self.applications.find(name),
         )
         return {name: txn for (_, name), txn in left_behind.items()}
 
@@ -334,26 +335,15 @@ class CopyTables:
         return find_connect_groups(row["transactional_id"] for row in workers)
 
     @cached_property
-    def find_application(self) -> Callable[[str], Application]:
-        """A function that recognises the application of an id with the help of the other ids. Tasks may call it."""
-        pattern, groups = self._application_pattern, self.connect_groups
-        return partial(
-            identify_application,
-            pattern=pattern,
-            connect_groups=groups,
-            offset_senders=self._find_offset_senders(),
+    def applications(self) -> ApplicationIndex:
+        """Which application each transactional id belongs to."""
+        commits = self.count_values(
+            silver.COMMITTED_OFFSET, "producer_id", *Committer._fields[1:], is_transactional=[True]
         )
-
-    def _find_offset_senders(self) -> frozenset[str]:
-        pairs = self.count_values(
-            silver.COMMITTED_OFFSET, "group_id", "producer_id", is_transactional=[True]
-        )
-        return frozenset(
-            name
-            for row in self.read(silver.OWNER, producer_id={id_ for _, id_ in pairs})
-            if (name := identify_application(row["transactional_id"]).name, row["producer_id"])
-            in pairs
-        )
+        owners = self.read(silver.OWNER, producer_id={commit[0] for commit in commits})
+        ids = {row["producer_id"]: row["transactional_id"] for row in owners}
+        committers = (Committer(ids.get(commit[0]), *commit[1:]) for commit in commits)
+        return ApplicationIndex(committers, self._application_pattern, self.connect_groups)
 
     def find_transaction(self, partition_txn: Row) -> Row | None:
         """Returns the coordinator's transaction that a marker was matched with."""

@@ -59,7 +59,8 @@ _ABORT_CAUSES = (
     _define(
         "timeout",
         "The transaction was open for longer than {timeout}, so its coordinator aborted it.",
-        "Find out why the producer stopped or was slow. If it needs more time, raise transaction.timeout.ms.",
+        "Find out why the producer stopped or was slow. A longer transaction.timeout.ms helps only a producer that "
+        "would still have committed this transaction.",
     ),
     _define(
         "client",
@@ -149,19 +150,22 @@ def summarise_end(copy: CopyTables, partition_txn: Row) -> str:
 
 
 def describe_timeout_effect(application: Application) -> Iterator[Fact]:
-    """Says what a framework does about records that a timeout aborted, if that is known."""
+    """Says what an application does about records that a timeout aborted, if that is known."""
     if application.framework is Framework.FLINK:
         text = (
             "If this is a Flink job that was later restored from a checkpoint that includes these records, they "
             "are lost."
         )
         yield Fact("Effect", text, "lost_by_flink")
-    elif application.framework.is_streams and application.is_guess:
+    elif application.framework.is_streams and not application.is_guess:
+        text = "Kafka Streams processes their input again when it continues from its committed offsets."
+        yield Fact("Effect", text, "processed_again")
+    elif application.group_ids:
+        text = "The application processes their input again if it continues from its committed offsets."
+        yield Fact("Effect", text, "processed_again")
+    elif application.framework.is_streams:
         text = (
             "The logs show no offset commits in the transactions of this id. So nothing shows that the input is "
             "read again, and the records may be lost."
         )
         yield Fact("Effect", text, "may_be_lost")
-    elif application.framework.is_streams:
-        text = "Kafka Streams processes their input again when it continues from its committed offsets."
-        yield Fact("Effect", text, "processed_again")

@@ -7,6 +7,11 @@ from typing import NamedTuple
 
 from pipeline.answers.answer import Cause, Explanation, decide, weigh
 
+REPEAT_ABORTED = (
+    "If the aborted transaction processed records from Kafka, seek back to the committed offsets, unless your "
+    "framework does that. Only if it did not, send all its records again."
+)
+
 
 class Clues(NamedTuple):
     """The evidence for the causes of an error.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import pyarrow.compute as pc
 
@@ -11,10 +11,11 @@ from pipeline.answers.answer import Fact, NextStep, Part, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.offset_causes import REMOVAL_CAUSES, REWIND_CAUSES, Commit, Removal
 from pipeline.answers.transactions import format_at
+from pipeline.model.group_tool import GroupTool
 from pipeline.model.text import format_count, format_span
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from schemas import silver
-from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
+from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC, GroupProtocol, GroupRecordType
 
 Key = tuple[str, int]
 """A topic and a partition."""
@@ -128,8 +129,9 @@ def _describe_rewind(copy: CopyTables, row: Row, count: int, generations: Sequen
     return Fact(label, text, "rewind_at_rebalance" if is_rebalanced else "rewind", finding_id)
 
 
-def describe_removals(copy: CopyTables, group: str, commits: dict[Key, Row]) -> Iterator[Part]:
+def describe_removals(copy: CopyTables, tool: GroupTool, commits: dict[Key, Row]) -> Iterator[Part]:
     """Names the removed offsets that the group may still need as REMOVED. If there are none, it names the others."""
+    group = tool.group_id
     removed = read_newest(copy, group, ["deleted", "no_group"])
     needed = [
         key for key in removed if key not in commits and (key in copy.partitions or not commits)
@@ -155,7 +157,7 @@ def describe_removals(copy: CopyTables, group: str, commits: dict[Key, Row]) -> 
     if needed:
         text = (
             "Before a consumer of the group starts, decide where it should continue. While the group has no "
-            "members, you can set that offset with kafka-consumer-groups.sh --reset-offsets."
+            f"members, you can set that offset with {tool.name} --reset-offsets."
         )
         yield NextStep("choose_offset", text)
 
@@ -193,6 +195,15 @@ def read_generations(copy: CopyTables, group: str) -> list[Row]:
             generations.append(row)
         previous = row["generation_or_epoch"]
     return generations
+
+
+def choose_tool(group: str, generations: Sequence[Row], commits: Iterable[Row]) -> GroupTool:
+    """A group can change its protocol, so its last generation decides, or else its newest commit."""
+    if generations:
+        is_streams = generations[-1]["record_type"] == GroupRecordType.STREAMS_GROUP
+        return GroupTool(group, GroupProtocol.STREAMS if is_streams else None)
+    newest = max(commits, key=lambda row: row["record_offset"], default={})
+    return GroupTool(group, newest.get("group_protocol"))
 
 
 def describe_rebalances(generations: Sequence[Row]) -> str:

@@ -15,6 +15,7 @@ from pipeline.answers.group_history import (
     AUTO_RESET,
     REWIND_CLASSES,
     Key,
+    choose_tool,
     describe_rebalances,
     describe_removals,
     describe_rewinds,
@@ -43,7 +44,7 @@ from pipeline.answers.partitions import (
 )
 from pipeline.answers.records import describe_next_data
 from pipeline.answers.transactions import advise_on_open, describe_open
-from pipeline.model.advice import format_option, make_command
+from pipeline.model.group_tool import GroupTool
 from pipeline.model.text import format_count
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from schemas import bronze, silver
@@ -94,16 +95,22 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
     newest = read_newest(copy, group, ["materialised", "deleted", "no_group"])
     commits = {key: row for key, row in newest.items() if row["outcome"] == "materialised"}
     positions = _locate(copy, commits)
+    tool = choose_tool(group, generations, newest.values())
+    former_topics = {
+        finding.topic
+        for finding in copy.findings
+        if (finding.group_id, finding.label) == (group, "former_input")
+    }
     outcomes = copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[group])
     troubles = {
         key: trouble
         for key, position in positions.items()
-        if (trouble := _check_position(copy, group, position))
+        if key[0] not in former_topics and (trouble := _check_position(copy, group, position))
     }
     parts: list[Part] = [
         *_describe_blocks(copy, group, commits),
         *(part for trouble in list(troubles.values())[:MAX_NAMED] for part in trouble),
-        *describe_removals(copy, group, commits),
+        *describe_removals(copy, tool, commits),
         *_list_doubts(copy, group, commits, outcomes["undecided"]),
         *describe_rewinds(copy, group, generations),
         *list_objections(copy, [position.replica for position in positions.values()]),
@@ -146,10 +153,10 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
     free = [
         position
         for key, position in positions.items()
-        if key not in troubles and key not in copy.blockers
+        if key not in troubles and key not in copy.blockers and key[0] not in former_topics
     ]
     if not any(fact.label in ("BLOCKED", "UNKNOWN") for fact in objections):
-        yield from _explain_lag(group, free)
+        yield from _explain_lag(tool, free)
 
 
 def _list_cut_logs(copy: CopyTables, group: str) -> list[Key]:
@@ -197,7 +204,7 @@ def _describe_without_members(commits: dict[Key, Row], *, needs_cause: bool) -> 
             yield weigh("offsets were committed without a member", WITHOUT_MEMBER_CAUSES, Commit())
 
 
-def _explain_lag(group: str, positions: Sequence[_Position]) -> Iterator[Part]:
+def _explain_lag(tool: GroupTool, positions: Sequence[_Position]) -> Iterator[Part]:
     """Explains the lag of the partitions in which nothing else stands in the group's way."""
     done = [position for position in positions if position.is_done]
     if names := [name_partition(position.replica) for position in done if position.lag]:
@@ -231,11 +238,7 @@ def _explain_lag(group: str, positions: Sequence[_Position]) -> Iterator[Part]:
             "No transaction holds back the records that are left in "
             f"{join_some([name_partition(position.replica) for position in behind])}. If the lag does not shrink, "
             "check that the consumers run and have partitions:",
-            make_command(
-                "kafka-consumer-groups.sh",
-                "--describe --members --verbose",
-                format_option("--group", group),
-            ).command,
+            tool.describe_members().command,
         )
 
 

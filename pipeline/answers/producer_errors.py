@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pipeline.answers.answer import Cause
-from pipeline.answers.error_page import ClientError, define_traced, define_unless
+from pipeline.answers.error_page import REPEAT_ABORTED, ClientError, define_traced, define_unless
 from pipeline.model.advice import ACL_WARNING
 
 _SEND = r"error encountered sending record|partition was not added|got error produce response"
@@ -13,7 +13,8 @@ _HARMLESS_ONCE = "If this happens once, you do not have to do anything."
 _TIMED_OUT = define_traced(
     "timeout",
     "The transaction was open for longer than transaction.timeout.ms, so the coordinator aborted it.",
-    "Check that the records were sent again. Then find out why the producer was slow, or raise transaction.timeout.ms.",
+    "Check that the records were sent again. Then find out why the producer stopped or was slow. If it was only "
+    "slow, raise transaction.timeout.ms.",
 )
 _FENCED = define_traced(
     "fence",
@@ -62,7 +63,8 @@ ERRORS = (
         "`slow_transaction` reports transactions that a timeout ended.",
         steps=(
             "Abort the transaction. If the abort fails with ProducerFencedException, close the producer.",
-            "Otherwise send the records again in a new transaction.",
+            "Otherwise repeat its work in a new transaction.",
+            REPEAT_ABORTED,
         ),
         codes=(47,),
     ),
@@ -116,7 +118,8 @@ ERRORS = (
         log="The detector `replica_divergence` reports records that a new leader did not have, and "
         "`sequence_gap` reports missing sequence numbers. A refused batch leaves no trace.",
         steps=(
-            "In a transaction, abort it and send all its records again.",
+            "In a transaction, abort it and repeat its work.",
+            REPEAT_ABORTED,
             "Without a transaction, send those records again whose future or callback reported an error.",
         ),
         codes=(45,),
@@ -241,7 +244,8 @@ ERRORS = (
         log="They show the batches that arrived, and transactions that wait for a marker (class `prepare_stuck`).",
         steps=(
             "Bring the replicas back in sync.",
-            "If a send in a transaction failed permanently, abort the transaction and send all its records again.",
+            "If a send in a transaction failed permanently, abort the transaction and repeat its work.",
+            REPEAT_ABORTED,
         ),
         codes=(19, 20),
     ),
@@ -337,7 +341,8 @@ ERRORS = (
         "created again or a new leader lacked the records, acknowledged records are lost.",
         log="They show where the log begins, and which producers the newest snapshot still knows.",
         steps=(
-            "In a transaction, abort it and send its records again.",
+            "In a transaction, abort it and repeat its work.",
+            REPEAT_ABORTED,
             "Without transactions, clients and brokers from 2.5 on recover by themselves.",
         ),
         codes=(59,),

@@ -3,7 +3,13 @@
 from __future__ import annotations
 
 from pipeline.answers.answer import Cause
-from pipeline.answers.error_page import ClientError, Clues, define_traced, define_unless
+from pipeline.answers.error_page import (
+    REPEAT_ABORTED,
+    ClientError,
+    Clues,
+    define_traced,
+    define_unless,
+)
 
 _SHOW_OUTCOME = "They show whether the transaction was committed, was aborted or is still open."
 _AFTER_RESTART = (
@@ -50,7 +56,8 @@ ERRORS = (
         log=_SHOW_OUTCOME,
         steps=(
             "Find the call in the stack trace.",
-            "If it was a send in a transaction, abort the transaction and send all its records again.",
+            "If it was a send in a transaction, abort the transaction and repeat its work.",
+            REPEAT_ABORTED,
             "If it was initTransactions, a commit or an abort, repeat the same call.",
             "If it was a consumer's call, nothing was written. Ask show for its group or partition.",
             _AFTER_RESTART,
@@ -131,8 +138,9 @@ ERRORS = (
         data="The records may or may not be in the log. Their transaction cannot be committed any more.",
         log="They show the batches that arrived, and how the transaction ended.",
         steps=(
-            "Abort the transaction, and send all its records again in a new one. Without a transaction, sending "
+            "Abort the transaction, and repeat its work in a new one. Without a transaction, sending "
             "again can write the records twice.",
+            REPEAT_ABORTED,
             "If this repeats, check the partition's leader and its replicas in sync.",
         ),
         codes=(-192,),

@@ -113,7 +113,7 @@ def _count_timeouts(copy: CopyTables, is_selected: IsSelected) -> _Totals:
         for row in islice(timeouts, _ROUND_TIMEOUTS)
     }:
         for share_totals, keys in copy.aggregate(
-            partial(_total_aborts, copy.find_application, is_selected, set(is_counted)),
+            partial(_total_aborts, copy.applications.find, is_selected, set(is_counted)),
             silver.PARTITION_TXN,
             _ABORT,
             marker_type=[ControlType.ABORT],
@@ -123,7 +123,7 @@ def _count_timeouts(copy: CopyTables, is_selected: IsSelected) -> _Totals:
             totals.merge(share_totals)
             is_counted |= dict.fromkeys(keys, True)
         for name, count in Counter(key[0] for key in is_counted if is_counted[key]).items():
-            totals.transactions[copy.find_application(name)] += count
+            totals.transactions[copy.applications.find(name)] += count
     return totals
 
 

@@ -45,7 +45,7 @@ from pipeline.detect.common.rows import (
     CommittedOffset,
 )
 from pipeline.detect.services.rewinds import list_repeated_rewinds
-from pipeline.model.advice import Advice, Step, format_option, make_command
+from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -57,6 +57,7 @@ from pipeline.model.finding import (
     FindingClass,
     Place,
 )
+from pipeline.model.group_tool import GroupTool
 from pipeline.model.query import Query
 from pipeline.model.text import (
     format_value,
@@ -238,6 +239,7 @@ def _list_log_ends(facts: Facts) -> list[tuple[int, str, int, int]]:
 
 
 def _describe_no_group(commit: CommittedOffset) -> Finding:
+    tool = GroupTool(commit.group_id, commit.group_protocol)
     return commit.describe(
         label="no_group",
         title=f"Group {commit.group_id} was deleted before its commit for {commit.name} took effect",
@@ -247,13 +249,15 @@ def _describe_no_group(commit: CommittedOffset) -> Finding:
         "after a restart. The older group coordinator gives the same answer until it reads its log again.",
         advice=Advice(
             "A consumer of this group may find no offset, and start where auto.offset.reset says.",
-            Step("Before a consumer of this group starts, commit the offset again:"),
-            make_command(
-                "kafka-consumer-groups.sh",
-                format_option("--group", commit.group_id),
-                format_option("--topic", commit.topic) + f":{commit.partition}",
-                f"--reset-offsets --to-offset {commit.committed_offset} --execute",
+            Step("Check whether the group has committed again since the logs were read:"),
+            tool.describe_offsets(),
+            Case(
+                f"It has an offset for {commit.name}: stop. The next step would make it process records twice."
             ),
+            Step(
+                "If the group was not deleted on purpose, commit the offset again before a consumer starts:"
+            ),
+            tool.reset_offset(commit.topic, commit.partition, commit.committed_offset or 0),
         ),
         refuted_by="a later commit or generation of the group that is not in the copy",
         places=[
@@ -354,9 +358,15 @@ def _describe_mixed(history: _GroupPartition) -> Finding:
         explanation=f"The group switched between plain and transactional commits {count} {plural(count, 'time')}. "
         f"The first switch is at offset {offset} of {OFFSETS_TOPIC}-{history.offsets_partition}.",
         advice=Advice(
-            "A plain commit replaces a transactional commit that is still pending.",
+            "A plain commit takes effect even if the transaction with the output is aborted, which can lose records. "
+            "There is nothing to do if a tool reset the offsets, or if a framework only committed its start position "
+            "or stepped over a marker.",
             Step(
-                "Commit the offsets of a partition in only one way: always inside transactions, or always outside them."
+                "Otherwise, turn automatic commits off (enable.auto.commit=false). Most clients turn them on "
+                "by default."
+            ),
+            Step(
+                "Commit the offset of each processed record in the transaction that holds its output."
             ),
         ),
         refuted_by="nothing, because both kinds of commit are in the log",

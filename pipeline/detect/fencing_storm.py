@@ -23,6 +23,7 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
@@ -37,7 +38,7 @@ from pipeline.model.text import (
     format_count,
     format_span,
 )
-from pipeline.replay.application import identify_application
+from pipeline.replay.application import Application
 from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts
@@ -84,8 +85,9 @@ _ADVICE = {
     "id_reuse_race": Advice(
         Step("Check whether two instances run with this transactional.id at the same time."),
         Step(
-            "If they do, give each instance its own id, which stays the same after a restart. Kafka Streams does "
-            "this by itself, unless two deployments share the application.id."
+            "If they do, and they process different partitions, give each instance its own id, which stays the same "
+            "after a restart. Keep an id that belongs to an input partition or a task: it has to move between "
+            "instances, because that fences the former owner."
         ),
     ),
 }
@@ -158,19 +160,20 @@ def find(facts: Facts) -> Iterator[Finding]:
     at_least = min(limits.storm_fences, limits.reuse_fences)
     steps = [totals for totals in facts.select(STEP_TOTALS) if totals.cause in NEW_EPOCH_CAUSES]
     if any(totals.cause == "fence" and totals.step_count >= at_least for totals in steps):
-        for fenced in facts.select(_FENCED_IDS, at_least=at_least):
-            yield from _find_storms(fenced, limits)
+        fenced_ids = list(facts.select(_FENCED_IDS, at_least=at_least))
+        applications = select_applications(facts, fenced_ids)
+        for fenced in fenced_ids:
+            yield from _find_storms(fenced, applications[fenced[:2]], limits)
     if sum(totals.epoch_count for totals in steps) >= _EPOCHS_FOR_A_RATE:
-        for burn in facts.select(_BURNS):
-            yield from _forecast_burn(burn, limits)
+        burns = list(facts.select(_BURNS))
+        applications = select_applications(facts, burns)
+        for burn in burns:
+            yield from _forecast_burn(burn, applications[burn[:2]], limits)
 
 
-def _find_storms(fenced: _FencedId, limits: Health) -> Iterator[Finding]:
+def _find_storms(fenced: _FencedId, application: Application, limits: Health) -> Iterator[Finding]:
     name = fenced.transactional_id
-    call = (
-        f"An InitProducerId request for {name} in application "
-        f"{identify_application(name, limits.application_pattern)}"
-    )
+    call = f"An InitProducerId request for {name} in application {application}"
     burst, rate = _find_burst(fenced.fences, limits.storm_window_ms)
     if len(burst) >= limits.storm_fences:
         yield _describe(
@@ -202,7 +205,7 @@ def _find_burst(fences: list[_Step], window_ms: int) -> tuple[list[_Step], str]:
     return fences[window.start : window.stop], f"{format_count(len(window), 'time')} within {span}"
 
 
-def _forecast_burn(burn: _Burn, limits: Health) -> Iterator[Finding]:
+def _forecast_burn(burn: _Burn, application: Application, limits: Health) -> Iterator[Finding]:
     """Reports an id whose newest producer id will soon reach the last epoch."""
     name, producer_epoch = burn.transactional_id, burn.latest.producer_epoch
     span_ms = burn.latest.append_ms - burn.earliest[0].append_ms
@@ -214,8 +217,7 @@ def _forecast_burn(burn: _Burn, limits: Health) -> Iterator[Finding]:
             burn.latest,
             label="epoch_burn",
             title=f"At its current rate, transactional id {name} runs out of producer epochs within {days:.3g} days",
-            explanation=f"Transactional id {name} in application "
-            f"{identify_application(name, limits.application_pattern)} used "
+            explanation=f"Transactional id {name} in application {application} used "
             f"{format_count(burn.epoch_count, 'epoch')} within {format_span(span_ms)}, and is now at epoch "
             f"{producer_epoch}. At that rate, it reaches epoch {MAX_EPOCH} in {days:.3g} days. The coordinator "
             "then gives it a new producer id, and instances with the old producer id are no longer fenced.",

@@ -24,6 +24,7 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.lasting import locate_by_evidence
 from pipeline.detect.common.rows import UNUSUAL_OWNERS, Owner
@@ -42,7 +43,6 @@ from pipeline.model.text import (
     format_span,
 )
 from pipeline.replay.application import Application, identify_application
-from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS, TRANSACTION_TOTALS, IdTotals
 from schemas.codes import (
@@ -228,7 +228,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each application, id or copy, depending on the class."""
     limit_ms = facts.config.transaction_max_timeout_ms
     totals = facts.select(_ID_TOTALS_OF_ALL_NIGHTS if facts.is_continued else ID_TOTALS)
-    yield from _find_unbounded(totals, facts.config.health)
+    yield from _find_unbounded(facts, totals)
     if any((row.longest_timeout_ms or 0) > limit_ms for row in facts.select(TRANSACTION_TOTALS)):
         for timeouts in facts.select(_LONG_TIMEOUTS, limit_ms=limit_ms):
             yield _describe_above_max(facts, timeouts)
@@ -240,14 +240,14 @@ def find(facts: Facts) -> Iterator[Finding]:
         for owner in _list_replaced_owners(facts)
     )
     overlaps = sorted(facts.select(_OVERLAPS, owners=owners))
-    for overlap in {
-        (overlap.copy, overlap.transactional_id): overlap for overlap in overlaps
-    }.values():
-        yield _describe_interleaved(overlap, facts.config.health)
+    applications = select_applications(facts, overlaps)
+    for key, overlap in {overlap[:2]: overlap for overlap in overlaps}.items():
+        yield _describe_interleaved(overlap, applications[key])
 
 
-def _find_unbounded(ids: Iterable[IdTotals], limits: Health) -> Iterator[Finding]:
+def _find_unbounded(facts: Facts, ids: Iterable[IdTotals]) -> Iterator[Finding]:
     """Reports applications that keep making new ids, so that no instance ever fences another."""
+    limits = facts.config.health
     id_counts: Counter[tuple[int, Application]] = Counter()
     single_use: Counter[tuple[int, Application]] = Counter()
     examples: dict[tuple[int, Application], list[str]] = defaultdict(list)
@@ -259,6 +259,7 @@ def _find_unbounded(ids: Iterable[IdTotals], limits: Health) -> Iterator[Finding
     for (copy, application), count in id_counts.items():
         once, names = single_use[copy, application], examples[copy, application]
         if count >= limits.unbounded_ids and once / count >= SINGLE_USE_SHARE:
+            (application,) = select_applications(facts, [IdTotals(copy, names[0], 1, 0)]).values()
             yield Finding(
                 copy=copy,
                 label="unbounded_ids",
@@ -273,6 +274,7 @@ def _find_unbounded(ids: Iterable[IdTotals], limits: Health) -> Iterator[Finding
 
 
 def _describe_above_max(facts: Facts, timeouts: _LongTimeouts) -> Finding:
+    (application,) = select_applications(facts, [timeouts]).values()
     name, longest, config = (
         timeouts.transactional_id,
         format_span(timeouts.txn_timeout_ms),
@@ -286,7 +288,7 @@ def _describe_above_max(facts: Facts, timeouts: _LongTimeouts) -> Finding:
         f"{format_count(timeouts.id_count, 'id')} had a timeout above "
         f"{format_span(config.transaction_max_timeout_ms)}, which is the audit's setting "
         f"transaction_max_timeout_ms. The longest timeout is {longest}, used by {name} in "
-        f"application {identify_application(name, config.health.application_pattern)}. So the brokers' "
+        f"application {application}. So the brokers' "
         "transaction.max.timeout.ms was at least that long. If such a producer dies, read_committed consumers may "
         "have to wait that long.",
         places=[
@@ -327,14 +329,13 @@ def _describe_returned(ids: list[_ReturnedId]) -> Finding:
     )
 
 
-def _describe_interleaved(overlap: _Overlap, limits: Health) -> Finding:
+def _describe_interleaved(overlap: _Overlap, application: Application) -> Finding:
     name, offset = overlap.transactional_id, overlap.newer_first_offset
     return Finding(
         copy=overlap.copy,
         label="interleaved_producers",
         title=f"Two producer ids of {name} wrote to {overlap.topic}-{overlap.partition} at the same time",
-        explanation=f"Transactional id {name} in application "
-        f"{identify_application(name, limits.application_pattern)} had two producer ids. The older one, "
+        explanation=f"Transactional id {name} in application {application} had two producer ids. The older one, "
         f"{overlap.producer_id}, wrote up to offset {overlap.last_offset}. The newer one, "
         f"{overlap.newer_producer_id}, had already begun at offset {offset}. A new epoch fences only instances "
         "with the same producer id.",

@@ -27,6 +27,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.coordinator_activity import compute_waited_ms
+from pipeline.detect.common.applications import IDS, select_applications
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.lasting import locate_by_evidence
 from pipeline.detect.common.left_behind import select_left_behind
@@ -46,7 +47,7 @@ from pipeline.model.text import (
     format_count,
     format_span,
 )
-from pipeline.replay.application import Framework, identify_application
+from pipeline.replay.application import Application, Framework
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.settings.sections import Health
@@ -83,17 +84,28 @@ FIXED_IN = {
     "*": "This is not a defect of Kafka. The cause can be the settings of clients and brokers, load, or a "
     "broker that was down.",
 }
+_CHECK_RESENT = Step(
+    "Find out whether these records were sent again. Kafka Streams and Kafka Connect do that by "
+    "themselves. A Flink job that was restored after the timeout does not."
+)
+_MAXIMUM = "The brokers' transaction.max.timeout.ms must be at least as long."
+COVER_RESTARTS = Step(
+    "If the producer was only slow, or if it resumes its transactions after a restart as Flink does, set its "
+    f"transaction.timeout.ms above the longest time that it needs, including restarts. {_MAXIMUM}"
+)
+COVER_PROCESSING = Step(
+    "The same group member went on after the timeout, so it had not crashed. Make its transactions shorter, or set "
+    f"the producer's transaction.timeout.ms above the longest time that they need. {_MAXIMUM}"
+)
+_READS_AGAIN = (
+    "This application commits its offsets in its transactions. When it continues from its committed offsets, it "
+    "processes the input of an aborted transaction again. Sending those records by hand would duplicate them."
+)
+FIND_STOP = Step(
+    "Find out why the instance stopped or stalled. After a crash, a longer timeout would only block "
+    "read_committed consumers for longer."
+)
 _ADVICE = {
-    "timed_out": Advice(
-        Step(
-            "Find out whether these records were sent again. Kafka Streams and Kafka Connect do that by "
-            "themselves. A Flink job that was restored after the timeout does not."
-        ),
-        Step(
-            "Set the producer's transaction.timeout.ms above the longest time that it needs, including restarts. "
-            "The brokers' transaction.max.timeout.ms must be at least as long."
-        ),
-    ),
     "long_running": Advice(
         "read_committed consumers wait while a transaction is open.",
         Step("Check whether the application stalls between its first send and its commit."),
@@ -213,6 +225,26 @@ _HIDDEN = Query(
 )
 
 
+class _Survivor(NamedTuple):
+    """An id that committed offsets for the same group member before and after one of its timeouts."""
+
+    copy: int
+    transactional_id: str
+
+
+_SURVIVORS = Query(
+    _Survivor,
+    """SELECT DISTINCT copy, transactional_id FROM {transaction} JOIN (
+        SELECT copy, transactional_id, min(transaction_offset) AS first, max(transaction_offset) AS last
+        FROM {transaction_input} LEFT SEMI JOIN {ids} USING (copy, transactional_id)
+        WHERE owner_member_id IS NOT NULL GROUP BY copy, transactional_id, owner_member_id
+    ) USING (copy, transactional_id)
+    WHERE cause = 'timeout' AND first <= first_step_offset AND first_step_offset < last""",
+    needs=("ids",),
+    inputs=IDS,
+)
+
+
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each transactional id and class."""
     limits, get_id = facts.config.health, attrgetter("copy", "transactional_id")
@@ -232,20 +264,35 @@ def find(facts: Facts) -> Iterator[Finding]:
     slow_ids = sorted(rows)
     ids = set(map(get_id, slow_ids))
     totals = {get_id(total): total for total in facts.select(ID_TOTALS) if get_id(total) in ids}
-    has_timeouts = any(slow.label == "timed_out" for slow in slow_ids)
-    hidden = group_rows(sorted(facts.select(_HIDDEN)) if has_timeouts else (), get_id)
+    timed_out = [get_id(slow) for slow in slow_ids if slow.label == "timed_out"]
+    hidden = group_rows(sorted(facts.select(_HIDDEN)) if timed_out else (), get_id)
     left_behind = (
         select_left_behind(facts) if any(slow.slowest.is_open for slow in slow_ids) else {}
     )
+    applications = select_applications(facts, slow_ids)
+    survivors = set(
+        facts.select(_SURVIVORS, ids=[key for key in timed_out if applications[key].group_ids])
+    )
     for slow in slow_ids:
+        application = applications[get_id(slow)]
         total = format_count(totals[get_id(slow)].transaction_count, "transaction")
         subject = f"{slow.transaction_count} of {total} of {slow.transactional_id}"
         if slow.label == "timed_out":
-            finding = _describe_timed_out(slow, subject, hidden[get_id(slow)], limits)
+            finding = _describe_timed_out(slow, subject, hidden[get_id(slow)], application)
+            advice = _advise_on_timeout(application, has_survived=get_id(slow) in survivors)
+            finding = replace(finding, advice=advice)
         else:
-            finding = _describe_slow(slow, subject, limits)
+            finding = _describe_slow(slow, subject, application, limits)
         overtaken = left_behind.get(get_id(slow)) if slow.slowest.is_open else None
         yield replace(finding, advice=overtaken.advise()) if overtaken else finding
+
+
+def _advise_on_timeout(application: Application, *, has_survived: bool) -> Advice:
+    if application.group_ids:
+        return Advice(_READS_AGAIN, COVER_PROCESSING if has_survived else FIND_STOP)
+    if not application.sends_offsets:
+        return Advice(_CHECK_RESENT, COVER_RESTARTS)
+    return Advice(Step("Find out whether the application sent these records again."), FIND_STOP)
 
 
 def _may_hold_slow(totals: TransactionTotals, limits: Health) -> bool:
@@ -274,7 +321,7 @@ def _measure_waits(facts: Facts) -> Iterator[tuple[int, int, int, int]]:
             )
 
 
-def _describe_slow(slow: _Slow, subject: str, limits: Health) -> Finding:
+def _describe_slow(slow: _Slow, subject: str, application: Application, limits: Health) -> Finding:
     name, slowest = slow.transactional_id, slow.slowest
     margin_ms = slowest.txn_timeout_ms - slowest.took_ms
     longest, timeout = format_span(slowest.took_ms), format_span(slowest.txn_timeout_ms)
@@ -301,19 +348,18 @@ def _describe_slow(slow: _Slow, subject: str, limits: Health) -> Finding:
     times = f"The transaction {took}"
     if slow.transaction_count > 1:
         times = f"Half of them lasted {format_span(int(slow.median_ms))} or more, and the longest {took}"
-    application = identify_application(name, limits.application_pattern)
     explanation = f"{subject} in application {application} {fault}. {times}{ending}"
     return _describe(slow, title, explanation, "first record of the slowest transaction")
 
 
 def _describe_timed_out(
-    slow: _Slow, subject: str, hidden: list[_Hidden], limits: Health
+    slow: _Slow, subject: str, hidden: list[_Hidden], application: Application
 ) -> Finding:
     was, its, them = (
         ("was", "its", "it") if slow.transaction_count == 1 else ("were", "their", "them")
     )
-    application = identify_application(slow.transactional_id, limits.application_pattern)
-    of_application = f" in application {application}" if application.framework else ""
+    is_named = application.framework or application.group_ids
+    of_application = f" in application {application}" if is_named else ""
     title = f"{subject}{of_application} {was} aborted at {its} timeout"
     timeouts = " or ".join(map(format_span, slow.timeouts_ms[-2:]))
     fault = f"{was} aborted by the coordinator at {its} timeout of {timeouts}. "

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from pipeline.coverage import certainty_limits
 from pipeline.detect import BY_CODE, DETECTORS, get_detector
+from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.elections import Elections, find_unclean_elections
 from pipeline.model.advice import Advice
@@ -103,10 +104,15 @@ def detect(
     )
     ceilings = certainty_limits.max_certainty_by_copy(facts.plan)
     get_version = broker_versions.find_proven(facts)
+    applications = select_applications(facts, findings)
     by_id: dict[str, list[Finding]] = defaultdict(list)
     for finding in _sort_newest_first(facts, findings):
+        application = applications.get((finding.copy, finding.transactional_id))
         finding = replace(
             finding,
+            application=sanitise(str(application))
+            if application and application.sends_offsets
+            else None,
             advice=Advice(
                 _name_election(finding, elections), complete_advice(finding, get_version)
             ),

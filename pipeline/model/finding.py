@@ -121,6 +121,7 @@ class Finding:
     last_timestamp_ms: int | None = None
     record_outcome: str | None = None
     record_count: int | None = None
+    application: str | None = None
     evidence: tuple[Evidence, ...] = ()
     copy: int = 0
     places: Sequence[Place] = ()

@@ -1,5 +1,7 @@
 """Which application a transactional id belongs to.
 
+An id belongs to the group whose offsets it commits (`ApplicationIndex`). Its name is only a hint for the other ids.
+
 Frameworks make ids by rule. Kafka Streams: `<application.id>-<task>` under exactly_once (v1; Kafka: `StreamsProducer`),
 `<application.id>-<process uuid>-<thread>` under exactly_once_v2. Kafka Connect: `connect-cluster-<group.id>` of a
 worker, `<group.id>-<connector>-<task>` of a source task (KIP-618); the latter is recognised by its worker's id.
@@ -11,10 +13,13 @@ Anybody can choose such an id, so its form alone gives only a guess.
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable
 from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
+
+from schemas.codes import GroupProtocol, Ownership
 
 
 class Framework(StrEnum):
@@ -47,11 +52,19 @@ _RULES = (
 
 
 class Application(NamedTuple):
-    """An application. If an id follows no rule, the name is the whole id and the framework is empty."""
+    """An application. If an id has no group and follows no rule, the name is the whole id.
+
+    Attributes:
+        is_guess: Only the form of the id suggests the framework.
+        group_ids: The groups whose offsets the id commits in its transactions.
+        sends_offsets: The id, or an id of the same form, commits offsets. A Flink sink never does that.
+    """
 
     name: str
     framework: Framework = Framework.NONE
     is_guess: bool = True
+    group_ids: tuple[str, ...] = ()
+    sends_offsets: bool = False
 
     def __str__(self) -> str:
         if self.framework and self.is_guess:
@@ -59,17 +72,89 @@ class Application(NamedTuple):
         return f"{self.name} ({self.framework})" if self.framework else self.name
 
 
+class Committer(NamedTuple):
+    """A transactional id that commits offsets of a group, with the owner columns of such a commit."""
+
+    transactional_id: str | None
+    group_id: str
+    ownership: str | None
+    owner_process_id: str | None
+    group_protocol: str | None
+
+    @property
+    def is_streams(self) -> bool | None:
+        """What the group's members show. Only the assignor of Kafka Streams gives a member a process id."""
+        if self.owner_process_id or self.group_protocol == GroupProtocol.STREAMS:
+            return True
+        if self.ownership == Ownership.OWNED or self.group_protocol == GroupProtocol.CONSUMER:
+            return False
+        return None
+
+
+COMMITTER_AGGREGATES = """min(transactional_id) AS transactional_id, min(ownership) AS ownership,
+    max(owner_process_id) AS owner_process_id, max(group_protocol) AS group_protocol"""
+"""SQL that reduces commits to one `Committer`. `owned` is the lowest ownership, and `streams` the highest protocol."""
+
+
+class ApplicationIndex:
+    """The applications of one copy. Detectors, reports and answers all ask this class. Tasks may use it too.
+
+    See `identify_application` for the pattern and the groups of Kafka Connect.
+    """
+
+    def __init__(
+        self,
+        committers: Iterable[Committer],
+        pattern: str | None = None,
+        connect_groups: frozenset[str] = frozenset(),
+    ) -> None:
+        self._pattern, self._connect_groups = pattern, connect_groups
+        self._groups_by_id: dict[str, set[str]] = defaultdict(set)
+        self._groups_by_guess: dict[Application, set[str]] = defaultdict(set)
+        self._is_streams: dict[str, bool] = {}
+        for committer in committers:
+            if committer.is_streams is not None and not self._is_streams.get(committer.group_id):
+                self._is_streams[committer.group_id] = committer.is_streams
+            if (name := committer.transactional_id) is not None:
+                self._groups_by_id[name].add(committer.group_id)
+                self._groups_by_guess[self.guess(name)].add(committer.group_id)
+
+    def guess(self, transactional_id: str) -> Application:
+        """Returns what the form of an id suggests."""
+        return identify_application(transactional_id, self._pattern, self._connect_groups)
+
+    def find(self, transactional_id: str) -> Application:
+        """Returns the application of an id. The configured pattern still decides its name.
+
+        An id may have failed before its first commit, or its commits may be compacted. If ids of the same form commit
+        offsets, their group says which framework it is not. That does not make it an id of the group.
+        """
+        guess = self.guess(transactional_id)
+        own = tuple(sorted(self._groups_by_id.get(transactional_id, ())))
+        groups = own or sorted(self._groups_by_guess.get(guess, ()))
+        if not groups:
+            return guess
+        group = guess.name if guess.name in groups else groups[0]
+        is_streams = self._is_streams.get(group)
+        if guess.framework.is_streams and guess.name == group and is_streams is not False:
+            # Kafka Streams chooses its ids itself, so all its ids have this form.
+            own = (group,) if is_streams else own
+            return Application(group, guess.framework, not is_streams, own, sends_offsets=True)
+        span = locate_application(transactional_id, self._pattern)
+        is_configured = span is not None and span[2]
+        name = group if own and not is_configured else guess.name
+        return Application(name, group_ids=own, sends_offsets=True)
+
+
 @lru_cache(maxsize=65_536)
 def identify_application(
     transactional_id: str,
     pattern: str | None = None,
     connect_groups: frozenset[str] = frozenset(),
-    offset_senders: frozenset[str] = frozenset(),
 ) -> Application:
-    """Recognises the application of an id.
+    """Guesses the application of an id from its form.
 
     The configured pattern has a group `application` and is tried first. The groups come from `find_connect_groups`.
-    `offset_senders` are applications whose transactions commit offsets of the group of their name, as Streams does.
     """
     span = _match_rules(transactional_id, pattern)
     start, end, framework = span or (0, len(transactional_id), Framework.NONE)
@@ -79,10 +164,7 @@ def identify_application(
     )
     if is_task and framework is not None:
         return Application(connector, Framework.CONNECT_SOURCE, is_guess=False)
-    name, framework = transactional_id[start:end], framework or Framework.NONE
-    return Application(
-        name, framework, is_guess=not (framework.is_streams and name in offset_senders)
-    )
+    return Application(transactional_id[start:end], framework or Framework.NONE)
 
 
 def _match_rules(

@@ -139,8 +139,10 @@ def list_affected(finding: Finding) -> list[str]:
 
 
 def name_application(finding: Finding, pattern: str | None) -> str:
-    """Returns the application that the transactional id shows, if any. `pattern` is `health.application_pattern`."""
-    return application_name(finding.transactional_id or "", pattern, marks_guess=True)
+    """Returns the application of the transactional id, if any. `pattern` is `health.application_pattern`."""
+    return finding.application or application_name(
+        finding.transactional_id or "", pattern, marks_guess=True
+    )
 
 
 def list_fields(finding: Finding, pattern: str | None) -> Row:

@@ -56,5 +56,5 @@ def _follow_advice(lab: Lab, group: str) -> None:
     finding = lab.copy_and_audit(is_live=True).find(
         "committed_offset", class_="no_group", group_id=group
     )
-    (command,) = find_commands(finding["advice"])
+    _, command = find_commands(finding["advice"])
     lab.ask.run_line(command)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 from confluent_kafka import Producer
 
+from pipeline.model.group_tool import GroupTool
 from pipeline.replay.application import Application, Framework
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab import artifacts
@@ -106,6 +107,26 @@ def test_instances_come_and_go(lab: Lab, instances: list[Program], case: tuple[s
     lab.settle()
     assert lab.copy_and_audit(is_live=True).faults == set()
     lab.check_stopped()
+
+
+def test_the_printed_commands_accept_the_group(
+    lab: Lab, instances: list[Program], case: tuple[str, str]
+) -> None:
+    for topic in (INPUT, OUTPUT):
+        lab.ask.create(topic, PARTITIONS)
+    instances[0].start()
+    _Words(lab).send_and_wait(6)
+    tool = GroupTool(APPLICATION, case[1])
+    assert "StreamThread" in lab.ask.run_line(tool.describe_members().command)
+    assert "CURRENT-OFFSET" in lab.ask.run_line(tool.describe_offsets().command)
+    instances[0].stop()
+    time.sleep(8)  # The sessions of its members expire.
+    lab.ask.run_line(tool.reset_offset(INPUT, 0, 1).command)
+    assert lab.ask.fetch_offsets(APPLICATION)[INPUT, 0] == 1
+    lab.ask.run_line(tool.delete_offsets(INPUT).command)
+    assert (INPUT, 0) not in lab.ask.fetch_offsets(APPLICATION)
+    lab.ask.run_line(GroupTool("deleted", case[1]).reset_offset(INPUT, 0, 1).command)
+    assert lab.ask.fetch_offsets("deleted") == {(INPUT, 0): 1}
 
 
 class _Words:

@@ -6,8 +6,10 @@ A subtask commits its transactions in order. Once it has committed a later one, 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import cache
 from typing import NamedTuple
 
+from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.rows import (
     ONGOING_TRANSACTIONS,
     UNUSUAL_TXNS,
@@ -17,7 +19,7 @@ from pipeline.detect.common.rows import (
 from pipeline.model.advice import Advice, Step, make_command
 from pipeline.model.escaping import quote_words
 from pipeline.model.query import Query
-from pipeline.replay.application import FLINK_SINK_ID
+from pipeline.replay.application import FLINK_SINK_ID, Application
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas.codes import (
@@ -88,10 +90,13 @@ _LAST_COMMITS = Query(
 
 def select_left_behind(facts: Facts) -> dict[tuple[int, str], LeftBehind]:
     """Applies `find_left_behind` to a run."""
+    txns = [txn for txn in facts.select(UNUSUAL_TXNS) if txn.judgement == "open"]
+    look_up = cache(lambda: select_applications(facts, txns))
     return find_left_behind(
-        facts.select(UNUSUAL_TXNS),
+        txns,
         lambda: facts.select(ONGOING_TRANSACTIONS),
         lambda replica_ids: facts.select(_LAST_COMMITS, logs=zip(sorted(replica_ids))),
+        lambda copy, name: look_up()[copy, name],
     )
 
 
@@ -99,6 +104,7 @@ def find_left_behind(
     partition_txns: Iterable[PartitionTxn],
     read_ongoing: Callable[[], Iterable[OngoingTransaction]],
     read_last_commits: Callable[[set[int]], Iterable[LastCommit]],
+    find_application: Callable[[int, str], Application],
 ) -> dict[tuple[int, str], LeftBehind]:
     """Returns the open transactions that were left behind, by copy and id. The functions are called only if need be.
 
@@ -132,6 +138,7 @@ def find_left_behind(
             and start_ms
             and (commit.first_offset or 0) > last_offset
             and (commit.marker_ms or 0) > start_ms + _MIN_AGE_MS
+            and not find_application(txn.copy, name).sends_offsets
         ):
             left_behind[txn.copy, name] = LeftBehind(name, start_ms)
     return left_behind

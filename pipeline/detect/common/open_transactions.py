@@ -9,6 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from pipeline.coverage.log_coverage import NO_COORDINATOR, NOT_COPIED
+from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Cause, Ending
 from pipeline.detect.common.rows import (
     ONGOING_TRANSACTIONS,
@@ -26,7 +27,7 @@ from pipeline.model.finding import (
 from pipeline.model.text import (
     format_span,
 )
-from pipeline.replay.application import Framework, identify_application
+from pipeline.replay.application import Application, Framework, identify_application
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.silver.facts import Facts
@@ -174,6 +175,7 @@ def list_outlooks(facts: Facts, txns: Sequence[PartitionTxn]) -> Iterator[Outloo
         (row.copy, row.transactional_id, row.producer_id): Timing(row.start_ms, row.txn_timeout_ms)
         for row in sorted(ongoing, key=attrgetter("first_step_offset"))
     }
+    applications = select_applications(facts, txns if has_deadlines else ())
     for txn in txns:
         seen, timing = _find_visited(facts, txn), None
         if txn.judgement in _ONGOING:
@@ -183,7 +185,8 @@ def list_outlooks(facts: Facts, txns: Sequence[PartitionTxn]) -> Iterator[Outloo
         step = choose_deciding_step(facts, txn) if txn.judgement in UNDECIDED else ""
         if seen and seen.owner:
             txn = txn._replace(transactional_id=seen.owner.transactional_id)
-        rescue = advise_rescue(txn, facts.config.health.application_pattern)
+        application = applications.get((txn.copy, txn.transactional_id))
+        rescue = advise_rescue(txn, facts.config.health.application_pattern, application)
         yield Outlook(txn, explain_deadline(txn, timing), rescue, step, seen)
 
 
@@ -197,9 +200,11 @@ def get_timing(seen: OpenTransaction | None) -> Timing | None:
     return Timing(seen.owner.start_ms, seen.owner.timeout_ms) if seen and seen.owner else None
 
 
-def advise_rescue(txn: PartitionTxn, application_pattern: str | None) -> str:
-    """Returns `Outlook.rescue`."""
-    owner = identify_application(txn.transactional_id or "", application_pattern)
+def advise_rescue(
+    txn: PartitionTxn, application_pattern: str | None, owner: Application | None = None
+) -> str:
+    """Returns `Outlook.rescue`. Without the owner from the ledger, the form of the id has to do."""
+    owner = owner or identify_application(txn.transactional_id or "", application_pattern)
     can_commit = (
         txn.judgement in _ONGOING
         and txn.reason_code != Reason.LAST_EPOCH

@@ -303,6 +303,7 @@ class CommittedOffset(NamedTuple):
     previous_record_offset: int | None = None
     race_ms: int | None = None
     group_member_count: int | None = None
+    group_protocol: str | None = None
 
     @property
     def name(self) -> str:

@@ -1,0 +1,44 @@
+"""The commands of Kafka's tools for groups. A streams group (KIP-1071) has a tool of its own."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from pipeline.model.advice import Step, format_option, make_command
+from schemas.codes import GroupProtocol
+
+
+class GroupTool(NamedTuple):
+    """The tool that accepts a group."""
+
+    group_id: str
+    group_protocol: str | None
+
+    @property
+    def name(self) -> str:
+        return "kafka-streams-groups.sh" if self._is_streams else "kafka-consumer-groups.sh"
+
+    @property
+    def _is_streams(self) -> bool:
+        return self.group_protocol == GroupProtocol.STREAMS
+
+    def describe_offsets(self) -> Step:
+        """Without --verbose, the tool for streams groups prints only the lag."""
+        return self._call("--describe --verbose" if self._is_streams else "--describe")
+
+    def describe_members(self) -> Step:
+        return self._call("--describe --members --verbose")
+
+    def reset_offset(self, topic: str, partition: int, offset: int) -> Step:
+        return self._call(
+            f"--reset-offsets {self._select(topic)}:{partition} --to-offset {offset} --execute"
+        )
+
+    def delete_offsets(self, topic: str) -> Step:
+        return self._call(f"--delete-offsets {self._select(topic)}")
+
+    def _select(self, topic: str) -> str:
+        return format_option("--input-topic" if self._is_streams else "--topic", topic)
+
+    def _call(self, action: str) -> Step:
+        return make_command(self.name, action, format_option("--group", self.group_id))
