@@ -9,7 +9,8 @@ It calls an application one-to-one if the two counts are equal in at least five 
 transactions. A plain commit is an offset commit outside a transaction.
 * `stale_owner`: A producer that worked for one group member commits a partition that now belongs to another member,
   which has its own producer. In addition, output was repeated at that time, or a long history shows that the two
-  members do not share producers.
+  members do not share producers. The class also covers a member that gets its own partition back in a rebalance, and
+  then repeats exactly the output of its first commit.
 * `outside_transaction`: A group makes only plain commits, and its output seems to be written in transactions without
   offsets. For example, the group commits after 3, 7 and 2 records, and a topic grows by 3, 7 and 2 records at the same
   times. The counts must match for 60% of the last 300 commits, and too often to be chance. The finding is info if the
@@ -21,11 +22,14 @@ transactions. A plain commit is an offset commit outside a transaction.
   Either a one-to-one application writes one extra record for each partition at each start, or all commits of a group
   point at the last record of a batch.
 * `overtaken`: A group's latest commit is below the log start offset. This is major if the application is declared, or
-  if the group still commits other partitions of the topic. It is info if the copy may lack a later commit.
+  if the group still commits other partitions of the topic. It is info if the copy may lack a later commit, or
+  if the group may have left the topic.
+* `former_input`: The same, but the group's last members were assigned only other topics.
 * `skipped_deleted_input`: A one-to-one or declared application commits past deleted input, and writes output only for
   the records that remain. This is proven for a declared application whose input has no transactions and is not
-  compacted.
-* `repeated_rewind`: A group's offset goes back at least three times while the group has members.
+  compacted, and whose other transactions all hold their output.
+* `repeated_rewind`: A group's offset goes back at least three times while the group has members. A commit does not
+  count if it is the first after a rebalance and the group then reads on, as when it fills a cache again.
 
 Normal: The rules allow for filters, several outputs for one input, output on a timer, pools of producers, a last commit
 during a cooperative rebalance, and resets by a tool. Flink and similar frameworks keep their own offsets, and commit
@@ -96,6 +100,12 @@ CLASSES = (
         "Input was deleted before the group committed it.",
     ),
     FindingClass(
+        "former_input",
+        (INFO,),
+        PROVEN,
+        "The group has old offsets for a topic that it has stopped reading.",
+    ),
+    FindingClass(
         "skipped_deleted_input",
         (MAJOR,),
         CONSISTENT_WITH,
@@ -144,10 +154,10 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
 
 
 def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
-    """These two classes are found again from the latest commits and from those that went back."""
+    """These classes are found again from the latest commits and from those that went back."""
     return (
         locate_commit(facts, finding)
-        if finding.label not in ("overtaken", "repeated_rewind")
+        if finding.label not in ("overtaken", "former_input", "repeated_rewind")
         else None
     )
 

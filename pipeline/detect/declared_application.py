@@ -11,7 +11,8 @@ are not compacted. The sums start again each time that the group's offsets are r
 * `extra_output`: The output is above the declared maximum.
 * `counted`: The count is right. The finding says what was counted, and what was not.
 
-If a declared application cannot be counted, the verdict is unknown.
+A wrong count is reported only if no [ordinary behaviour](../declared-applications.md#when-a-wrong-count-is-not-proven)
+explains it. If one does, or if a declared application cannot be counted, the verdict is unknown.
 
 Normal: A group's first commit does not show where the group began to read. Retention and compaction remove the history
 of old transactions. The finding lists both kinds of transaction as not checked. A right count can still hide a loss and
@@ -30,6 +31,7 @@ from enum import Enum, auto
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.lasting import locate_commit
+from pipeline.detect.services.count_proofs import Behaviour, check_counts
 from pipeline.detect.services.declared_counts import (
     SEVERAL_GROUPS,
     Count,
@@ -39,6 +41,7 @@ from pipeline.detect.services.declared_counts import (
 )
 from pipeline.detect.services.deleted_input import find_deleted_input
 from pipeline.detect.services.profiles import Profile, read_profiles
+from pipeline.detect.services.stale_owner import FENCE_FORMER_OWNERS
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
@@ -73,24 +76,26 @@ _FIND_RECORDS = Step("To find the affected records, use the rule `same_keys` of 
 _ADVICE = {
     "missing_output": Advice(
         Step(
-            "If the application drops records on purpose, lower `outputs_per_input.min` and skip the other steps."
+            "If the application drops records on purpose, lower `outputs_per_input.min`. If it writes some of them to "
+            "a dead-letter topic, add that topic to `outputs`. In both cases, skip the other steps."
         ),
         Step(
             "Look for code that commits the offset of a record without writing its output in the same transaction. "
-            "Common examples are a caught exception, a buffer, and offsets taken from consumer.position()."
+            "Common examples are a caught exception, an abort without a seek back, automatic commits "
+            "(enable.auto.commit), a buffer, and offsets taken from consumer.position()."
         ),
         _FIND_RECORDS,
-        Step("Send the affected input again."),
+        Step(
+            "Send only the input records again whose output is missing. Other groups will read them a second time."
+        ),
     ),
     "extra_output": Advice(
         Step(
             "If the application writes more records on purpose, raise or remove `outputs_per_input.max` and skip "
             "the other steps."
         ),
-        Step(
-            "Check that the application passes consumer.groupMetadata() to sendOffsetsToTransaction."
-        ),
-        Step("Check that it commits the offset of its last record plus one."),
+        FENCE_FORMER_OWNERS,
+        Step("Check that the application commits the offset of its last record plus one."),
         Step("Check that it reads with isolation.level=read_committed."),
         _FIND_RECORDS,
     ),
@@ -113,22 +118,20 @@ class Obstacle(Enum):
     NOTHING_COUNTED = auto()
     PARTLY_COUNTED = auto()
     SOME_PLAIN_COMMITS = auto()
-    OUTPUT_WITHOUT_OFFSETS = auto()
     DELETED_INPUT = auto()
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields the wrong counts of each declaration, or else a note on what was counted."""
-    for count in count_applications(facts):
+    for count, deviations in check_counts(facts):
         profile, tally = count.profile, count.counted
         if profile is None or tally is None or _list_absent_outputs(facts, count):
             continue
-        missing = max((tally.missing_records or 0) - tally.loose_records, 0)
-        if missing:
-            yield _describe(count, profile, tally, "missing_output", missing)
-        if tally.extra_records:
-            yield _describe(count, profile, tally, "extra_output", tally.extra_records)
-        if not (missing or tally.extra_records or _explain_unchecked(facts, count)):
+        for deviation in deviations:
+            if deviation.behaviour is None:
+                label = "missing_output" if deviation.is_missing else "extra_output"
+                yield _describe(count, profile, tally, label, deviation.record_count)
+        if not (deviations or _explain_unchecked(facts, count)):
             yield _describe(count, profile, tally, "counted", 0)
 
 
@@ -154,6 +157,14 @@ def _describe(count: Count, profile: Profile, tally: Tally, label: str, records:
         f"{format_count(tally.input_records or 0, 'record')} and wrote {tally.output_records or 0:,} to {outputs}.",
         f"Its declaration asks for {count.application.outputs_per_input} for each input.",
     ]
+    if tally.looped_records:
+        looped = format_count(tally.looped_records, "record")
+        sentences.append(f"It also wrote {looped} to its own inputs, such as a repartition topic.")
+    if label == "missing_output" and (undecided := count.missing_records - records):
+        sentences.append(
+            f"The transactions lack {undecided:,} more, which may be among the records that {outputs} got "
+            "without offsets."
+        )
     if tally.reset_count:
         sentences.append(RESTARTED_AT_RESET)
     if tally.loose_records and not records:
@@ -233,22 +244,30 @@ def _explain_unchecked(facts: Facts, count: Count) -> tuple[Obstacle, str] | Non
         return Obstacle.SOME_PLAIN_COMMITS, (
             f"its members committed the offsets of {records} outside transactions"
         )
-    if 0 < (tally.missing_records or 0) <= tally.loose_records:
-        return Obstacle.OUTPUT_WITHOUT_OFFSETS, (
-            f"its transactions lack {format_count(tally.missing_records or 0, 'output record')}, which may be among "
-            f"the {tally.loose_records:,} that it wrote in transactions without offsets"
-        )
     return None
 
 
-def list_obstacles(facts: Facts) -> Iterator[tuple[str, Obstacle, str]]:
+def list_obstacles(facts: Facts) -> Iterator[tuple[str, Obstacle | Behaviour, str]]:
     """Yields the group of each declared application that was not checked, the obstacle, and its words."""
-    counts = count_applications(facts)
-    for count in counts:
+    counts = check_counts(facts)
+    for count, deviations in counts:
         if unchecked := _explain_unchecked(facts, count):
             obstacle, reason = unchecked
             yield count.application.group, obstacle, reason
-    if groups := {count.application.group for count in counts}:
+        for is_missing, record_count, behaviour, others in deviations:
+            if behaviour and not _list_absent_outputs(facts, count):
+                difference = (
+                    f"{format_count(record_count, 'record')} {'fewer' if is_missing else 'more'}"
+                )
+                cause = behaviour.value.format(
+                    outputs=", ".join(count.application.outputs), others=others
+                )
+                yield (
+                    count.application.group,
+                    behaviour,
+                    f"its transactions hold {difference} than declared. {cause}",
+                )
+    if groups := {count.application.group for count, _ in counts}:
         for finding in find_deleted_input(facts, read_profiles(facts)):
             if finding.group_id in groups and finding.certainty == CONSISTENT_WITH:
                 reason = f"input of {finding.topic} may have been deleted before it was read"

@@ -5,14 +5,16 @@ import random
 import pytest
 
 from pipeline.detect.declared_application import Obstacle
+from pipeline.detect.services.count_proofs import Behaviour
 from schemas.applications import INPUT_REASONS, InputReason
 from tests import harness
 from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
+from tests.group_records import consumer_assignment
 from tests.shared_spark import map_together
 from tests.texts import find_numbers
 
-pytestmark = [pytest.mark.full, pytest.mark.spark]
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 
 CASES = {}
 DECLARATION = {"group": "app", "outputs": "app-out", "outputs_per_input": 1}
@@ -285,7 +287,7 @@ def member_commits_some_offsets_outside(app):
     app.run(5)
 
 
-@case(exit_code=3, doubt=Obstacle.OUTPUT_WITHOUT_OFFSETS, says=" 2 ", declared={})
+@case(exit_code=3, doubt=Behaviour.OUTPUT_WITHOUT_OFFSETS, says=" 2 ", declared={})
 def timer_output_could_hide_a_loss(app):
     lose_records(app.run(3), 2)
     for _ in range(3):
@@ -312,6 +314,178 @@ def tool_rewinds_three_times(app):
     rewind(app, by_tool=True)
 
 
+def unproven(behaviour, *alarms, **options):
+    return case(*alarms, exit_code=3, doubt=behaviour, declared={}, **options)
+
+
+def work_with(app, counts):
+    """Consumes the waiting records in a transaction that writes so many records to each partition."""
+    _, positions = app.poll("a")
+    app.choose_producer("a").transact(counts, "app", positions)
+    app.positions |= positions
+
+
+@unproven(Behaviour.PLAIN_OUTPUT, says="app-out")
+def output_of_a_plain_producer(app):
+    for _ in range(5):
+        app.feed(2)
+        app.broker.produce(app.output, 4)
+        work_with(app, {})
+
+
+@unproven(Behaviour.PLAIN_OUTPUT)
+def plain_output_that_retention_has_cut(app):
+    output_of_a_plain_producer(app)
+    app.broker.log_starts[app.output] = 16
+
+
+@unproven(Behaviour.REMOVED_OUTPUT)
+def plain_output_that_retention_has_removed(app):
+    output_of_a_plain_producer(app)
+    app.broker.log_starts[app.output] = 20
+
+
+@unproven(Behaviour.PLAIN_OUTPUT, ("skipped_deleted_input", "consistent_with", 8))
+def plain_output_of_input_that_was_deleted_later(app):
+    output_of_a_plain_producer(app)
+    app.broker.log_starts[app.inputs[0]] = 5
+
+
+@case(("missing_output", "proven", 2), exit_code=1, declared={})
+def old_plain_records_do_not_excuse_a_loss(app):
+    app.broker.produce(app.output, 50)
+    app.run(2).broker.now_ms += 60_000
+    lose_records(app.run(2), 2)
+
+
+@unproven(Behaviour.OUTPUT_WITHOUT_OFFSETS)
+def output_in_a_transaction_of_another_producer(app):
+    Producer(app.run(3).broker, "recoverer").transact({app.output: 2})
+    lose_records(app, 2)
+
+
+@case(("missing_output", "proven", 2), exit_code=1, declared={})
+def output_of_another_group_does_not_excuse_a_loss(app):
+    other = Service(app.run(3).broker, "other")
+    other.output = app.output
+    other.run(3)
+    lose_records(app, 2)
+
+
+@unproven(Behaviour.OUTPUT_AHEAD)
+def output_ahead_of_a_waiting_record(app):
+    app.run(3).feed(3)
+    app.process("a", 5, app.positions)
+
+
+@case(declared={})
+def offset_that_catches_up_with_its_output(app):
+    output_ahead_of_a_waiting_record(app)
+    work_with(app, {app.output: 1})
+
+
+@unproven(Behaviour.EARLIER_TRANSACTIONS)
+def output_was_ahead_when_the_commits_were_compacted(app):
+    output_ahead_of_a_waiting_record(app)
+    app.broker.compact(OFFSETS)
+    work_with(app, {app.output: 1})
+    app.run(3)
+
+
+@case(("extra_output", "proven", 1), exit_code=1, declared={})
+def lag_does_not_excuse_an_old_duplicate(app):
+    app.run(3).tick("a", with_offsets=True)
+    app.run(3).feed(10)
+
+
+@unproven(Behaviour.STATE)
+def records_wait_in_a_store(app):
+    for written in (4, 0, 8, 0):
+        app.feed(2)
+        work_with(app, {app.output: written, ("store", 0): 4})
+
+
+@case(("missing_output", "proven", 1), exit_code=1, declared={})
+def dead_letter_in_a_topic_that_is_not_declared(app):
+    app.run(3).feed(2)
+    work_with(app, {app.output: 3, ("dead-letters", 0): 1})
+
+
+@case(declared={})
+def records_pass_a_repartition_topic(app):
+    shuffle = ("shuffle", 0)
+    for _ in range(5):
+        app.feed(2)
+        work_with(app, {shuffle: 4})
+        app.process("a", 4, {shuffle: app.broker.get_end(shuffle)})
+
+
+@unproven(Behaviour.TABLE_INPUT)
+def second_input_that_only_fills_a_table(app):
+    for _ in range(4):
+        app.run(1).broker.produce(("rates", 0), 2)
+        app.process("a", 0, {("rates", 0): app.broker.get_end(("rates", 0))})
+
+
+@unproven(Behaviour.FORMER_OUTPUT)
+def release_that_changes_the_output_topic(app):
+    declared, app.output = app.output, ("old-out", 0)
+    app.run(4).output = declared
+    app.run(4)
+
+
+@unproven(Obstacle.SOME_PLAIN_COMMITS)
+def automatic_commits_run_ahead_of_the_transactions(app):
+    for _ in range(4):
+        app.feed(3)
+        app.broker.commit("app", app.poll("a")[1])
+        app.work("a")
+
+
+@unproven(Behaviour.SKIPPED_INPUT, service={"has_members": False})
+def automatic_commits_without_members(app):
+    automatic_commits_run_ahead_of_the_transactions(app)
+
+
+@case(("missing_output", "proven", 4), exit_code=1, doubt=Obstacle.SOME_PLAIN_COMMITS, declared={})
+def crash_after_an_automatic_commit(app):
+    automatic_commits_run_ahead_of_the_transactions(app)
+    app.feed(2)
+    app.positions |= app.poll("a")[1]
+    app.broker.commit("app", app.positions)
+    app.start("a")
+    app.run(2)
+
+
+@case(declared={})
+def release_that_changes_the_input_topic(app):
+    delete_unread_input(app)
+    app.inputs = [("new-in", 0)]
+    app.positions = {("new-in", 0): 0}
+    app.start("a")
+    app.run(3).broker.assign("app", {})
+
+
+@unproven(Obstacle.DELETED_INPUT)
+def changed_input_whose_assignments_were_compacted(app):
+    release_that_changes_the_input_topic(app)
+    app.broker.compact(OFFSETS)
+
+
+@case(declared={}, service={"has_members": False})
+def changed_input_under_the_consumer_protocol(app):
+    app.broker.append(OFFSETS, [consumer_assignment("app", "a", {"app-in": [0, 1]})])
+    release_that_changes_the_input_topic(app)
+    app.broker.append(OFFSETS, [consumer_assignment("app", "a", {"new-in": [0]})])
+
+
+@case(("overtaken", "proven", 60), exit_code=1, declared={}, service={"has_members": False})
+def one_of_two_members_is_overtaken(app):
+    app.broker.append(OFFSETS, [consumer_assignment("app", "a", {"app-in": [0, 1]})])
+    release_that_changes_the_input_topic(app)
+    app.broker.append(OFFSETS, [consumer_assignment("app", "b", {"new-in": [0]})])
+
+
 @pytest.fixture(scope="module")
 def results(tmp_path_factory):
     def audit(name):
@@ -333,12 +507,8 @@ def test_alarms_and_doubts(results, name):
     assert doubt is None or doubt in judged.obstacles
     assert says in " ".join(map(str, judged.doubts))
     assert judged.decide_exit_code("app") == exit_code
-    if doubt in (
-        Obstacle.PARTLY_COUNTED,
-        Obstacle.SOME_PLAIN_COMMITS,
-        Obstacle.OUTPUT_WITHOUT_OFFSETS,
-    ):
-        assert judged.findings == [], "no note may say that the count is right"
+    if doubt in (Obstacle.PARTLY_COUNTED, Obstacle.SOME_PLAIN_COMMITS, *Behaviour):
+        assert judged.findings == judged.list_alarms(), "no note may say that the count is right"
 
 
 def test_the_detector_says_what_compaction_hid(results):

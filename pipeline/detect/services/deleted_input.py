@@ -11,9 +11,12 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.replica_facts import has_stood_still
+from pipeline.coverage.replica_facts import ReplicaFacts, has_stood_still
+from pipeline.detect.services.assigned_topics import check_assigned
+from pipeline.detect.services.count_proofs import may_hold_records
+from pipeline.detect.services.declared_counts import count_applications
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
-from pipeline.model.advice import Advice, Step, format_option, make_command
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -32,12 +35,18 @@ _ACTIVE_MS = 300_000
 """The default of `max.poll.interval.ms`. A running consumer commits at least this often if it has records."""
 _PLACES_CITED = 5
 _RESEND = Advice(
-    Step("If you need the deleted records, have their producer send them again."),
+    Step(
+        "Check whether the application's output lacks the deleted records. Only if it does, have their producer "
+        "send them again. Other groups will then read them a second time."
+    ),
     Step(
         "To prevent this, set retention.ms and retention.bytes high enough for the longest outage, and alert on "
         "the group's lag."
     ),
-    Step("Set auto.offset.reset=none, so that the application stops instead of skipping records."),
+    Step(
+        "To make the application stop instead of skipping records, set auto.offset.reset=none (in librdkafka: error). "
+        "It then also stops at each partition without a committed offset, including new ones."
+    ),
 )
 
 
@@ -52,8 +61,10 @@ class _Behind(NamedTuple):
     record_offset: int
     append_ms: int | None
     topic_commit_ms: int | None
+    topic_record_offset: int
     committed_offset: int
     log_start_offset: int
+    group_member_count: int | None
 
     @property
     def gap(self) -> int:
@@ -64,10 +75,11 @@ _BEHIND = Query(
     _Behind,
     """
     SELECT * FROM (
-        SELECT *, max(append_ms) OVER (PARTITION BY copy, group_id, topic) AS topic_commit_ms
+        SELECT *, max(append_ms) OVER (PARTITION BY copy, group_id, topic) AS topic_commit_ms,
+            max(record_offset) OVER (PARTITION BY copy, group_id, topic) AS topic_record_offset
         FROM {transaction_input} LEFT SEMI JOIN {groups} USING (copy, group_id) WHERE is_latest
     )
-    WHERE committed_offset BETWEEN 0 AND log_start_offset - 1""",
+    WHERE committed_offset BETWEEN 0 AND log_start_offset - 1 AND NOT count_reason <=> 'topic_recreated'""",
     needs=("groups",),
     inputs=GROUPS,
 )
@@ -169,9 +181,15 @@ def _classify_topics(
             kinds[key] = _Offsets(False, txns.producer_count + 3 * (txns.largest_abort + 1))
         else:
             has_batches = any(log.last_timestamp_ms is not None for log in logs[key])
-            is_plain = has_batches and not any(log.cleaner_offset for log in logs[key])
+            is_plain = has_batches and not any(map(_may_be_compacted, logs[key]))
             kinds[key] = _Offsets(is_plain, 0 if is_plain else 1)
     return kinds
+
+
+def _may_be_compacted(log: ReplicaFacts) -> bool:
+    """A fetched copy has no checkpoint of the cleaner, but it has the holes."""
+    has_holes = log.log_start_offset is not None and log.history_start_offset > log.log_start_offset
+    return bool(log.cleaner_offset) or (log.is_replayed and has_holes)
 
 
 def find_deleted_input(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
@@ -188,17 +206,49 @@ def find_deleted_input(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
     )
     jumps = list(facts.select(_JUMPS, groups=[ratio for ratio in ratios if ratio[-1]]))
     kinds = _classify_topics(facts, [*behind, *jumps])
-    for key, commits in group_rows(behind, attrgetter("copy", "group_id", "topic")).items():
+    overtaken_topics = {
+        key: commits
+        for key, commits in group_rows(behind, lambda commit: commit[:3]).items()
+        if max(commit.gap for commit in commits) > kinds[key[0], key[2]].unreadable_run
+    }
+    is_assigned = check_assigned(
+        facts, {key: commits[0].topic_record_offset for key, commits in overtaken_topics.items()}
+    )
+    for key, commits in overtaken_topics.items():
         offsets, profile = kinds[key[0], key[2]], profiles[key[:2]]
-        if max(commit.gap for commit in commits) > offsets.unreadable_run:
-            yield _describe_overtaken(facts, commits, profile, offsets, key[1] in least_outputs)
+        if is_assigned.get(key, True):
+            has_gone_on = (profile.last_ms or 0) > (commits[0].topic_commit_ms or 0)
+            yield _describe_overtaken(
+                facts,
+                commits,
+                profile,
+                offsets,
+                is_declared=key[1] in least_outputs,
+                may_have_left=has_gone_on and key not in is_assigned,
+            )
+        else:
+            yield _describe_former(commits[0], profile)
     for jump in jumps:
         offsets, profile = kinds[jump.copy, jump.topic], profiles[jump.copy, jump.group_id]
         is_declared = jump.group_id in least_outputs
         # A service that is not declared may filter: a single record, or as many as it did at other times.
         filtered = 0 if is_declared else max(1, profile.largest_shortfall)
         if jump.largest_gap > offsets.unreadable_run and jump.deleted_count > filtered:
-            yield _describe_jump(jump, profile, offsets, is_declared)
+            is_proven = is_declared and offsets.are_records and _keeps_step(facts, jump, profile)
+            yield _describe_jump(
+                jump, profile, offsets, is_declared=is_declared, is_proven=is_proven
+            )
+
+
+def _keeps_step(facts: Facts, jump: _Jump, profile: Profile) -> bool:
+    """Whether a declared application writes its output together with its offsets, so that one transaction is proof."""
+    return jump.output_count > 0 and not any(
+        count.counted.has_short or may_hold_records(count, count.counted)
+        if count.counted
+        else profile.is_streams
+        for count in count_applications(facts)
+        if count.profile == profile
+    )
 
 
 def _rate_latest(facts: Facts, commit: _Behind) -> str:
@@ -230,26 +280,38 @@ def _rate_latest(facts: Facts, commit: _Behind) -> str:
 
 
 def _is_left_out(commit: _Behind, facts: Facts) -> bool:
-    """Whether the group still reads the topic, but has long stopped committing this partition."""
-    if commit.append_ms is None or commit.topic_commit_ms is None:
+    """Whether the group still reads the topic, but has long stopped committing this partition.
+
+    Consumers that assign their own partitions may read only some of them.
+    """
+    if commit.append_ms is None or commit.topic_commit_ms is None or commit.group_member_count == 0:
         return False
     end_ms = facts.coverage.partitions[commit.copy, commit.topic, commit.partition].broker_until_ms
     return max(commit.append_ms + _ACTIVE_MS, end_ms - _ACTIVE_MS) < commit.topic_commit_ms
 
 
 def _describe_overtaken(
-    facts: Facts, commits: list[_Behind], profile: Profile, offsets: _Offsets, is_declared: bool
+    facts: Facts,
+    commits: list[_Behind],
+    profile: Profile,
+    offsets: _Offsets,
+    *,
+    is_declared: bool,
+    may_have_left: bool,
 ) -> Finding:
     widest = max(commits, key=attrgetter("gap"))
     group, topic, gap = profile.group_id, widest.topic, sum(commit.gap for commit in commits)
     certainty = _rate_latest(facts, widest)
     is_in_use = is_declared or any(_is_left_out(commit, facts) for commit in commits)
-    severity = INFO if certainty != PROVEN else MAJOR if is_in_use else MINOR
     remarks = {
         PROVEN: "",
         CONSISTENT_WITH: " The group may have committed again while the brokers were copied, so audit a later copy.",
         SUSPICION: " The copy may lack the group's newest commits, so audit a later copy before you act.",
     }[certainty]
+    if may_have_left and certainty == PROVEN:
+        certainty = CONSISTENT_WITH
+        remarks = " The group has committed other topics since then, so it may have stopped reading this one."
+    severity = INFO if certainty != PROVEN else MAJOR if is_in_use else MINOR
     if not offsets.are_records:
         remarks += (
             " Some of these offsets may have been markers, aborted records or gaps from compaction."
@@ -267,8 +329,10 @@ def _describe_overtaken(
         f"committed offset {widest.committed_offset}, and the log starts at {widest.log_start_offset}. Retention "
         f"or DeleteRecords removed the offsets in between, so the group can no longer read them.{remarks}",
         advice=Advice(
-            Step("Check whether the group is still in use:"),
-            make_command("kafka-consumer-groups.sh", "--describe", format_option("--group", group)),
+            Step(
+                f"Check whether the group still reads {topic}. If it does not, skip the other steps:"
+            ),
+            profile.tool.describe_offsets(),
             _RESEND,
         ),
         refuted_by="a later commit that is not in the copy, or an application that keeps its position elsewhere",
@@ -280,7 +344,28 @@ def _describe_overtaken(
     return replace(finding, topic=topic, first_timestamp_ms=None, last_timestamp_ms=None)
 
 
-def _describe_jump(jump: _Jump, profile: Profile, offsets: _Offsets, is_declared: bool) -> Finding:
+def _describe_former(commit: _Behind, profile: Profile) -> Finding:
+    group, topic = commit.group_id, commit.topic
+    finding = profile.describe(
+        None,
+        label="former_input",
+        title=f"Group {group} has old offsets for {topic}, which it has stopped reading",
+        explanation=f"The committed offset of group {group} is below the log start of {topic}-{commit.partition}. "
+        "But the group's last members were assigned only other topics.",
+        advice=Advice(
+            "The old offsets do no harm, but monitoring tools show them as lag.",
+            Step(f"If the group will never read {topic} again, you can delete them:"),
+            profile.tool.delete_offsets(topic),
+        ),
+        refuted_by="a stopped consumer of this group that subscribes to the topic",
+        places=[profile.cite(commit.record_offset, "latest commit")],
+    )
+    return replace(finding, topic=topic, first_timestamp_ms=None, last_timestamp_ms=None)
+
+
+def _describe_jump(
+    jump: _Jump, profile: Profile, offsets: _Offsets, *, is_declared: bool, is_proven: bool
+) -> Finding:
     count = jump.deleted_count + jump.unwritten_count
     basis = (
         "According to its declaration, every input record must produce output."
@@ -290,9 +375,9 @@ def _describe_jump(jump: _Jump, profile: Profile, offsets: _Offsets, is_declared
     finding = profile.describe(
         count if offsets.are_records else None,
         label="skipped_deleted_input",
-        certainty=PROVEN if is_declared and offsets.are_records else CONSISTENT_WITH,
+        certainty=PROVEN if is_proven else CONSISTENT_WITH,
         title=f"Group {jump.group_id} "
-        f"{'skipped' if is_declared and offsets.are_records else 'seems to have skipped'} input of {jump.topic} "
+        f"{'skipped' if is_proven else 'seems to have skipped'} input of {jump.topic} "
         "that was deleted before it was read",
         explanation=f"Group {jump.group_id} committed past {format_count(jump.deleted_count, 'deleted offset')} and "
         f"{format_count(jump.retained_count, 'remaining record')}, but wrote only "

@@ -13,7 +13,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
-from pipeline.model.advice import Advice, Step
+from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import INFO, MAJOR, MINOR, Finding
 from pipeline.model.query import Query
 from pipeline.model.text import format_count
@@ -24,10 +24,18 @@ _MIN_STEPS, _MATCHING_SHARE, _MAX_CHANCE = 5, 0.6, 1e-4
 _NEWEST_STEPS, _NEAREST_WRITERS = 300, 20
 """To bound the work, a group's newest commits are compared with the writers whose rate is closest to its own."""
 _ADVICE = Advice(
-    Step("Set enable.auto.commit=false, and remove the calls of commitSync and commitAsync."),
+    Step("Check whether this application writes that topic. If it does not, change nothing."),
+    Step("Commit its offsets in the transaction that holds their output."),
+    Case(
+        "If a framework runs the consumer, it has to own the transaction. In Spring, give the listener container a "
+        "KafkaTransactionManager, and send without executeInTransaction."
+    ),
+    Case(
+        "In your own loop, send the offsets to the transaction before you commit it. In Java, call "
+        "producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata())."
+    ),
     Step(
-        "Before each commitTransaction, call producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata()). "
-        "The offsets and the output are then committed together."
+        "Only then, stop any other commits: automatic ones (enable.auto.commit=false), and calls such as commitSync."
     ),
 )
 _OWN_OFFSETS = (

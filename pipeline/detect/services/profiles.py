@@ -6,7 +6,9 @@ from collections.abc import Iterable
 from typing import NamedTuple, Unpack
 
 from pipeline.model.finding import Finding, Place, Statement
+from pipeline.model.group_tool import GroupTool
 from pipeline.model.query import Query
+from pipeline.replay.application import COMMITTER_AGGREGATES, ApplicationIndex, Committer
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC
 
@@ -25,7 +27,7 @@ class Profile(NamedTuple):
         has_lost_plain_commits: The commit before one of its plain commits was compacted or not read.
         has_members: It had members at one of its commits.
         has_shared_member: Several producers committed the partitions of one member.
-        is_streams: It is a Kafka Streams application, which may hold records back in its stores.
+        committer: One of its transactional ids, and what its members show.
         unknown_owner_count: Transactional commits whose owner is not known.
         located_count: Commits that moved, and that point into a part of the log that was read.
         batch_end_count: Those that point at the last record of a batch.
@@ -51,7 +53,8 @@ class Profile(NamedTuple):
     has_lost_plain_commits: bool
     has_members: bool
     has_shared_member: bool
-    is_streams: bool
+    committer: Committer
+    last_protocol: str | None
     unknown_owner_count: int
     is_overtaken: bool
     located_count: int
@@ -71,6 +74,16 @@ class Profile(NamedTuple):
     @property
     def key(self) -> tuple[int, str]:
         return self.copy, self.group_id
+
+    @property
+    def tool(self) -> GroupTool:
+        return GroupTool(self.group_id, self.last_protocol)
+
+    @property
+    def is_streams(self) -> bool:
+        """Whether it is a Kafka Streams application, or may be one. That can hold records back in its stores."""
+        application = ApplicationIndex([self.committer]).find(self.committer.transactional_id or "")
+        return self.committer.is_streams or application.framework.is_streams
 
     @property
     def is_one_to_one(self) -> bool:
@@ -96,7 +109,7 @@ class Profile(NamedTuple):
 
 PROFILES = Query(
     Profile,
-    """
+    f"""
     WITH member AS (
         SELECT copy, group_id, min(topic) AS topic, max(offsets_partition) AS offsets_partition,
             max(record_offset) AS last_record_offset, min(append_ms) AS first_ms, max(append_ms) AS last_ms,
@@ -107,10 +120,7 @@ PROFILES = Query(
                 AND is_carried IS NOT TRUE) AS has_lost,
             max(group_member_count) > 0 AS has_members,
             owner_member_id IS NOT NULL AND min(producer_id) <> max(producer_id) AS is_shared,
-            max(owner_process_id) IS NOT NULL OR max(group_protocol) = 'streams'
-                -- Without assignments, the transactional id APPLICATION-PROCESS-THREAD shows it.
-                OR substring(max(transactional_id), length(group_id) + 1)
-                    RLIKE '^-[0-9a-f-]{{36}}-[0-9]+$' AS is_streams,
+            {COMMITTER_AGGREGATES}, max_by(group_protocol, record_offset) AS last_protocol,
             count_if(is_transactional AND NOT ownership <=> 'owned' AND NOT ownership <=> 'unowned'
                 AND is_carried IS NOT TRUE) AS unknown_owner_count,
             bool_or(is_latest AND committed_offset BETWEEN 0 AND log_start_offset - 1) AS is_overtaken,
@@ -120,7 +130,7 @@ PROFILES = Query(
             min(lag_count) AS min_lag, max(lag_count) AS max_lag
         FROM (
             SELECT *, if(committed_offset <=> first_offset OR is_carried, NULL, ending_batch_size) AS batch_size
-            FROM {transaction_input} WHERE outcome IN ('committed', 'superseded')
+            FROM {{transaction_input}} WHERE outcome IN ('committed', 'superseded')
         )
         GROUP BY copy, group_id, owner_member_id
     ), commits AS (
@@ -130,7 +140,9 @@ PROFILES = Query(
             sum(transactional_count) AS transactional_count, sum(plain_step_count) AS plain_step_count,
             count_if(has_lost) > 0 AS has_lost_plain_commits,
             count_if(has_members) > 0 AS has_members, count_if(is_shared) > 0 AS has_shared_member,
-            count_if(is_streams) > 0 AS is_streams, sum(unknown_owner_count) AS unknown_owner_count,
+            struct(group_id, {COMMITTER_AGGREGATES}) AS committer,
+            max_by(last_protocol, last_record_offset) AS last_protocol,
+            sum(unknown_owner_count) AS unknown_owner_count,
             count_if(is_overtaken) > 0 AS is_overtaken, sum(located_count) AS located_count,
             sum(batch_end_count) AS batch_end_count, sum(long_batch_end_count) AS long_batch_end_count,
             coalesce(min(min_batch_size) < max(max_batch_size), false) AS have_batch_sizes_varied,
@@ -145,7 +157,7 @@ PROFILES = Query(
             count_if(deleted_offset_count > 0 AND output_records <= retained_input_records) AS jumps
         FROM (
             SELECT *, if(group_count = 1, output_records - input_records, NULL) AS surplus
-            FROM {transaction_ledger} WHERE outcome = 'committed' AND group_id IS NOT NULL
+            FROM {{transaction_ledger}} WHERE outcome = 'committed' AND group_id IS NOT NULL
         )
         GROUP BY copy, group_id
     )

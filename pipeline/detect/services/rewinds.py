@@ -4,13 +4,42 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.detect.common.rows import UNUSUAL_COMMITS, CommittedOffset
-from pipeline.model.advice import Advice, Step, format_option, make_command
+from pipeline.detect.services.steps import GROUP_CHANGES
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
+from pipeline.model.group_tool import GroupTool
+from pipeline.model.query import Query
 from pipeline.silver.facts import Facts, group_rows
 
 _MIN_REWINDS, _PLACES_CITED = 3, 5
+
+
+class _Replay(NamedTuple):
+    """A lower commit that is the first after a rebalance, and from which the group read on."""
+
+    copy: int
+    offsets_partition: int
+    record_offset: int
+
+
+_REPLAYS = Query(
+    _Replay,
+    f"""
+    SELECT * FROM (
+        SELECT *,
+            lead(committed_offset) OVER (PARTITION BY copy, group_id, topic, partition ORDER BY record_offset) AS next
+        FROM {{committed_offset}} LEFT SEMI JOIN {{partitions}} USING (copy, group_id, topic, partition)
+        WHERE outcome = 'materialised' AND is_carried IS NOT TRUE
+    ) AS lower LEFT SEMI JOIN {GROUP_CHANGES} AS change ON change.copy = lower.copy AND change.group_id = lower.group_id
+        AND base_offset BETWEEN previous_record_offset AND record_offset
+    WHERE committed_offset < previous_committed_offset AND next > committed_offset""",
+    needs=("partitions", "group_metadata"),
+    inputs={"partitions": "copy int, group_id string, topic string, partition int"},
+    spans_nights=True,
+)
 
 
 def list_repeated_rewinds(facts: Facts) -> list[list[CommittedOffset]]:
@@ -21,7 +50,12 @@ def list_repeated_rewinds(facts: Facts) -> list[list[CommittedOffset]]:
         if commit.outcome == "materialised" and commit.group_member_count
     )
     by_partition = group_rows(rewinds, attrgetter("copy", "group_id", "topic", "partition"))
-    return [commits for commits in by_partition.values() if len(commits) >= _MIN_REWINDS]
+    frequent = sorted(key for key, commits in by_partition.items() if len(commits) >= _MIN_REWINDS)
+    replays = set(facts.select(_REPLAYS, partitions=frequent))
+    unexplained = (
+        [commit for commit in by_partition[key] if commit[:3] not in replays] for key in frequent
+    )
+    return [commits for commits in unexplained if len(commits) >= _MIN_REWINDS]
 
 
 def find_repeated_rewinds(facts: Facts) -> Iterator[Finding]:
@@ -55,13 +89,9 @@ def _describe(commits: list[CommittedOffset], log_start: int) -> Finding:
         + "The lower offset was always the same. One possible cause is a leftover consumer that keeps committing "
         "its old position. " * is_one_target + effect,
         advice=Advice(
-            effect,
+            f"{effect} If the application goes back on purpose, there is nothing to do.",
             Step("List the members of the group and their hosts:"),
-            make_command(
-                "kafka-consumer-groups.sh",
-                "--describe --members --verbose",
-                format_option("--group", last.group_id),
-            ),
+            GroupTool(last.group_id, last.group_protocol).describe_members(),
             Step("Stop any member that should not be running."),
             Step(
                 "Make sure that each consumer commits only the partitions that it owns at that moment. It must "

@@ -11,8 +11,8 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
-from pipeline.detect.services.steps import STEPS
-from pipeline.model.advice import Advice, Step
+from pipeline.detect.services.steps import GROUP_CHANGES, STEPS
+from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query
 from pipeline.model.text import format_count
@@ -20,12 +20,20 @@ from pipeline.silver.facts import Facts, group_rows
 
 _MIN_OWN, _LONG_HISTORY, _MAX_BRIEF = 3, 20, 3
 """Numbers of transactions: those that tie a producer to a member, those that rule out a pool, and a short visit."""
-_ADVICE = Advice(
-    Step(
-        "Pass consumer.groupMetadata() to sendOffsetsToTransaction, and not only the group id. The broker then "
-        "refuses the offsets of an instance that has lost its partitions (KIP-447), and that instance has to "
-        "abort."
+FENCE_FORMER_OWNERS = Advice(
+    Step("Make sure that an instance cannot commit after it has lost a partition."),
+    Case(
+        "If the client can send the consumer's group metadata with the offsets, do so. In Java, pass "
+        "consumer.groupMetadata() to sendOffsetsToTransaction. The broker then refuses a former owner (KIP-447)."
     ),
+    Case(
+        "If the client accepts only a group id, as KafkaJS and aiokafka do, use one transactional id for each input "
+        "partition. Start that producer when the partition is assigned, before you read its committed offset. "
+        "That fences the former owner."
+    ),
+)
+_ADVICE = Advice(
+    FENCE_FORMER_OWNERS,
     Step("To find duplicates in the output, use the rule `unique` of `gate.records`."),
 )
 
@@ -107,6 +115,42 @@ _VISITS = Query(
 )
 
 
+class _Rereads(NamedTuple):
+    """A group's transactions whose surplus is exactly what their member had first committed after a rebalance.
+
+    The member gave a partition up with records in hand, got it back, and read from the committed offset again.
+    """
+
+    copy: int
+    group_id: str
+    surplus_count: int
+    surplus: int
+    record_offset: int
+
+
+_REREADS = Query(
+    _Rereads,
+    f"""
+    WITH {STEPS}, repeated AS (
+        SELECT copy, group_id, producer_id, transaction_key, sum(held.new_records) AS held_records
+        FROM (
+            SELECT *, lag(struct(previous_record_offset, new_records, owner_member_id, is_new_owner))
+                OVER (PARTITION BY copy, group_id, topic, partition ORDER BY record_offset) AS held
+            FROM offset_commit
+        ) AS own LEFT SEMI JOIN {GROUP_CHANGES} AS change ON change.copy = own.copy AND change.group_id = own.group_id
+            AND base_offset BETWEEN held.previous_record_offset AND previous_record_offset
+        WHERE held.owner_member_id = owner_member_id AND NOT held.is_new_owner
+        GROUP BY ALL
+    )
+    SELECT copy, group_id, count(*) AS surplus_count, sum(surplus) AS surplus, max(record_offset) AS record_offset
+    FROM repeated JOIN step USING (copy, group_id, producer_id, transaction_key)
+    WHERE surplus > 0 AND surplus = held_records GROUP BY copy, group_id""",
+    needs=("groups", "transaction_ledger"),
+    inputs=GROUPS,
+    spans_nights=True,
+)
+
+
 def find_stale_owners(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
     """Yields one finding for each time that an instance committed after losing a partition."""
     groups = index_profiles(
@@ -120,6 +164,40 @@ def find_stale_owners(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
             profile = profiles[visit.copy, visit.group_id]
             if _has_repeated_output(visit, visits, profile) or _rules_out_pool(visit):
                 yield _describe(visit, profile)
+    groups = index_profiles(
+        profile
+        for profile in profiles.values()
+        if profile.is_one_to_one and profile.surplus_count and not profile.largest_shortfall
+    )
+    for rereads in facts.select(_REREADS, groups=groups):
+        profile = profiles[rereads[:2]]
+        explained = rereads.surplus_count + sum(
+            visit.surplus_count for visit in by_group[profile.key]
+        )
+        # A timer can write a single record at that place by chance.
+        if explained == profile.surplus_count and rereads.surplus > 1:
+            yield _describe_rereads(rereads, profile)
+
+
+def _describe_rereads(rereads: _Rereads, profile: Profile) -> Finding:
+    records = format_count(rereads.surplus, "record")
+    return profile.describe(
+        rereads.surplus,
+        label="stale_owner",
+        title=f"Group {profile.group_id} seems to have processed {records} twice at a rebalance",
+        explanation=f"Just after a rebalance, a member of group {profile.group_id} committed {records}, and then wrote "
+        "exactly that many more than its input explains. That happens if it gives up a partition while it is "
+        "processing records, gets the partition back, and reads them again.",
+        advice=Advice(
+            Step(
+                "Before a partition is revoked, commit or abort the open transaction, and drop the records that still "
+                "wait. Use a rebalance listener for that."
+            ),
+            _ADVICE,
+        ),
+        refuted_by="an application that writes records of its own after a rebalance",
+        places=[profile.cite(rereads.record_offset, "commit with the repeated output")],
+    )
 
 
 def _has_repeated_output(visit: _Visit, visits: Sequence[_Visit], profile: Profile) -> bool:

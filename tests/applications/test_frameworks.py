@@ -1,0 +1,145 @@
+"""Applications on real frameworks, each with a true declaration: no false proof, and advice that fits the client."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from pipeline import audit
+from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.questions import answer
+from pipeline.coverage.doubts import read_doubts
+from pipeline.detect.services.count_proofs import Behaviour
+from pipeline.detect.slow_transaction import FIND_STOP
+from pipeline.settings.config import Config
+from tests import harness
+from tests.applications.service_findings import judge
+from tests.texts import find_numbers
+
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
+
+FOLDER = Path(__file__).parent / "frameworks"
+TRUTH = json.loads((FOLDER / "truth.json").read_text())
+APPLICATIONS = {entry["group"]: entry for entry in TRUTH["applications"] + TRUTH["notRequired"]}
+FILTERS = ("tolls", "screening", "metering")
+
+
+@pytest.fixture(scope="module")
+def root(tmp_path_factory):
+    return tmp_path_factory.mktemp("frameworks")
+
+
+@pytest.fixture(scope="module")
+def result(spark, root):
+    shutil.unpack_archive(FOLDER / "logs.tar.xz", root, filter="data")
+    declarations = [
+        {
+            "group": group,
+            "outputs": list(outputs),
+            "outputs_per_input": {"max": 1} if group in FILTERS else 1,
+        }
+        for group, entry in APPLICATIONS.items()
+        if (outputs := entry["measured"]["outputs"])
+    ]
+    config = Config(
+        inputs=(str(root / "logs"),), output=str(root / "out"), applications=declarations
+    )
+    return audit.run(spark, config)
+
+
+@pytest.fixture(scope="module")
+def show(result, root):
+    copies = open_copies(str(root / "out"), result.summary, result.findings)
+    return lambda name: {fact.label: fact.text for fact in answer(copies, name)[0].facts}
+
+
+def get_finding(result, group, label):
+    return next(row for row in result.findings if (row.group_id, row.label) == (group, label))
+
+
+def test_each_proof_equals_what_was_measured(result):
+    proofs = {
+        (row.group_id, row.label): row.record_count
+        for row in result.findings
+        if row.group_id
+        and row.certainty == "proven"
+        and row.severity != "info"
+        and row.label != "regressed"
+    }
+    measured = {
+        (group, label): count
+        for group, entry in APPLICATIONS.items()
+        if group
+        not in (
+            "labels",
+            "vouchers",
+            "loyalty",
+        )  # No transaction links their input to their output.
+        for label, count in (
+            ("missing_output", entry["measured"]["lost"]),
+            ("extra_output", entry["measured"]["doubled"] + entry["measured"]["fromAbortedInput"]),
+        )
+        if count
+    }
+    assert proofs == measured
+
+
+def test_plain_output_is_named_and_does_not_pass(result):
+    (doubt,) = (doubt for doubt in read_doubts(result.summary) if doubt.group_id == "labels")
+    assert "labels-out" in doubt.message
+    assert "100" in find_numbers(doubt.message)
+
+
+@pytest.mark.parametrize("group", ["sensors", "profiles", "scoring", "balances"])
+def test_a_correct_application_is_counted(result, group):
+    assert get_finding(result, group, "counted")
+    assert group not in {doubt.group_id for doubt in read_doubts(result.summary)}
+
+
+def test_offsets_of_a_former_input_can_be_deleted(result, show):
+    (command,) = get_finding(result, "profiles", "former_input").advice.commands
+    assert "--delete-offsets --topic profiles-side --group profiles" in command
+    assert "CLEAR" in show("profiles")
+
+
+def test_the_form_of_an_id_does_not_name_the_framework(result, show):
+    for group in ("thumbnails", "checkout", "invoicing"):
+        text = " ".join(show(group).values())
+        assert "Streams" not in text
+        assert "Flink" not in text
+    assert "Kafka Streams" in show("screening")["Timeouts"]
+    assert get_finding(result, "thumbnails", "stale_owner").record_count == 2
+
+
+def test_an_id_belongs_to_the_group_whose_offsets_it_commits(result, show):
+    assert "30" in find_numbers(show("dunning")["In all"])
+    assert "dunning-tx0-0" in show("dunning")["Ids"]
+    assert "sensors" in show("sensors")["Timeouts"]
+    (timeout,) = (
+        row for row in result.findings if (row.label, row.application) == ("timed_out", "sensors")
+    )
+    assert timeout.transactional_id.startswith("e3d682ea")
+
+
+def test_advice_fits_the_client(result):
+    assert "KafkaJS" in str(get_finding(result, "exports", "stale_owner").advice)
+    assert "KafkaTransactionManager" in str(
+        get_finding(result, "vouchers", "outside_transaction").advice
+    )
+    assert "enable.auto.commit=false" in str(get_finding(result, "bookings", "mixed").advice)
+    for group in ("invoicing", "checkout", "screening", "sensors"):
+        (advice,) = {
+            str(row.advice)
+            for row in result.findings
+            if row.label == "timed_out" and group in row.title
+        }
+        assert FIND_STOP.instruction in advice
+        assert "transaction.timeout.ms" not in advice
+
+
+def test_output_of_a_parallel_consumer_may_be_ahead_of_its_offset(tmp_path):
+    shutil.unpack_archive(FOLDER / "parallel-consumer.tar.xz", tmp_path, filter="data")
+    declaration = {"group": "grading", "outputs": "grading-out", "outputs_per_input": 1}
+    judged = judge(harness.read(tmp_path / "logs"), [declaration])
+    assert (judged.list_alarms(), judged.obstacles) == ([], {Behaviour.OUTPUT_AHEAD})
