@@ -6,7 +6,8 @@ as an unfinished run the next time.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import warnings
+from collections.abc import Callable, Collection
 
 from pipeline.model.errors import OutputConflict
 from pipeline.run import handover
@@ -39,7 +40,9 @@ def withdraw_expiring_runs(output: str, run_id: str, keep_runs: int) -> set[str]
     return expiring
 
 
-def expire_runs(output: str, keep_runs: int) -> set[str]:
+def expire_runs(
+    output: str, keep_runs: int, warn: Callable[[str], None] = warnings.warn
+) -> set[str]:
     """Keeps the newest completed runs, and returns the runs that were removed. The caller holds the lock."""
     completed = [row["run_id"] for row in stored.read_completed_runs(output)]
     runs_by_table = _list_runs_by_table(output)
@@ -59,7 +62,8 @@ def expire_runs(output: str, keep_runs: int) -> set[str]:
             store.remove_folder(store.join(output, "runs", entry.name))
     for folder in runs_by_table:
         commits.remove_runs(folder, expired)
-        commits.vacuum(folder)
+        if warning := commits.vacuum(folder):
+            warn(warning)
     return expired
 
 

@@ -41,7 +41,7 @@ def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
     write_result(result, run.output, sequence=other_runs[-1]["sequence"] + 1 if other_runs else 1)
     update_latest(run.output, run.run_id)
     unfinished.clear(run.output)
-    if "latest" in expiry.expire_runs(run.output, keep_runs):
+    if "latest" in expiry.expire_runs(run.output, keep_runs, result.warnings.append):
         update_latest(run.output, run.run_id)  # A run of that name shared the folder.
     if (cache := open_segment_cache(run.config, step.history)) is not None:
         cache.forget()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, cast
 
@@ -70,6 +70,8 @@ class AuditResult:
     summary: Summary
     findings: list[Finding]
     output_dir: str
+    warnings: list[str] = field(default_factory=list, kw_only=True)
+    """What went wrong in the maintenance of the output, after the summary was written."""
 
     @property
     def examples(self) -> list[dict[str, Any]]:

@@ -18,13 +18,14 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 import pyarrow as pa
-from deltalake import DeltaTable, Field, Schema
+from deltalake import DeltaTable, Field, PostCommitHookProperties, Schema
 from deltalake.exceptions import CommitFailedError, DeltaError
 from deltalake.transaction import AddAction, create_table_with_add_actions
 
 from pipeline.model.earlier_formats import INDEXED_COLUMNS, lacks_statistics
 from pipeline.model.errors import OutputConflict
-from pipeline.storage import delta_environment, store
+from pipeline.model.text import sanitise
+from pipeline.storage import delta_environment, retention, store
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import KIND, RUN, File, with_run
 from schemas.table import Table
@@ -32,6 +33,7 @@ from schemas.table import Table
 LOG = "_delta_log"
 _ALL_STATISTICS = {INDEXED_COLUMNS: "-1"}
 _PROPERTIES = {**_ALL_STATISTICS, "delta.checkpointInterval": "10"}
+_NO_CLEANUP = PostCommitHookProperties(create_checkpoint=False, cleanup_expired_logs=False)
 _LISTED = ("path", "partition", "num_records")
 _MISREAD_IN_PATHS = re.compile(r"%[0-9A-Fa-f]{2}|[\\\x00-\x1f\x7f]")
 
@@ -232,7 +234,10 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
                 _check_layout(delta, folder)
                 grown = _grow_schema(delta.schema(), schema, folder)
                 if lacks_statistics(delta.metadata().configuration):
-                    delta.alter.set_table_properties(_ALL_STATISTICS)
+                    cleanup = _secure_retention(delta)
+                    delta.alter.set_table_properties(
+                        _ALL_STATISTICS, post_commithook_properties=cleanup
+                    )
                 _overwrite(delta, grown, [run_id], actions)
         else:
             with reach_table(folder) as address:
@@ -273,13 +278,31 @@ def _begin_change(folder: str) -> None:
         _listings.pop(folder, None)
 
 
+def _secure_retention(delta: DeltaTable) -> PostCommitHookProperties | None:
+    """Makes `deltalake` understand the table's retention, and returns what may follow the next commit.
+
+    If a duration is not known, a commit must neither write a checkpoint nor remove old versions.
+    """
+    properties = delta.metadata().configuration
+    if retention.list_unreadable(properties):
+        return _NO_CLEANUP
+    if changes := retention.list_respelt(properties):
+        delta.alter.set_table_properties(changes, post_commithook_properties=_NO_CLEANUP)
+    return None
+
+
 def _overwrite(
     delta: DeltaTable, schema: Schema, runs: Sequence[str], actions: list[AddAction]
 ) -> None:
-    partition_by = delta.metadata().partition_columns
+    partition_by, cleanup = delta.metadata().partition_columns, _secure_retention(delta)
     try:
         delta.create_write_transaction(
-            [*actions], "overwrite", schema, partition_by, [(RUN, "in", list(runs))]
+            [*actions],
+            "overwrite",
+            schema,
+            partition_by,
+            [(RUN, "in", list(runs))],
+            post_commithook_properties=cleanup,
         )
     except CommitFailedError:
         # A commit whose answer was lost is sent again and conflicts with itself.
@@ -307,16 +330,27 @@ def _grow_schema(stored: Schema, declared: Schema, folder: str) -> Schema:
     return Schema([*kept, *(new for new in declared.fields if new.name not in types)])
 
 
-def vacuum(folder: str) -> None:
-    """Removes the files that no version within the table's retention (seven days by default) needs."""
+def vacuum(folder: str) -> str | None:
+    """Removes the files that no version within the table's retention (seven days by default) needs.
+
+    If the retention cannot be read, it removes nothing and returns a warning.
+    """
     store.check_guards()
     with open_table(folder, will_commit=True) as delta:
+        if unreadable := retention.list_unreadable(delta.metadata().configuration):
+            values = " and ".join(f"{name} = {text!r}" for name, text in unreadable.items())
+            return sanitise(
+                f"no old file of the table {folder} was deleted, because the audit cannot read its "
+                f"property {values}. Set a value such as 'interval 90 days'."
+            )
+        _secure_retention(delta)
         # A full vacuum also removes what killed tasks left. It is not trusted with files of deletion vectors.
         delta.vacuum(dry_run=False, full=not _has_deletion_vectors(delta))
     if not store.is_remote(folder):
         for path, _, _ in os.walk(folder, topdown=False):
             if not os.listdir(path):
                 os.rmdir(path)
+    return None
 
 
 def call_hook(moment: str, table: Table) -> None:
