@@ -9,7 +9,9 @@ from __future__ import annotations
 import gc
 import json
 import os
+import sys
 import uuid
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
@@ -40,7 +42,8 @@ FILE_ROWS = 1 << 22
 _CHECKED_ROWS = 256
 """`is_readable` holds so many rows at once. One row of a saved state can be large."""
 _MAX_BOUND_LENGTH = 256
-"""Longer texts stay out of the statistics, which every reader of the table loads."""
+"""Longer texts are shortened in the statistics, which every reader of the table loads."""
+_LAST_CHARACTER = chr(sys.maxunicode)
 RUN = "run_id"
 KIND = "kind"
 WRITTEN = "path string, kind string, size_bytes bigint, statistics string"
@@ -178,15 +181,21 @@ def _open_part(table: Table, kind: str, folder: str, partition: str) -> _Part:
         partition = os.path.join(partition, f"{KIND}={kind}")
     names = dict(table.parts).get(kind, table.names)
     columns = tuple(column for column in table.columns if column.name in set(names) - {RUN})
-    return _Part(table._replace(columns=columns), folder, partition, kind)
+    return _Part(
+        table._replace(columns=columns), folder, partition, kind, table.add_code_names().names
+    )
 
 
 class _Part:
-    """The files of one kind that one task writes."""
+    """The files of one kind that one task writes. `all_names` are the columns of all kinds of their table."""
 
-    def __init__(self, table: Table, folder: str, below: str, kind: str) -> None:
+    def __init__(
+        self, table: Table, folder: str, below: str, kind: str, all_names: Iterable[str] = ()
+    ) -> None:
         self.names = list(table.names)
         self.schema = build_arrow_schema(table.add_code_names())
+        self.absent_names = sorted(set(all_names) - {RUN, KIND, *self.schema.names})
+        self.null_counts: Counter[str] = Counter()
         self.footers: list[pq.FileMetaData] = []
         self.system, self.folder = store.locate(folder)
         self.below, self.kind = below, kind
@@ -226,6 +235,7 @@ class _Part:
             )
         rows = derive_columns(pa.Table.from_batches(self.pending), self.kind, self.schema)
         self.file.write_table(rows, row_group_size=self.pending_rows)
+        self.null_counts.update({name: rows[name].null_count for name in rows.column_names})
         self.rows += self.pending_rows
         self.pending, self.pending_rows = [], 0
         if self.rows >= FILE_ROWS:
@@ -236,33 +246,48 @@ class _Part:
             return
         self.file.close()
         size = self.system.get_file_info(os.path.join(self.folder, self.path)).size
-        self.done.append(File(self.path, self.kind, size, _format_statistics(self.footers.pop())))
-        self.file, self.rows = None, 0
+        null_counts = {**self.null_counts, **dict.fromkeys(self.absent_names, self.rows)}
+        statistics = _format_statistics(self.footers.pop(), null_counts)
+        self.done.append(File(self.path, self.kind, size, statistics))
+        self.file, self.rows, self.null_counts = None, 0, Counter()
 
 
-def _format_statistics(footer: pq.FileMetaData) -> str:
-    """Returns the bounds by which Delta's readers skip a file. A column without bounds is never skipped by."""
-    lowest, highest, nulls = {}, {}, {}
+def _format_statistics(footer: pq.FileMetaData, null_counts: Mapping[str, int]) -> str:
+    """Returns the numbers by which Delta's readers skip a file.
+
+    Delta allows leaving out a column, but the engine `pyarrow` of `deltalake` then skips files that match a filter.
+    """
+    lowest, highest = {}, {}
     groups = [footer.row_group(number) for number in range(footer.num_row_groups)]
     for index in range(footer.num_columns):
-        name = footer.schema.column(index).path
-        chunks = [group.column(index).statistics for group in groups]
-        if "." in name or not all(chunks):
+        column = footer.schema.column(index)
+        name, is_text = column.path, column.logical_type.type == "STRING"
+        is_binary = column.physical_type == "BYTE_ARRAY" and not is_text
+        if "." in name or is_binary or null_counts[name] == footer.num_rows:
             continue
-        nulls[name] = sum(chunk.null_count for chunk in chunks)
-        filled = [chunk for chunk in chunks if chunk.num_values]
-        if filled and all(chunk.has_min_max for chunk in filled):
+        chunks = (group.column(index).statistics for group in groups)
+        filled = [chunk for chunk in chunks if chunk is None or chunk.num_values]
+        if all(chunk and chunk.has_min_max for chunk in filled):
             bounds = min(chunk.min for chunk in filled), max(chunk.max for chunk in filled)
-            if all(len(str(bound)) <= _MAX_BOUND_LENGTH for bound in bounds):
-                lowest[name], highest[name] = bounds
+            lowest[name], highest[name] = _shorten_bounds(*bounds) if is_text else bounds
+        elif is_text:  # Parquet stores no bound above 4 KiB.
+            lowest[name], highest[name] = "", _LAST_CHARACTER * 8
     return json.dumps(
         {
             "numRecords": footer.num_rows,
             "minValues": lowest,
             "maxValues": highest,
-            "nullCount": nulls,
-        }
+            "nullCount": null_counts,
+        },
+        ensure_ascii=False,  # `deltalake` misreads the escaped form of the last character.
     )
+
+
+def _shorten_bounds(lowest: str, highest: str) -> tuple[str, str]:
+    """Returns short texts that enclose these. The upper one ends where a character can be raised."""
+    if rest := highest[_MAX_BOUND_LENGTH:].lstrip(_LAST_CHARACTER):
+        highest = highest.removesuffix(rest) + _LAST_CHARACTER
+    return lowest[:_MAX_BOUND_LENGTH], highest
 
 
 @cache
