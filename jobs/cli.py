@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from jobs import doctor, set_up
+from jobs import attempts, doctor, set_up
 from jobs import run as job
 from jobs.help_texts import COMMANDS, PROGRAM_HELP, SPARK_NOTE
 from jobs.messages import print_message
@@ -32,7 +32,6 @@ from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.version import VERSION
 
 SPARK = "--spark"
-_AUDIT_JOBS = ("audit", "ingest", "replay", "detect")
 _OUTPUT = click.option(
     "--output",
     default="./audit-output",
@@ -61,10 +60,14 @@ class Job(click.Command):
         COMMANDS[self.name or ""].write_examples_and_codes(formatter)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        rest = super().parse_args(ctx, args)
-        for param in self.get_params(ctx):
-            value = ctx.params.get(param.name or "")
-            refuse_empty(ctx, param, value if isinstance(value, tuple) else (value,))
+        try:
+            rest = super().parse_args(ctx, list(args))
+            for param in self.get_params(ctx):
+                value = ctx.params.get(param.name or "")
+                refuse_empty(ctx, param, value if isinstance(value, tuple) else (value,))
+        except click.UsageError:
+            attempts.note_refused_arguments(self.name or "", args)
+            raise
         return rest
 
 
@@ -140,7 +143,7 @@ def _add_job(name: str, options: Options) -> None:
     ) -> int:
         overrides = _name_settings(values)
         spark = click.get_current_context().obj
-        if name in _AUDIT_JOBS:
+        if name in attempts.STEPS:
             config = job.load_config(overrides | {"stage": name}, conf)
             given_options = None if conf else overrides
             return job.run(config, style, wait, spark, given_options, with_details=with_details)
@@ -152,7 +155,7 @@ def _add_job(name: str, options: Options) -> None:
     cli.command(name)(command)
 
 
-for _name in _AUDIT_JOBS:
+for _name in attempts.STEPS:
     _add_job(_name, READING + CONNECTION + FETCHING + COPY + SELECTION + POLICY)
 _add_job("gate", SELECTION + POLICY)
 _add_job("report", SELECTION)

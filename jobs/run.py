@@ -18,7 +18,7 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from jobs import lock, self_check, set_up
+from jobs import attempts, lock, self_check, set_up
 from jobs.levels import Level
 from jobs.progress import StageCallback, show_progress
 from pipeline.model.errors import AuditError, UsageError
@@ -52,7 +52,11 @@ def load_config(overrides: dict[str, Any], conf: str | None, *, are_options: boo
 
     overrides.setdefault("now_ms", time.time_ns() // 1_000_000)
     path = os.path.expanduser(conf) if conf else str(DEFAULTS)
-    config = load(path, overrides, list(pages.PAGES), are_options=are_options)
+    try:
+        config = load(path, overrides, list(pages.PAGES), are_options=are_options)
+    except AuditError:
+        attempts.note_refused_settings(overrides, conf)
+        raise
     for entry in config.suppressions:
         if mistake := pages.describe_unknown_class(entry.code, entry.scope.class_):
             print(
@@ -142,6 +146,19 @@ def execute(
     running: SparkSession | None = None,
 ) -> AuditResult:
     """Checks the settings and audits under the output's lock, in the session `running` if there is one."""
+    with attempts.note_attempt(config), ExitStack() as stack:
+        _check_settings(config, spark)
+        if running is None and not _has_spark():
+            java.find()
+        if is_sample:
+            config = self_check.configure(config)
+        stack.enter_context(lock.hold(config.output, wait_s))
+        if config.cluster.bootstrap_server and config.cluster.copy_folder:
+            stack.enter_context(lock.hold(config.cluster.copy_folder, wait_s))
+        return _audit(config, running or spark)
+
+
+def _check_settings(config: Config, spark: Sequence[str]) -> None:
     # They import Arrow, which --help should not wait for.
     from pipeline.inputs import input_check, state_dirs
 
@@ -154,14 +171,6 @@ def execute(
     _check_output(config)
     _check_copy_time(config)
     _check_cluster(config)
-    if running is None and not _has_spark():
-        java.find()
-    if is_sample:
-        config = self_check.configure(config)
-    with lock.hold(config.output, wait_s), ExitStack() as stack:
-        if config.cluster.bootstrap_server and config.cluster.copy_folder:
-            stack.enter_context(lock.hold(config.cluster.copy_folder, wait_s))
-        return _audit(config, running or spark)
 
 
 def revisit(
@@ -320,6 +329,8 @@ def _audit(
             result = _with_spark(
                 config, spark, earlier, log=log, begin_stage=begin_stage, interrupted=interrupted
             )
+        for warning in result.warnings:
+            print(f"warning: {warning}", file=sys.stderr)
         if log.exists():  # A Spark that ran already keeps its own log.
             store.move_in(log, store.join(result.output_dir, LOG))
         if store.is_remote(config.output):

@@ -19,6 +19,13 @@ def mark(output: str, run_id: str | None = None) -> None:
     store.write_bytes(store.join(output, _NAME), "\n".join(lines).encode())
 
 
+def mark_attempt(output: str, run_id: str | None = None) -> None:
+    """Notes an audit that may fail before it gets the lock. A folder without results is left untouched."""
+    is_noted = run_id in list_runs(output) if run_id else is_marked(output)
+    if not is_noted and store.exists(store.join(output, "gold", "run")):
+        mark(output, run_id)
+
+
 def list_runs(output: str) -> list[str]:
     """Returns the runs that began after the newest completed one. A completed run may have been begun again."""
     return store.read_text(store.join(output, _NAME)).splitlines()[1:] if is_marked(output) else []

@@ -3,6 +3,7 @@
 import pytest
 from deltalake import DeltaTable
 
+from pipeline.model.errors import AuditError
 from pipeline.model.summary import count_findings
 from pipeline.report.run_text import describe_verdict
 from pipeline.storage import unfinished
@@ -78,3 +79,42 @@ def test_broken_tables_are_no_finding_about_kafka(output, findings):
     assert (summary["verdict"], summary["exit_code"]) == ("unknown", 4)
     assert output.text.startswith(f"UNKNOWN: {describe_verdict(summary)}")
     assert "bronze.row_counts" in output.text
+
+
+def test_an_audit_that_cannot_reach_the_cluster_keeps_the_old_run_from_passing(output, monkeypatch):
+    def refuse(config):
+        assert unfinished.is_marked(config.output)  # The build's timeout may kill it here.
+        raise AuditError("no broker answers")
+
+    monkeypatch.setattr("pipeline.cluster.fetch_input.check_cluster", refuse)
+    output.write()
+    assert output.run("audit", "--bootstrap-server", "127.0.0.1:1") == 4
+    assert output.run("gate") == 3
+    assert output.read("summary.json")["has_unfinished_audit"]
+    assert output.run("show", "orders-0") == 0
+    assert output.stdout.startswith("Note")
+    assert output.run("gate", "--run-id", RUN_ID) == 0
+
+
+@pytest.mark.parametrize(
+    ("arguments", "conf", "is_noted"),
+    [
+        (["audit", "--input", "missing"], None, True),
+        (["ingest", "--input", "missing"], None, True),
+        (["audit", "--bootstrap-server", ""], None, True),
+        (["audit", "--input"], None, True),
+        (["audit", "--input", "missing", "--unknown"], None, True),
+        (["audit", "--input", "missing"], "gate: {severity: fatal}", True),
+        (["audit"], "inputs: [", True),
+        (["audit", "--unknown"], None, False),
+        (["detect"], "gate: {severity: fatal}", False),
+        (["gate", "--input", "missing"], None, False),
+        (["gate"], "gate: {severity: fatal}", False),
+    ],
+)
+def test_a_refused_audit_is_noted_in_an_output_with_results(output, arguments, conf, is_noted):
+    assert output.run(*arguments, conf=conf) == 2
+    assert not unfinished.is_marked(str(output.root))
+    (output.root / "gold/run").mkdir(parents=True)
+    assert output.run(*arguments, "--run-id", "build", conf=conf) == 2
+    assert unfinished.list_runs(str(output.root)) == ["build"] * is_noted
