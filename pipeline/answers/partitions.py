@@ -26,6 +26,7 @@ from pipeline.detect import get_detector, hanging_transaction
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_count
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
+from pipeline.silver.facts import group_rows
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
 
@@ -210,7 +211,19 @@ def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
         for name, replica in free.items()
         if _find_stable_offset(copy, replica) < replica["log_end_offset"]
     ]
-    return lines[:MAX_NAMED]
+    return _shorten_each_kind(lines)
+
+
+def _shorten_each_kind(facts: Sequence[Fact]) -> list[Fact]:
+    """Many facts of one kind must not push out the only one of another."""
+    shortened = []
+    for (label, _), same in group_rows(facts, lambda fact: (fact.label, fact.kind)).items():
+        shortened += same[:MAX_NAMED]
+        if rest := same[MAX_NAMED:]:
+            shortened.append(
+                Fact(label, f"... and {len(rest):,} more. Ask for each partition by name.")
+            )
+    return shortened
 
 
 def describe_blockers(copy: CopyTables, blockers: Sequence[Row]) -> str:
@@ -337,11 +350,16 @@ def _describe_state(
     lines += describe_pending(
         copy, [row for row in copy.pending_commits if (row["topic"], row["partition"]) in keys]
     )
-    unread = [*absent, *(name_partition(row) for row in replicas if is_partly_read(copy, row))]
-    if unread and not blockers:
+    free = [row for row in replicas if (row["topic"], row["partition"]) not in copy.blockers]
+    if unread := [*absent, *(name_partition(row) for row in free if is_partly_read(copy, row))]:
+        lead = (
+            "A transaction may also be open"
+            if blockers
+            else f"No transaction is open in the parts of {name} that were read. But one may be open"
+        )
         text = (
-            f"No transaction is open in the parts of {name} that were read. But one may be open in "
-            f"{join_some(unread)}, because the audit did not get a complete replica that is known to be in sync."
+            f"{lead} in {join_some(unread)}, because the audit did not get a complete replica that is known to "
+            "be in sync."
         )
         lines.append(Fact("UNKNOWN", text, "partly_read"))
     lines += list_objections(copy, replicas)

@@ -5,6 +5,7 @@ An expectation that crashes, gives no result or has nothing to look at is unknow
 
 from __future__ import annotations
 
+from itertools import zip_longest
 from typing import Any
 
 from pipeline.gate.library import gx
@@ -24,7 +25,13 @@ from pipeline.gate.profile import Profile, build_profile
 from pipeline.gate.result import EVIDENCE_SHOWN, Checked, Outcome, Validation
 from pipeline.gate.suites import Expected, build_suites
 from pipeline.model.text import sanitise
-from pipeline.records.suite import Example, NumberExpectation, build_suite, describe_promise
+from pipeline.records.suite import (
+    Example,
+    NumberExpectation,
+    build_suite,
+    describe_open_parts,
+    describe_promise,
+)
 from pipeline.settings.record_rules import Count, RecordRule
 from pipeline.settings.sections import Gate
 
@@ -116,7 +123,7 @@ def _recall(expected: Expected, run: Judged) -> Checked:
 
 
 def _check_records(source: BatchDefinition[Any], rule: RecordRule, run: Judged) -> Checked:
-    """Judges one rule of `gate.records`; the first line of its evidence is the answer in one sentence."""
+    """Judges one rule of `gate.records`; the first line of its evidence is the whole answer, which all reports show."""
 
     def answer(outcome: Outcome, offences: int, *lines: str | Example) -> Checked:
         texts = (line.text if isinstance(line, Example) else line for line in lines)
@@ -136,14 +143,27 @@ def _check_records(source: BatchDefinition[Any], rule: RecordRule, run: Judged) 
         broken = [bound for bound in suite.bounds if not _is_within(source, bound)]
     except Exception as error:
         return answer("unknown", 1, describe_crash(error))
-    if proven := [bound for bound in broken if not bound.doubts]:
+    proven = [bound for bound in broken if not bound.doubts]
+    doubted = [bound for bound in broken if bound.doubts]
+    open_parts = describe_open_parts(doubted, suite.doubts)
+    # Reports shorten the evidence, so each kind of offence gets an example before any gets a second one.
+    kinds = [bound.examples for bound in proven] + [
+        [example._replace(text=f"unconfirmed, {example.text}") for example in bound.examples]
+        for bound in doubted
+    ]
+    examples = [
+        example for row in zip_longest(*kinds, suite.examples) for example in row if example
+    ]
+    doubts = [doubt for doubt in suite.doubts if doubt not in open_parts]
+    if proven:
         offences = 1 if isinstance(rule, Count) else sum(bound.value for bound in proven)
         headline = "; ".join(bound.failure for bound in proven)
-        examples = [example for bound in proven for example in bound.examples]
-        gaps = [f"not everything was compared: {doubt}" for doubt in suite.doubts]
-        return answer("failed", offences, headline, *examples, *gaps, *suite.examples)
-    if doubts := [*suite.doubts, *(f"{bound.failure}, but {bound.doubts[0]}" for bound in broken)]:
-        return answer("unknown", 1, *doubts, *suite.examples)
+        if open_parts:
+            headline += f". Not decided: {'. Also, '.join(open_parts.values())}"
+        gaps = [f"not everything was compared: {doubt}" for doubt in doubts]
+        return answer("failed", offences, headline, *examples, *gaps)
+    if open_parts:
+        return answer("unknown", 1, ". Also, ".join(open_parts.values()), *doubts, *examples)
     return answer("passed", 0, suite.success)
 
 

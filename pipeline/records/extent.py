@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import fnmatch
-from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections import Counter, defaultdict, deque
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -15,6 +15,7 @@ from pipeline.detect.common.rows import UNUSUAL_TXNS
 from pipeline.inputs.inventory import LOG
 from pipeline.model.query import Query
 from pipeline.settings.patterns import fits, suggest
+from pipeline.settings.record_rules import Flow
 from pipeline.silver.run import Run
 from schemas.codes import INTERNAL_TOPICS
 
@@ -31,6 +32,17 @@ _NOT_COPIED = Query(
     "SELECT DISTINCT topic, partition FROM {transaction_partition} WHERE status = 'not_copied'",
     needs=("transaction_partition",),
     spans_nights=True,
+)
+
+
+class _Link(NamedTuple):
+    topics: list[str]
+
+
+_APPLICATION_TOPICS = Query(
+    _Link,
+    "SELECT collect_set(topic) AS topics FROM {group_topic} GROUP BY copy, group_id HAVING bool_or(role = 'output')",
+    needs=("group_topic",),
 )
 
 
@@ -53,13 +65,15 @@ class TopicExtent:
     Attributes:
         gaps: Why records may be missing from what is compared, each in one sentence.
         visible: For each replica to read, the offsets from its last hole to where a read_committed consumer stops.
-        is_final: The brokers were stopped cleanly, or no topic of the rules grew during the fetch. So no record was
-            still on its way.
+        is_final: The brokers were stopped cleanly, or the fetch saw no `growing_topic`. So no record was still on its
+            way.
+        growing_topic: A topic of the rules that may have grown during the fetch: this one, or one that is linked to it.
     """
 
     gaps: list[str]
     visible: dict[ReplicaFacts, VisibleOffsets] = field(default_factory=dict)
     is_final: bool = False
+    growing_topic: str | None = None
 
 
 def find_extents(run: Run) -> dict[str, TopicExtent]:
@@ -75,12 +89,40 @@ def find_extents(run: Run) -> dict[str, TopicExtent]:
         return {topic: TopicExtent([SEVERAL_COPIES]) for topic in topics}
     extents = {topic: copy.find_extent(topic) for topic in topics}
     if list_notes(run.plan):
-        is_quiet = all(
-            has_stood_still(run.plan, log) for log in run.replicas if log.topic in topics
-        )
-        for extent in extents.values():
-            extent.is_final = is_quiet
+        growing = {
+            log.topic
+            for log in run.replicas
+            if log.topic in topics and not has_stood_still(run.plan, log)
+        }
+        causes = spread_growth(growing, list(_list_links(run, topics))) if growing else {}
+        for topic, extent in extents.items():
+            extent.is_final, extent.growing_topic = topic not in causes, causes.get(topic)
     return extents
+
+
+def spread_growth(growing: Collection[str], links: list[set[str]]) -> dict[str, str]:
+    """Returns the topics that links connect with a growing topic, each with the nearest such topic.
+
+    The direction does not matter. Of two outputs that are compared with one input, one may feed the other.
+    """
+    causes = {topic: topic for topic in growing}
+    pending = deque(sorted(growing))
+    while pending:
+        topic = pending.popleft()
+        neighbours = {name for link in links if topic in link for name in link}
+        for name in sorted(neighbours - causes.keys()):
+            causes[name] = causes[topic]
+            pending.append(name)
+    return causes
+
+
+def _list_links(run: Run, topics: Collection[str]) -> Iterator[set[str]]:
+    """Yields the topics between which records move: those of one rule, and those of one application with an output."""
+    for rule in run.config.gate.records.rules:
+        if isinstance(rule, Flow):
+            sides = (*rule.sources, *rule.targets)
+            yield {topic for side in sides for topic in fnmatch.filter(topics, side.topic)}
+    yield from (set(row.topics) for row in run.select(_APPLICATION_TOPICS))
 
 
 class _Copy:

@@ -146,4 +146,9 @@ def _summarise_topic(topic: str, extent: TopicExtent, counts: Mapping[str, int])
             "oversized batch, or a file that changed during the audit"
         ]
     numbers = {name: counts.get(name, 0) for name in ("records", "tombstones", "without_key")}
-    return {**numbers, "gaps": gaps, "is_final": extent.is_final}
+    return {
+        **numbers,
+        "gaps": gaps,
+        "is_final": extent.is_final,
+        "growing_topic": extent.growing_topic,
+    }

@@ -112,6 +112,17 @@ def build_suite(rule: RecordRule, measured: Measured) -> RecordSuite:
     return RecordSuite([], [NOT_MEASURED])
 
 
+def describe_open_parts(
+    doubted: Sequence[NumberExpectation], doubts: Sequence[str]
+) -> dict[str, str]:
+    """Says what a rule could not decide, by its reason: the first doubt of its suite, and every doubted number."""
+    parts = {doubt: doubt for doubt in doubts[:1]}
+    for reason in dict.fromkeys(bound.doubts[0] for bound in doubted):
+        failures = " and ".join(bound.failure for bound in doubted if bound.doubts[0] == reason)
+        parts[reason] = f"{failures}, but {reason}"
+    return parts
+
+
 def find_dropped_rules(rules: RecordRules, measured: Measured) -> list[str]:
     """Describes the rules that the audit had, but the present settings lack."""
     names = {rule.name for rule in rules.rules}
@@ -327,6 +338,11 @@ class _Compared:
 def _doubt_finality(topic: Measured) -> list[str]:
     if topic["is_final"]:
         return []
+    if name := topic.get("growing_topic"):
+        return [
+            f"records may still have been on their way, because {name} may have grown during the fetch. "
+            "Let the application finish before you fetch"
+        ]
     return [
         "records may still have been on their way. Let the application finish before you fetch, or "
         "stop all brokers cleanly and at the same time before you copy their disks"

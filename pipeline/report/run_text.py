@@ -202,8 +202,13 @@ def select_rules(summary: PartialSummary, *outcomes: str) -> list[Check]:
 def list_rule_lines(summary: Summary) -> list[Line]:
     """Returns failed rules with their first place, then undecided ones. A run that passed lists its passed rules."""
     outcomes = ("passed",) if summary["verdict"] == "passed" else ("failed", "unknown")
+    return [line for outcome in outcomes for line in _list_first_rules(summary, outcome)]
+
+
+def _list_first_rules(summary: Summary, outcome: str) -> list[Line]:
+    """Each outcome is shortened by itself, so that failed rules do not hide the undecided ones."""
     answers: dict[tuple[str, ...], str] = {}
-    for check in select_rules(summary, *outcomes):
+    for check in select_rules(summary, outcome):
         is_suite, texts = check["name"].startswith("suites."), tuple(check["evidence"][:2])
         if check["outcome"] == "unknown":
             texts = (f"{check['name']} could not be checked: {texts[0]}",)

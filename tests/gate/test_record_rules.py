@@ -4,6 +4,7 @@ import pytest
 
 from pipeline.gate import checkpoint
 from pipeline.model.errors import ConfigError
+from pipeline.records.extent import spread_growth
 from pipeline.settings.config import load
 from pipeline.settings.sections import Gate
 from pipeline.settings.values import EMPTY
@@ -92,3 +93,43 @@ def test_a_run_that_compared_only_sets_of_keys_hides_no_loss(output, written, ex
     assert ('class="fine"' in page.partition('id="coverage"')[2].partition("</section>")[0]) == (
         exit_code == 0
     )
+
+
+def make_offence(topic, count):
+    place = {"topic": topic, "partition": 0, "producer_id": -1, "marker_offset": None}
+    examples = [{"other": None, "place": place | {"offset": offset}} for offset in range(count)]
+    causes = dict.fromkeys(("repeated_in_source", "after_restart", "by_other_producer"), 0)
+    return {"keys": count, "records": count, "examples": examples, **causes}
+
+
+@pytest.mark.parametrize(
+    ("repeated", "gaps", "exit_code"),
+    [(13, [], 1), (13, ["in-7 is cut"], 1), (0, ["in-7 is cut"], 3)],
+)
+def test_every_report_states_what_a_rule_could_not_decide(output, repeated, gaps, exit_code):
+    moving = {"records": 50, "tombstones": 0, "without_key": 0, "gaps": [], "is_final": False}
+    name = "records.same_keys.in:out"
+    offences = {"repeated": make_offence("out", repeated), "missing": make_offence("in", 17)}
+    topics = {"in": moving | {"gaps": gaps}, "out": moving}
+    output.write(records={"topics": topics, "comparisons": {name: offences}, "patterns": {}})
+    assert output.run("gate", conf="gate: {records: {same_keys: {from: in, to: out}}}") == exit_code
+    texts = [output.text, *map(output.read, ("summary.md", "junit.xml", "report.html"))]
+    assert output.run("show") == 0
+    assert "in-0@0" in output.text
+    for text in (*texts, output.text):
+        assert all(part in text for part in ("17 keys", *gaps))
+        assert ("13 keys" in text) is bool(repeated)
+
+
+def test_a_growing_topic_casts_doubt_only_on_linked_topics():
+    links = [{"middle", "out"}, {"in", "middle"}, {"idle.in", "idle.out"}]
+    assert spread_growth({"in"}, links) == {"in": "in", "middle": "in", "out": "in"}
+
+
+def test_many_failed_rules_do_not_hide_an_undecided_one(output):
+    topics = {name: {"records": 1, "gaps": [], "is_final": name != "z"} for name in "abcdz"}
+    output.write(records={"topics": topics})
+    assert (
+        output.run("gate", conf=f"gate: {{records: {{counts: {dict.fromkeys(topics, 2)}}}}}") == 1
+    )
+    assert "z: 1 " in output.text

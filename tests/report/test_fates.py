@@ -287,3 +287,14 @@ def test_a_fetched_log_with_gaps_is_complete_unless_it_has_lost_a_file(
     rows["partition_history"][0]["marker_offset"] = 5
     copies = open_copies(stored_output.write(tmp_path, rows, run), run, [])
     assert ask(copies, question).facts[0].label == label
+
+
+def test_one_state_of_a_topic_hides_no_other(tmp_path: Path) -> None:
+    rows = stored_output.tables()
+    rows["partition_history"][0].update(OPEN)
+    other = {"replica_id": 9, "partition": 1, "is_damaged": True, "high_watermark": 1}
+    rows["replica"].append(rows["replica"][0] | other)
+    doubt = {"kind": "damage", "partitions": {"orders": [1]}}
+    run = summary() | {"doubts": [doubt | {"message": str(number)} for number in range(20)]}
+    result = ask(open_copies(stored_output.write(tmp_path, rows, run), run, []), "orders")
+    assert {"open_transaction", "partly_read", "doubt", "not_replicated"} <= set(list_codes(result))
