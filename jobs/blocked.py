@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pipeline.model.escaping import quote_words
-
 from pipeline.answers.blocked import Blocked
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
@@ -17,6 +15,7 @@ from pipeline.cluster.visit import visit_cluster
 from pipeline.coverage.log_coverage import Tolerances
 from pipeline.ingest.redaction import redact_visit
 from pipeline.model.errors import UsageError
+from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.replay.markers.outcome import Records
 from pipeline.replay.markers.visit_judgement import judge_visited

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import json
 
-from pipeline.model.escaping import quote_words
-
 from jobs import lock
 from jobs.progress import show_progress
 from pipeline.cluster.fetch import FetchProgress, FetchResult, fetch_cluster
 from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.coverage.fetched_copies import describe_fetch, list_failures, list_limits
 from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import format_count, format_size, sanitise
 from pipeline.settings.config import Config

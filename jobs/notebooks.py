@@ -8,9 +8,8 @@ import sys
 from importlib.util import find_spec
 from pathlib import Path
 
-from pipeline.model.escaping import quote_words
-
 from pipeline.model.errors import UsageError
+from pipeline.model.escaping import quote_words
 from pipeline.model.installation import IS_WHEEL, NOTEBOOKS, ROOT
 from pipeline.model.text import sanitise
 

@@ -40,7 +40,7 @@ from pipeline.spark_compat import collect_arrow
 from pipeline.storage import store, stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.lost_tables import find_lost_tables
-from pipeline.storage.nights import History
+from pipeline.tables.run_tables import RunTables
 from schemas import DOCUMENTED, gold
 
 if TYPE_CHECKING:
@@ -145,7 +145,7 @@ class Run:
         self._warn_of_expired(DOCUMENTED[name].view_name)
         with sql_job.explain_errors():
             spark = self._spark or sql_job.start_spark()
-            rows = views.view_history(spark, DOCUMENTED[name], History(self.output, self.run_id))
+            rows = views.view(spark, DOCUMENTED[name], RunTables(self.output, self.run_id))
             for column, value in equal_to.items():
                 rows = rows.filter(rows[column].eqNullSafe(_to_plain(value)))
             return _collect(rows)

@@ -2,30 +2,25 @@
 
 from __future__ import annotations
 
-from concurrent.futures import Future, ThreadPoolExecutor
-from functools import partial
-from typing import Any
+from concurrent.futures import ThreadPoolExecutor
 
 from pyspark.sql import SparkSession
 
-from pipeline.gold.transaction_figures import measure_transactions
 from pipeline.model.version import VERSION
 from pipeline.run.finish import finish_run, stop_early
 from pipeline.run.handover import StepRecord, write_ingest, write_record
-from pipeline.run.night import NightReader
 from pipeline.run.publish import AuditResult
 from pipeline.run.resume import extract_state, resume_run
 from pipeline.run.start import start_run
 from pipeline.run.step import Progress, Step, ignore_progress, open_step
 from pipeline.settings.config import Config
 from pipeline.silver.run import Run
-from pipeline.spark.tuning import tune_session
 from pipeline.stages.applications import write_ledger
 from pipeline.stages.cluster import write_cluster_tables
 from pipeline.stages.coordinators import replay_coordinators
-from pipeline.stages.coverage import measure_coverage, write_replicas
-from pipeline.stages.findings import detect_findings
-from pipeline.stages.ingest import ingest_logs
+from pipeline.stages.coverage import find_coverage, write_replicas
+from pipeline.stages.findings import detect_findings, prepare_findings
+from pipeline.stages.ingest import ingest_input
 from pipeline.stages.offsets import replay_offsets
 from pipeline.stages.producers import replay_producers
 from pipeline.stages.replicas import compare_replicas
@@ -62,21 +57,10 @@ def run(
 
 def _ingest(step: Step) -> tuple[Run, StepRecord]:
     """Writes the bronze tables, and what later steps need to know of the input."""
-    origin, config, plan, names, cache = start_run(step)
-    spark, run_id = step.spark, origin.run_id
-    select, earlier_runs = step.open_queries(run_id), step.list_earlier_runs(origin)
-    ingest = partial(ingest_logs, spark, plan, config.output, run_id, names=names, cache=cache)
-    measure = partial(measure_coverage, run_id=run_id, select=select, earlier_runs=earlier_runs)
-    reader = NightReader(config, plan, run_id, earlier_runs) if config.incremental else None
-    ingested = reader.read(lambda resumes: ingest(resumes=resumes)) if reader else ingest()
-    step.begin_stage("finding how far each log was read")
-    if reader is None:
-        run = measure(spark, plan, ingested, config)
-    else:
-        step.cleanup.enter_context(tune_session(spark, ingested.count_read_bytes()))
-        run = measure(spark, plan, ingested, config, past=reader.describe_past())
-        run = run._replace(night=reader.describe_night(run.config.copy_started_ms))
-    return run, write_ingest(origin, config, extract_state(run))
+    started = start_run(step)
+    ingested, night_reader = ingest_input(step, started)
+    run = find_coverage(step, started, ingested, night_reader)
+    return run, write_ingest(started.origin, started.config, extract_state(run))
 
 
 def _replay(run: Run, step: Step) -> None:
@@ -85,11 +69,9 @@ def _replay(run: Run, step: Step) -> None:
     write_replicas(run)
     independent = (replay_offsets, compare_replicas, write_cluster_tables)
     with ThreadPoolExecutor(len(independent)) as pool:
-        others: list[Future[Any]] = [pool.submit(stage, run) for stage in independent]
+        others = [pool.submit(stage, run) for stage in independent]
         replay_coordinators(run)
-        if run.config.stage != "replay":
-            # The detectors and the page need these queries later, and `run.select` keeps their results.
-            others.append(pool.submit(measure_transactions, run.select))
+        others.append(pool.submit(prepare_findings, run))
         step.begin_stage("replaying producers and aligning markers")
         replay_producers(run)
         for stage in others:

@@ -19,10 +19,11 @@ from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.replay.application import application_name
 from pipeline.silver import views
-from pipeline.storage import commits, stored, tables
+from pipeline.storage import commits, stored
 from pipeline.storage.lost_tables import find_lost_tables
-from pipeline.storage.nights import History
-from schemas import DOCUMENTED, bronze, gold
+from pipeline.tables.run_tables import RunTables
+from pipeline.tables.spark_reader import to_hadoop_address
+from schemas import DOCUMENTED, bronze, get_physical_table, gold
 from schemas.bronze import SEGMENT
 from schemas.table import Table as Declaration
 
@@ -81,18 +82,16 @@ def register_views(spark: SparkSession, output: str, run_id: str | None) -> str 
         completed_runs(output, run_id)
     chosen = run_id or newest_run(output)
     lost, _last_opened = find_lost_tables(output, chosen), None
-    history = History(output, chosen) if chosen else None
+    tables = RunTables(output, chosen) if chosen else None
 
     def register_view(table: Declaration) -> None:
         if table in lost or (table.layer == "silver" and chosen is None):
             spark.catalog.dropTempView(table.view_name)  # It may show another run.
             return
-        if history is None or table.layer == "gold":
-            rows = views.view(spark, table, output)
-        elif table.layer == "silver":
-            rows = views.view_history(spark, table, history)
+        if tables and table.layer == "silver":
+            rows = views.view(spark, table, tables)
         else:
-            rows = views.view_all_runs(spark, table, history)
+            rows = views.view_all_runs(spark, table, output, tables)
         rows.createOrReplaceTempView(table.view_name)
 
     with ThreadPoolExecutor(4) as pool:  # Most of the time is spent waiting for the JVM.
@@ -126,8 +125,7 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
     """
     prefix = ".".join(f"`{part.replace('`', '``')}`" for part in schema.split("."))
     folders = {
-        stored.get_physical_table(table): stored.locate(table, output)
-        for table in DOCUMENTED.values()
+        get_physical_table(table): stored.locate(table, output) for table in DOCUMENTED.values()
     }
     for table, folder in list(folders.items()):
         if commits.is_table(folder):
@@ -143,7 +141,7 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
     for table, folder in folders.items():
         name = f"{prefix}.{table.view_name}"
         if not spark.catalog.tableExists(name):
-            spark.catalog.createTable(name, tables.to_hadoop_address(folder), "delta")
+            spark.catalog.createTable(name, to_hadoop_address(folder), "delta")
             continue
         (detail,) = spark.sql(f"DESCRIBE DETAIL {name}").collect()
         with commits.open_table(folder) as delta:

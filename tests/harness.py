@@ -16,6 +16,7 @@ from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.stages.coverage import measure_coverage
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, silver
 from tests.harness_tables import Tables
 from tests.shared_spark import cached_answer, get_spark, map_together
@@ -62,7 +63,7 @@ def prepare(planned, ingested, tables, config=None):
         planned,
         ingested,
         config or Config(),
-        run_id="",
+        tables=RunTables("", ""),
         select=tables.select,
     )
     return Audit(**vars(tables.run.to_facts()), tables=tables)

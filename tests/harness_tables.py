@@ -24,15 +24,14 @@ from pipeline.silver import (
     partitions,
     replica_comparison,
     sequence_events,
-    stored_logs,
 )
 from pipeline.spark_compat import create_frame
 from pipeline.stages import streams as streams_stage
 from pipeline.stages.coverage import list_replica_rows
-from pipeline.storage import queries
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.derived_columns import derive_columns
-from pipeline.storage.tables import make_local_frame
+from pipeline.tables import log_reader, queries
+from pipeline.tables.spark_reader import make_local_frame
 from schemas import applications, cluster, silver, streams
 from tests.shared_spark import Asker, get_spark
 
@@ -125,11 +124,11 @@ class Tables(Asker):
     def read_log(self, sources, replica_id):
         """Returns the rows of a replica as a task reads them, in steps that end anywhere."""
         pieces = []
-        for table, search in sources.items():
-            rows = self[table.name]
+        for search in sources:
+            rows = self[search.table.name]
             if rows := search.apply(rows.filter(pc.equal(rows["replica_id"], replica_id))):
-                pieces.append((LOW, stored_logs.drop_overlaps(rows, self.run.ingested.keep_from)))
-        for rows in stored_logs.merge_by_offset(pieces):
+                pieces.append((LOW, log_reader.drop_overlaps(rows, self.run.ingested.keep_from)))
+        for rows in log_reader.merge_by_offset(pieces):
             size = max(len(rows) // 3, 50)
             yield from (rows.slice(start, size) for start in range(0, len(rows), size))
 

@@ -9,7 +9,7 @@ import pyarrow as pa
 from pipeline.replay.producer.arrays import INPUT
 from pipeline.silver import history, partition_txns, sequence_events
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl
-from pipeline.storage.tables import make_local_frame
+from pipeline.tables.spark_reader import make_local_frame
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze
 from tests.builders import ABORT

@@ -18,7 +18,6 @@ from numpy.typing import NDArray
 
 from pipeline.gate.profile import ENTRIES, TABLES, map_shares, to_numbers
 from pipeline.model.query import Query, Select
-from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from pipeline.storage.search import Search
 from schemas import silver
@@ -82,7 +81,7 @@ def _check_share(table: Table, files: list[DataFile]) -> _Share:
     log_columns, offset_column = _list_log_columns(table), _find_offset_column(table)
     ranges: dict[Log, Range] = {}
     hashes = bytearray()
-    for piece in Search(build_arrow_schema(table), _list_hashed_columns(table)).read(files):
+    for piece in Search(table, _list_hashed_columns(table)).read(files):
         hashes += _hash_rows(piece).data
         offsets = to_numbers(piece[offset_column]) if offset_column else np.zeros(len(piece), int)
         rows = piece.select(log_columns).append_column("at", [offsets])

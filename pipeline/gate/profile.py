@@ -19,7 +19,6 @@ from numpy.typing import NDArray
 
 import schemas
 from pipeline.storage import parquet, stored, workers
-from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from pipeline.storage.nights import read_progress
 from pipeline.storage.search import Search
@@ -150,7 +149,6 @@ def to_numbers(column: pa.ChunkedArray) -> NDArray[Any]:
 
 
 def _count_share(table: Table, files: list[DataFile]) -> TableCounts:
-    schema = build_arrow_schema(stored.get_physical_table(table))
     totals = TableCounts()
     first_key = (
         "segment_id"
@@ -166,7 +164,7 @@ def _count_share(table: Table, files: list[DataFile]) -> TableCounts:
         )
     if table == bronze.BATCH:
         columns |= {*_BATCH_NUMBERS, "is_control"}
-    for piece in Search(schema, sorted(columns)).read(files):
+    for piece in Search(table, sorted(columns)).read(files):
         counts = TableCounts(
             rows=len(piece),
             nulls=Counter({name: piece[name].null_count for name in required}),

@@ -23,7 +23,6 @@ from pipeline.silver.times import (
     STEPS,
     WITH_LATENCY,
 )
-from pipeline.storage import stored, tables
 from schemas import bronze, gold, silver
 
 MAX_APPLICATIONS = 200
@@ -96,10 +95,10 @@ def write_metrics(run: Run) -> None:
         id_count=measure_ids(run.select).ids,
     )
     sources = silver.COMMITTED_OFFSET, bronze.GROUP_METADATA
-    if any(stored.list_files(table, run.output, run.run_id) for table in sources):
+    if any(run.tables.scan(table).files for table in sources):
         commits, group_records = run.read(sources[0]), run.read(sources[1])
         rows = rows.unionByName(compute_group_metrics(replicas, commits, group_records))
-    tables.replace(rows, gold.METRIC, run.output, run.run_id)
+    run.write(rows, gold.METRIC)
 
 
 def compute_metrics(

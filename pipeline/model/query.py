@@ -1,15 +1,32 @@
-"""A question to the tables of a run, declared without Spark. `pipeline.storage.queries` has Spark answer it."""
+"""A question to the tables of a run, declared without Spark. `pipeline.tables.queries` has Spark answer it."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import cache
 from string import Formatter
 from typing import Any, Generic, Protocol, TypeVar, get_args, get_origin, get_type_hints
 
 RowT = TypeVar("RowT", bound=tuple[Any, ...])
 Argument = Iterable[tuple[Any, ...]] | float
+
+
+class Span(Enum):
+    """Whose rows of a table are read. In a full audit, all but `PREVIOUS` mean the same."""
+
+    RUN = auto()
+    """What this run stored."""
+    PREVIOUS = auto()
+    """What the previous night stored of the continued partitions, with this run's replica ids."""
+    HISTORY = auto()
+    """All kept nights, as one audit would have stored them. Each row comes once."""
+    NIGHTS = auto()
+    """All kept nights, without the join that merges repeated rows. So a commit of `transaction_input` and an entry
+    of `sidecar` may come again, and no other repeat replaces an original that has expired."""
+    LEDGER = auto()
+    """Like `NIGHTS`, but only so many that the rules about applications take a bounded time."""
 
 
 @dataclass(frozen=True, eq=False)

@@ -22,7 +22,7 @@ from pipeline.records.sieve import EVENTS_PER_TASK, sift_events
 from pipeline.settings.record_rules import Comparison, Count, Matches, is_pattern, list_sides
 from pipeline.silver.record_reader import list_record_tasks, make_hash_key
 from pipeline.silver.run import Run
-from pipeline.storage import tables
+from pipeline.tables.spark_reader import make_local_frame
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 
@@ -124,7 +124,7 @@ def _send_shares(run: Run, shares: list[list[LogPart]], transactions: DataFrame)
     ddl = "share int, replica_id bigint, span_first bigint, span_last bigint"
     uncommitted = (
         transactions.filter(~F.col("marker_type").eqNullSafe(CONTROL_COMMIT))
-        .join(F.broadcast(tables.make_local_frame(run.spark, list(spans), ddl)), "replica_id")
+        .join(F.broadcast(make_local_frame(run.spark, list(spans), ddl)), "replica_id")
         .filter("first_offset <= span_last AND last_offset >= span_first")
         .select("share", "replica_id", "producer_id", "first_offset", "last_offset")
     )

@@ -9,7 +9,7 @@ from pyspark.sql import functions as F
 
 from pipeline.records.events import Reading
 from pipeline.settings.record_rules import Flow, Ordered, SameOrder
-from pipeline.storage import tables
+from pipeline.tables.spark_reader import make_local_frame
 from schemas.codes import TransactionState
 
 EXAMPLES = 20
@@ -54,7 +54,7 @@ def find_offences(
         starts: The result of `list_transaction_starts`.
     """
     events = events.repartition(task_count, "hash_high")
-    rules = tables.make_local_frame(events.sparkSession, list(map(_to_row, readings)), _READING)
+    rules = make_local_frame(events.sparkSession, list(map(_to_row, readings)), _READING)
     offences = _compare_ids(events.join(F.broadcast(rules), "reading"))
     if any(isinstance(reading.rule, Ordered | SameOrder) for reading in readings):
         offences = _compare_order(offences, task_count)

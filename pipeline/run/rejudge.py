@@ -42,6 +42,7 @@ from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import commits, store, stored, unfinished
 from pipeline.storage.latest_run import read_latest
 from pipeline.storage.lost_tables import find_lost_tables
+from pipeline.tables.run_tables import RunTables
 from schemas import gold
 from schemas.table import Table
 
@@ -189,11 +190,11 @@ def _compute_figures(
 ) -> None:
     from pipeline.gold.figure_queries import compute_figures  # These import PySpark.
     from pipeline.spark import session
-    from pipeline.storage.queries import RunQueries
+    from pipeline.tables.queries import RunQueries
 
     size_bytes = run.summary["coverage"]["bytes"]
     spark = session.build(options=spark_options, log=log, input_bytes=size_bytes, with_delta=False)
-    with closing(RunQueries(spark, output, run.run_id)) as queries:
+    with closing(RunQueries(spark, RunTables(output, run.run_id))) as queries:
         store_figures(compute_figures(queries.select, output, run.run_id), output, run.run_id)
 
 

@@ -13,6 +13,7 @@ from pipeline.run.start import check_same_cluster, withdraw_result
 from pipeline.run.step import Step
 from pipeline.settings.sections import Selection
 from pipeline.silver.run import Run
+from pipeline.tables.run_tables import RunTables
 
 
 def extract_state(run: Run) -> RunState:
@@ -42,18 +43,18 @@ def resume_run(step: Step, earlier: StepRecord) -> tuple[Run, StepRecord]:
         check_same_cluster(step.history, state.plan.cluster_id)
     if not config.redact:  # A rule may name a topic that has a pseudonym in the plan.
         check_topics(Selection(), config.gate, {replica.topic for replica in state.plan.replicas})
+    tables = RunTables(config.output, origin.run_id)
     run = Run(
         spark=step.spark,
         plan=state.plan,
         ingested=state.ingested,
-        output=config.output,
-        run_id=origin.run_id,
+        tables=tables,
         config=config.model_copy(update={"copy_started_ms": state.copy_started_ms}),
         replicas=state.replicas,
         coverage=state.coverage,
         newest=state.newest,
         counts=state.counts,
-        select=step.open_queries(origin.run_id),
+        select=step.open_queries(tables),
         earlier_runs=step.list_earlier_runs(origin),
         night=state.night,
     )

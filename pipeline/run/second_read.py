@@ -60,7 +60,7 @@ def find_lost_logs(run: Run, topics: Collection[str]) -> tuple[int, ...]:
     }
     logs = [file for file in run.plan.files if file.kind == "log" and file.replica_id in wanted]
     lost = {file.replica_id for file in logs if not file.path}
-    if stored_logs := tuple(file for file in logs if file.path):
+    if log_reader := tuple(file for file in logs if file.path):
         first_crcs = {segment.segment_id: segment.first_crc for segment in run.ingested.segments}
         first_crcs |= {row.segment_id: None for row in run.ingested.unreadable if not row.position}
         shares = [
@@ -68,7 +68,7 @@ def find_lost_logs(run: Run, topics: Collection[str]) -> tuple[int, ...]:
                 (task.replica_id, task.path, task.size, first_crcs.get(task.segment_id))
                 for task in share
             ]
-            for share in divide_tasks(run.spark, list_tasks(replace(run.plan, files=stored_logs)))
+            for share in divide_tasks(run.spark, list_tasks(replace(run.plan, files=log_reader)))
         ]
         lost.update(*SparkTasks(run.spark).map(_find_changed, shares))
     return tuple(sorted(lost))

@@ -18,7 +18,8 @@ from pipeline.run.handover import Origin
 from pipeline.settings.config import Config
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, stored, workers
-from pipeline.storage.queries import RunQueries
+from pipeline.tables.queries import RunQueries
+from pipeline.tables.run_tables import RunTables
 
 
 class Progress(Protocol):
@@ -54,9 +55,9 @@ class Step:
         self._stage_starts_s[name] = self._measure_elapsed_s()
         self._progress(name, size_bytes)
 
-    def open_queries(self, run_id: str) -> Select:
+    def open_queries(self, tables: RunTables) -> Select:
         """Returns the function that answers queries over the tables of a run until the step ends."""
-        queries = RunQueries(self.spark, self.config.output, run_id)
+        queries = RunQueries(self.spark, tables)
         return self.cleanup.enter_context(closing(queries)).select
 
     def list_earlier_runs(self, origin: Origin) -> list[dict[str, Any]]:

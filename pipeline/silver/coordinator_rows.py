@@ -42,7 +42,7 @@ _STEP = pa.schema(
 _LISTED = build_arrow_schema(silver.TRANSACTION).field("partitions").type.value_type
 _IDS_AT_ONCE = 10_000
 
-SOURCES = {bronze.TXN_STATE: select_columns(bronze.TXN_STATE, _COLUMNS.values())}
+SOURCES = [select_columns(bronze.TXN_STATE, _COLUMNS.values())]
 
 
 class CoordinatorReplay:

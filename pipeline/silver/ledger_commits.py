@@ -7,7 +7,7 @@ that reads the former looks up the latter. It then combines the commits of each 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import numpy as np
 import pyarrow as pa
@@ -27,11 +27,8 @@ from pipeline.silver.ledger_links import (
 )
 from pipeline.silver.ledger_logs import LedgerLog
 from pipeline.silver.ledger_packing import PACKED, pack_by_number
-from pipeline.silver.stored_logs import may_hold
-from pipeline.storage import parquet
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
-from pipeline.storage.commits import DataFile
 from pipeline.storage.search import Search
 from schemas import silver
 from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome, Link
@@ -82,7 +79,7 @@ COMMIT = pa.schema(
 """What is known of a commit without its input partition. A tombstone has no `committed_offset`."""
 
 COMMITS = Search(
-    build_arrow_schema(silver.COMMITTED_OFFSET),
+    silver.COMMITTED_OFFSET,
     (
         *_COPIED,
         "producer_id",
@@ -105,26 +102,10 @@ ReadTxns = Callable[[int], pa.Table]
 def search_txns(replica_id: int) -> Search:
     """Returns the search for the partition transactions with commits in one replica of `__consumer_offsets`."""
     return Search(
-        build_arrow_schema(silver.PARTITION_TXN),
+        silver.PARTITION_TXN,
         (*LINK_COLUMNS, "first_offset", "is_counted_again", "is_carried"),
         {"replica_id": [replica_id], "is_transactional": [True]},
     )
-
-
-def read_stored_txns(files: Sequence[DataFile], replica_id: int) -> pa.Table:
-    """Is `ReadTxns` for the files of `silver.partition_txn`. The statistics of most row groups rule the replica out."""
-    search = search_txns(replica_id)
-    pieces = [search.apply(build_arrow_schema(silver.PARTITION_TXN).empty_table())]
-    for file in files:
-        if not may_hold(np.array([replica_id]), *file.replica_bounds):
-            continue
-        with parquet.open_file(file.address) as source:
-            index = source.schema_arrow.get_field_index("replica_id")
-            for group in range(source.num_row_groups):
-                ids = source.metadata.row_group(group).column(index).statistics
-                if not (ids and ids.has_min_max) or ids.min <= replica_id <= ids.max:
-                    pieces += search.read_row_group(file, source, group)
-    return pa.concat_tables(pieces)
 
 
 def find_task_id(logs: Mapping[Key, LedgerLog], address: tuple[int, str, int, int]) -> int:

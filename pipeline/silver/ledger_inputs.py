@@ -18,16 +18,17 @@ from pipeline.silver.ledger_links import choose_codes, has_value, to_nullable
 from pipeline.silver.ledger_logs import LedgerLog
 from pipeline.silver.ledger_packing import unpack
 from pipeline.silver.ledger_readable import BATCH_COLUMNS, ReadableCounter
-from pipeline.silver.nightly.batches import EarlierBatches
 from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
 from pipeline.storage.parquet import GROUP_ROWS, TableRows
+from pipeline.tables.log_reader import read_earlier_batches
+from pipeline.tables.scan import Scan
 from schemas import bronze
 from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome
 from schemas.codes import OFFSETS_TOPIC
 
-SOURCES = {bronze.BATCH: select_columns(bronze.BATCH, BATCH_COLUMNS)}
+SOURCES = [select_columns(bronze.BATCH, BATCH_COLUMNS)]
 _SCHEMA = build_arrow_schema(TRANSACTION_INPUT)
 _NO_STATE = (
     "a later commit may name any earlier offset, so the ledger reads the stored batches instead"
@@ -49,7 +50,7 @@ class InputReplay:
         logs: Mapping[Key, LedgerLog],
         replica_id: int,
         attached: pa.Table,
-        earlier: EarlierBatches | None = None,
+        earlier: Scan | None = None,
     ) -> None:
         commits = to_batch(unpack(attached, COMMIT))
         groups = to_longs(commits["group_id"].dictionary_encode().indices, LOW)
@@ -77,7 +78,7 @@ class InputReplay:
             self._log = self._count_earlier(self._log, self._log.night, earlier, replica_id)
 
     def _count_earlier(
-        self, log: LedgerLog, night: NightLog, earlier: EarlierBatches, replica_id: int
+        self, log: LedgerLog, night: NightLog, earlier: Scan, replica_id: int
     ) -> LedgerLog:
         """Reads the earlier batches from the lowest offset that a count needs, and returns the log from there on."""
         is_new = to_longs(self._commits["is_carried"], 0) == 0
@@ -87,7 +88,7 @@ class InputReplay:
         )
         offset = int(needed[needed >= 0].min(initial=night.start_offset))
         offset = max(offset, night.kept_offset, min(log.start_offset, night.start_offset))
-        for rows in earlier.read(replica_id, offset):
+        for rows in read_earlier_batches(earlier, replica_id, offset):
             self._counter.add(rows)
         if offset <= log.unbroken_offset:
             return log

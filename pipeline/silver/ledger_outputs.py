@@ -39,7 +39,7 @@ _EXPECTED = (*_PARTITION, "producer_id", "producer_epoch", "transactional_id", "
 _SCHEMA = build_arrow_schema(TRANSACTION_OUTPUT)
 
 WRITTEN = Search(
-    build_arrow_schema(silver.PARTITION_TXN),
+    silver.PARTITION_TXN,
     (
         *_PARTITION,
         *_WRITTEN,
@@ -54,7 +54,7 @@ WRITTEN = Search(
     where=IS_OF_THIS_NIGHT,
 )
 UNSEEN = Search(
-    build_arrow_schema(silver.TRANSACTION_PARTITION),
+    silver.TRANSACTION_PARTITION,
     (*_EXPECTED, "outcome", "status", *_FLAGS),
     where=~pc.field("status").isin(["present", "ongoing"]) & IS_OF_THIS_NIGHT,
 )

@@ -73,13 +73,13 @@ _NEUTRAL: dict[np.ufunc, int] = {np.add: 0, np.minimum: HIGH, np.maximum: LOW}
 _HASH_FACTOR = np.uint64(0x9E3779B97F4A7C15)
 
 INPUTS = Search(
-    _INPUT,
+    TRANSACTION_INPUT,
     (*_SHARED, *_OF_COMMIT, *_CODES, "marker_offset", "is_carried"),
     {"is_transactional": [True]},
     IS_OF_THIS_NIGHT,
 )
 OUTPUTS = Search(
-    build_arrow_schema(TRANSACTION_OUTPUT),
+    TRANSACTION_OUTPUT,
     (*_SHARED, *_CODES, "topic"),
     where=pc.field("transaction_key").is_valid(),
 )

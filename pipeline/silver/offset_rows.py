@@ -50,13 +50,11 @@ _UNKNOWN_LOG = OffsetsLog(has_group_records=False)
 _OBJECT_ROWS = 10_000
 """The number of records that are Python objects at the same time."""
 
-SOURCES = {
-    bronze.OFFSET_COMMIT: select_columns(bronze.OFFSET_COMMIT, _COMMIT),
-    bronze.BATCH: select_columns(
-        bronze.BATCH, _MARKER, pc.field("is_control") & (pc.field("producer_id") >= 0)
-    ),
-    bronze.GROUP_METADATA: select_columns(bronze.GROUP_METADATA, GroupChange._fields),
-}
+SOURCES = [
+    select_columns(bronze.OFFSET_COMMIT, _COMMIT),
+    select_columns(bronze.BATCH, _MARKER, pc.field("is_control") & (pc.field("producer_id") >= 0)),
+    select_columns(bronze.GROUP_METADATA, GroupChange._fields),
+]
 """The commits, the markers and the group records, which together fill every offset of a log."""
 
 

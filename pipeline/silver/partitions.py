@@ -41,7 +41,7 @@ _OWNER = {
 }
 """Columns of an owner, in the order in which they rank the owners of one producer id, and their new names."""
 
-SOURCES = {bronze.BATCH: select_columns(bronze.BATCH, INPUT)}
+SOURCES = [select_columns(bronze.BATCH, INPUT)]
 _NO_STATE = "only `NightlyPartitionReplay` has a state"
 REPLICAS = "replica_id bigint, copy int, topic string, partition int"
 PRODUCERS = "replica_id bigint, producer_id bigint"

@@ -13,12 +13,15 @@ from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.plan import Plan
-from pipeline.model.query import Select
+from pipeline.model.query import Select, Span
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
-from pipeline.storage import stored, tables
-from pipeline.storage.nights import History
+from pipeline.storage import stored
 from pipeline.storage.parquet import Function
+from pipeline.tables import writer
+from pipeline.tables.run_tables import RunTables
+from pipeline.tables.scan import Scan
+from pipeline.tables.spark_reader import MapPieces, plan_scan_tasks, to_frame
 from schemas.table import Table
 
 
@@ -33,8 +36,7 @@ class Run(NamedTuple):
     spark: SparkSession
     plan: Plan
     ingested: Ingested
-    output: str
-    run_id: str
+    tables: RunTables
     config: Config
     replicas: list[ReplicaFacts]
     coverage: Coverage
@@ -44,29 +46,46 @@ class Run(NamedTuple):
     earlier_runs: Sequence[dict[str, Any]] = ()
     night: Night | None = None
 
-    def read(self, table: Table, columns: Sequence[str] = ()) -> DataFrame:
-        """Returns this run's rows of a table, with all its columns or with some."""
-        return tables.read(self.spark, table, self.output, self.run_id, columns)
+    @property
+    def output(self) -> str:
+        return self.tables.output
 
-    def open_history(self) -> History:
-        """Returns the earlier nights. `silver.progress` has to be written."""
-        return History(self.output, self.run_id)
+    @property
+    def run_id(self) -> str:
+        return self.tables.run_id
+
+    def read(self, table: Table, columns: Sequence[str] = (), span: Span = Span.RUN) -> DataFrame:
+        """Returns the rows of a table, with all its columns or with some."""
+        return to_frame(self.spark, self.tables.scan(table, span, columns))
+
+    def read_previous(self, table: Table) -> DataFrame | None:
+        """Returns the rows of `Span.PREVIOUS`, or None if there are none."""
+        scan = self.tables.scan(table, Span.PREVIOUS) if self.night else None
+        return to_frame(self.spark, scan) if scan and scan.files else None
 
     def list_state_tables(self, *state_tables: Table) -> list[Table]:
         """Returns the tables that the run has to write. A full audit only empties those that hold rows with its id."""
-        return [
-            table
-            for table in state_tables
-            if self.night or stored.list_files(table, self.output, self.run_id)
-        ]
+        return [table for table in state_tables if self.night or self.tables.scan(table).files]
 
     def write(self, rows: DataFrame, table: Table, function: Function | None = None) -> None:
-        """Replaces this run's rows of a table. See `tables.replace` for the function."""
-        tables.replace(rows, table, self.output, self.run_id, function)
+        """Replaces this run's rows of a table. See `writer.replace` for the function."""
+        writer.replace(rows, table, self.output, self.run_id, function)
 
-    def write_all(self, rows: tables.TaskRows, *written: Table) -> None:
+    def write_rows(self, rows: Sequence[Sequence[Any]], table: Table) -> None:
+        """Does the same without a Spark job, for a few rows that the driver holds."""
+        stored.replace_rows(rows, table, self.output, self.run_id)
+
+    def write_scans(self, function: MapPieces, *scans: Scan, table: Table) -> None:
+        """Writes what `map_scans` would return. No row passes through the JVM."""
+        if any(scan.files for scan in scans):
+            numbers, run_task = plan_scan_tasks(self.spark, function, *scans)
+            self.write(numbers, table, run_task)
+        else:
+            self.write_rows([], table)
+
+    def write_all(self, rows: writer.TaskRows, *written: Table) -> None:
         """Replaces this run's rows of several tables, which one Spark job makes."""
-        tables.replace_all(rows, written, self.output, self.run_id)
+        writer.replace_all(rows, written, self.output, self.run_id)
 
     def to_facts(self) -> Facts:
         """Returns the run as code without Spark reads it."""

@@ -1,7 +1,7 @@
 """Runs a stateful replay over each of many logs, in the manner of Spark's `mapGroupsWithState`.
 
 PySpark offers that function only for streams, and it would shuffle every row. Here a group is the log of one replica,
-as it is for a broker, and the task of a group reads the rows itself (`stored_logs`). The same task writes the results,
+as it is for a broker, and the task of a group reads the rows itself (`log_reader`). The same task writes the results,
 so they do not pass through the JVM either.
 """
 
@@ -24,18 +24,18 @@ from pyspark.sql.types import ArrayType
 from pipeline.ingest.shares import count_cores, send_to_shares
 from pipeline.silver.record_reader import batch_rows
 from pipeline.silver.run import Run
-from pipeline.silver.stored_logs import (
+from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.parquet import TableRows
+from pipeline.storage.search import Search, may_hold
+from pipeline.tables.log_reader import (
     PLACES,
     READER_COLUMNS,
     BronzeFile,
     LogReader,
     find_places,
-    may_hold,
 )
-from pipeline.storage import stored, tables
-from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.parquet import TableRows
-from pipeline.storage.search import Search
+from pipeline.tables.spark_reader import plan_file_tasks
+from pipeline.tables.writer import TaskRows
 from schemas.table import Table
 
 _BATCHES_PER_REPLICA = 5_000
@@ -86,7 +86,7 @@ class Logs(NamedTuple):
     """The logs of some replicas, as the input of `map_groups_with_state`.
 
     Attributes:
-        places: Where their rows are stored, as `stored_logs.PLACES`. None if nothing is stored.
+        places: Where their rows are stored, as `log_reader.PLACES`. None if nothing is stored.
         open_reader: Makes the reader of those places in a task.
         shares: The first replica id and the number of each task. A task takes a range of ids.
     """
@@ -96,18 +96,22 @@ class Logs(NamedTuple):
     shares: list[tuple[int, int]]
 
 
-def read_logs(run: Run, sources: Mapping[Table, Search], replica_ids: Collection[int]) -> Logs:
-    """Finds the rows of some replicas in bronze tables. Each table has the search that `select_columns` makes."""
-    wanted = np.array(sorted(replica_ids), np.int64)
+def read_logs(run: Run, sources: Iterable[Search], replica_ids: Collection[int]) -> Logs:
+    """Finds the rows of some replicas in bronze tables. `select_columns` makes the search for each table."""
+    wanted, places = sorted(replica_ids), None
     files = [
         BronzeFile(file, search)
-        for table, search in sources.items()
-        for file in (stored.list_files(table, run.output, run.run_id) if replica_ids else ())
-        if may_hold(wanted, *file.replica_bounds)
+        for search in sources
+        for file in run.tables.plan(search).files
+        if wanted and may_hold(wanted, *file.replica_bounds)
     ]
-    find = partial(find_places, wanted)
-    data_files = [source.file for source in files]
-    places = tables.map_files(run.spark, data_files, find, PLACES) if files else None
+    if data_files := [source.file for source in files]:
+        numbers, find = plan_file_tasks(
+            run.spark,
+            data_files,
+            lambda own: find_places(wanted, ((at, data_files[at]) for at in own)),
+        )
+        places = numbers.mapInArrow(find, PLACES)
     costs = Counter(dict.fromkeys(replica_ids, _BATCHES_PER_REPLICA))
     for segment in run.ingested.segments:
         if segment.replica_id in costs:
@@ -116,27 +120,10 @@ def read_logs(run: Run, sources: Mapping[Table, Search], replica_ids: Collection
     return Logs(places, partial(LogReader, files, run.ingested.keep_from), shares)
 
 
-def map_pieces(
-    run: Run,
-    table: Table,
-    columns: Sequence[str],
-    function: Callable[[Iterator[pa.Table]], Iterator[pa.RecordBatch]],
-    ddl: str,
-) -> DataFrame:
-    """Does what `mapInArrow` does for some columns of a table, but the tasks read its files themselves."""
-    search = Search(build_arrow_schema(table), columns)
-    return tables.map_files(
-        run.spark,
-        stored.list_files(table, run.output, run.run_id),
-        lambda files: function(search.read(file for _, file in files)),
-        ddl,
-    )
-
-
 def select_columns(table: Table, columns: Iterable[str], where: Any = None) -> Search:
     """Returns the search for some columns of a bronze table, and for the rows that fulfil a condition of Arrow."""
     names = list(dict.fromkeys([*READER_COLUMNS, *columns]))
-    return Search(build_arrow_schema(table), names, where=where)
+    return Search(table, names, where=where)
 
 
 def count_tasks(run: Run, batch_count: int) -> int:
@@ -167,7 +154,7 @@ def map_groups_with_state(
     attached: DataFrame | None = None,
     initial_state: DataFrame | None = None,
     state_table: Table | None = None,
-) -> tables.TaskRows:
+) -> TaskRows:
     """Replays each log that has stored rows, attached rows or a state. Like a DataFrame, the result is lazy.
 
     Nothing runs until it is given to `Run.write_all`.
@@ -184,7 +171,7 @@ def map_groups_with_state(
     parts = enumerate((logs.places, attached, state))
     frames = [rows.withColumn("part", F.lit(number)) for number, rows in parts if rows is not None]
     if not frames:
-        return tables.TaskRows(None, make)
+        return TaskRows(None, make)
     rows = reduce(lambda left, right: left.unionByName(right, allowMissingColumns=True), frames)
     if len(logs.shares) == 1:
         rows = rows.repartition(1)
@@ -195,7 +182,7 @@ def map_groups_with_state(
     rows = rows.sortWithinPartitions("replica_id", "part")
     if lists:  # Spark Connect refuses an empty mapping.
         rows = rows.withColumns({name: F.coalesce(name, F.array()) for name in lists})
-    return tables.TaskRows(rows, make)
+    return TaskRows(rows, make)
 
 
 def _find_share(shares: Sequence[tuple[int, int]]) -> Column:

@@ -24,8 +24,8 @@ from pipeline.silver.record_reader import list_record_tasks, make_hash_key
 from pipeline.silver.run import Run
 from pipeline.silver.state_stores import Comparison, KeyCounts
 from pipeline.silver.store_hashes import HASHES, ChangelogFile, HashKind, StoreFiles, hash_sources
-from pipeline.storage import queries, tables
-from pipeline.storage.tables import make_local_frame
+from pipeline.tables import queries
+from pipeline.tables.spark_reader import format_replica_filter, make_local_frame
 from schemas.codes import ControlType
 from schemas.streams import StoreStatus
 
@@ -263,7 +263,7 @@ class ContentReader:
         sources = [(*key, pickle_share(own)) for key, own in shares.items()]
         uncommitted = (
             self._read_txns()
-            .where(tables.format_replica_filter(logs))
+            .where(format_replica_filter(logs))
             .where(f"is_transactional AND NOT marker_type <=> {ControlType.COMMIT:d}")
             .where("first_offset IS NOT NULL")
             .groupBy("replica_id")

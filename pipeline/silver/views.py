@@ -9,85 +9,49 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.model.earlier_formats import UNSTORED_TABLES
+from pipeline.model.query import Span
 from pipeline.silver.alignment import build_rows
 from pipeline.silver.producer_state import DERIVED
 from pipeline.silver.stateful import group_sorted
-from pipeline.storage import nights, stored, tables
-from pipeline.storage.nights import History
+from pipeline.storage import stored
 from pipeline.storage.parquet import RUN, with_run
-from schemas import bronze, silver
+from pipeline.tables.run_tables import RunTables, scan_all_runs
+from pipeline.tables.spark_reader import to_frame
+from schemas import bronze, get_physical_table
 from schemas.codes import NAMES_BY_COLUMN
-from schemas.table import IS_CARRIED, NAME_SUFFIX, Table
+from schemas.table import NAME_SUFFIX, ByLog, DerivedFrom, Table
 
 STORED_BY = "stored_by"
 """A further column of a table that spans the nights of an incremental audit: the run that stored the row."""
 
 
-def view(spark: SparkSession, table: Table, output: str, run_id: str | None = None) -> DataFrame:
-    """Returns one run of a table, or all runs with their `run_id`. A silver table needs a run."""
-    if table in UNSTORED_TABLES and stored.list_files(UNSTORED_TABLES[table], output, run_id):
-        return _derive(table, view(spark, silver.PARTITION_TXN, output, run_id))
-    columns = with_run(stored.get_physical_table(table)).names
-    rows = tables.read(spark, table, output, run_id, columns)
-    if run_id is None and table.layer == "bronze":
-        # The segments are the commit record of an ingest.
+def view(
+    spark: SparkSession, table: Table, tables: RunTables, span: Span = Span.HISTORY
+) -> DataFrame:
+    """Returns the rows of one run. By default, those of an incremental audit include its earlier nights."""
+    is_night = span is Span.HISTORY and bool(tables.history.progress)
+    if isinstance(table.history, DerivedFrom):
+        source = table.history.source
+        is_unstored = table in UNSTORED_TABLES and tables.scan(UNSTORED_TABLES[table]).files
+        if is_unstored or (is_night and tables.history.list_logs(source)):
+            return _derive(table, view(spark, source, tables, span).drop(STORED_BY))
+    rows = to_frame(spark, tables.scan(table, span, with_run(get_physical_table(table)).names))
+    stored_by = [f"{RUN} AS {STORED_BY}"] if is_night and isinstance(table.history, ByLog) else []
+    return rows.selectExpr(*list_expressions(table), *stored_by)
+
+
+def view_all_runs(
+    spark: SparkSession, table: Table, output: str, chosen: RunTables | None
+) -> DataFrame:
+    """Returns all runs of a bronze or gold table. The rows with the `run_id` of the chosen run are those of `view`."""
+    rows = to_frame(spark, scan_all_runs(table, output, with_run(get_physical_table(table)).names))
+    if table.layer == "bronze":  # The segments are the commit record of an ingest.
         rows = rows.filter(F.col(RUN).isin(sorted(stored.list_runs(bronze.SEGMENT, output))))
-    run = [RUN] if run_id is None and RUN not in table.names else []
-    return rows.selectExpr(*run, *list_expressions(table))
-
-
-def view_history(spark: SparkSession, table: Table, history: History) -> DataFrame:
-    """Returns one run of a table. For an incremental audit, that includes the rows of its earlier nights."""
-    if table in DERIVED and history.list_logs(silver.PARTITION_TXN):
-        return _derive(table, view_history(spark, silver.PARTITION_TXN, history).drop(STORED_BY))
-    if not history.progress or table not in nights.LOG_COLUMNS:
-        return view(spark, table, history.output, history.run_id)
-    columns = with_run(stored.get_physical_table(table)).names
-    rows = tables.read_history(spark, table, history, columns)
-    rows = rows.selectExpr(*list_expressions(table), f"{RUN} AS {STORED_BY}")
-    if not history.list_logs(table):
+    rows = rows.selectExpr(*([] if RUN in table.names else [RUN]), *list_expressions(table))
+    if not (chosen and isinstance(table.history, ByLog) and chosen.history.progress):
         return rows
-    if table is bronze.SIDECAR:
-        return _drop_outdated_sidecars(rows, history.run_id)
-    if table in nights.OF_NEWEST_RUN or (table in nights.REPEATING and history.has_expired(table)):
-        newest = view(spark, table, history.output, history.run_id)
-        return _merge_carried(table, rows, newest.withColumn(STORED_BY, F.lit(history.run_id)))
-    return rows
-
-
-def view_all_runs(spark: SparkSession, table: Table, history: History) -> DataFrame:
-    """Returns all runs of a bronze table. The rows with the `run_id` of one run are those of `view_history`."""
-    rows = view(spark, table, history.output)
-    if not history.progress or table not in nights.LOG_COLUMNS:
-        return rows
-    others = rows.filter(F.col(RUN) != history.run_id).withColumn(STORED_BY, F.col(RUN))
-    chosen = view_history(spark, table, history).withColumn(RUN, F.lit(history.run_id))
-    return others.unionByName(chosen)
-
-
-def _drop_outdated_sidecars(rows: DataFrame, run_id: str) -> DataFrame:
-    """The newest run has the snapshots and checkpoints. Earlier nights only add the aborts that it lacks."""
-    key, is_newest = ["replica_id", "producer_id", "last_offset"], F.col(STORED_BY) == run_id
-    aborts = rows.filter(F.col("entry_kind") == "aborted_txn")
-    earlier = aborts.filter(~is_newest).dropDuplicates(key)
-    missing = earlier.join(aborts.filter(is_newest).select(key), key, "left_anti")
-    return rows.filter(is_newest).unionByName(missing)
-
-
-def _merge_carried(table: Table, rows: DataFrame, newest: DataFrame) -> DataFrame:
-    """A row that the newest run repeats gives its original the columns about the end of the log.
-
-    If the original has expired, the repeated row takes its place.
-    """
-    key, is_carried = list(table.key), F.col(IS_CARRIED.name).eqNullSafe(True)
-    originals, carried = rows.filter(~is_carried), newest.filter(is_carried)
-    last_copies = carried.join(originals.select(key), key, "left_anti")
-    if names := nights.OF_NEWEST_RUN.get(table):
-        latest = carried.select(*key, *(F.col(name).alias(f"new_{name}") for name in names))
-        originals = originals.join(latest, key, "left").withColumns(
-            {name: F.coalesce(f"new_{name}", name) for name in names}
-        )
-    return originals.select(rows.columns).unionByName(last_copies)
+    others = rows.filter(F.col(RUN) != chosen.run_id).withColumn(STORED_BY, F.col(RUN))
+    return others.unionByName(view(spark, table, chosen).withColumn(RUN, F.lit(chosen.run_id)))
 
 
 def _derive(table: Table, partition_txn: DataFrame) -> DataFrame:

@@ -21,7 +21,8 @@ from pipeline.model.installation import ONLY_AUDIT_VARIABLE
 ARCHIVES = ("pyspark.zip", "py4j-*-src.zip")
 PRELOADED = (
     "pyspark.worker",
-    *(f"pipeline.stages.{name}" for name in ("ingest", "coordinators", "offsets", "producers")),
+    "pipeline.ingest.decode",
+    *(f"pipeline.stages.{name}" for name in ("coordinators", "offsets", "producers")),
 )
 
 

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from pipeline.silver.cluster_tables import list_rows
 from pipeline.silver.run import Run
-from pipeline.storage import stored
 from schemas import cluster
 
 
 def write_cluster_tables(run: Run) -> None:
     """Writes the `cluster_*` tables and `producer_id_block`."""
     for table in cluster.TABLES:
-        stored.replace_rows(list_rows(run.plan, table), table, run.output, run.run_id)
+        run.write_rows(list_rows(run.plan, table), table)

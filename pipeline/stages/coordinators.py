@@ -7,7 +7,6 @@ import pyarrow as pa
 from pipeline.coverage.read_ranges import list_coordinator_logs
 from pipeline.silver.coordinator_rows import SOURCES, CoordinatorReplay
 from pipeline.silver.nightly.coordinators import NightlyCoordinatorReplay
-from pipeline.silver.nightly.saved import read_previous
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
 from schemas import silver
@@ -27,7 +26,7 @@ def replay_coordinators(run: Run) -> None:
     replayed = map_groups_with_state(
         read_logs(run, SOURCES, logs),
         start,
-        initial_state=read_previous(run, COORDINATOR_STATE),
+        initial_state=run.read_previous(COORDINATOR_STATE),
         state_table=COORDINATOR_STATE if night else None,
     )
     run.write_all(replayed, *written, *run.list_state_tables(COORDINATOR_STATE))

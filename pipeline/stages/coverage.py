@@ -34,17 +34,43 @@ from pipeline.inputs.manifest import find_copy_started_ms
 from pipeline.inputs.plan import Plan
 from pipeline.model.query import Select
 from pipeline.model.text import sanitise
+from pipeline.run.night import NightReader
 from pipeline.run.previous_night import can_continue
+from pipeline.run.start import StartedRun
+from pipeline.run.step import Step
 from pipeline.settings.config import Config
 from pipeline.silver.broker_versions import set_abort_scan
 from pipeline.silver.run import Run
+from pipeline.spark.tuning import tune_session
 from pipeline.storage import stored
 from pipeline.storage.nights import Progress
+from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 from schemas.nights import PROGRESS
 
 _NO_PAST = Past()
+
+
+def find_coverage(
+    step: Step, started: StartedRun, ingested: Ingested, reader: NightReader | None
+) -> Run:
+    """Measures the coverage of a new run, together with what its earlier nights know."""
+    step.begin_stage("finding how far each log was read")
+    if reader:
+        step.cleanup.enter_context(tune_session(step.spark, ingested.count_read_bytes()))
+    tables = RunTables(started.config.output, started.origin.run_id)
+    run = measure_coverage(
+        step.spark,
+        started.plan,
+        ingested,
+        started.config,
+        tables=tables,
+        select=step.open_queries(tables),
+        earlier_runs=step.list_earlier_runs(started.origin),
+        past=reader.describe_past() if reader else _NO_PAST,
+    )
+    return run._replace(night=reader.describe_night(run.config.copy_started_ms)) if reader else run
 
 
 def measure_coverage(
@@ -53,7 +79,7 @@ def measure_coverage(
     ingested: Ingested,
     config: Config,
     *,
-    run_id: str,
+    tables: RunTables,
     select: Select,
     earlier_runs: Sequence[dict[str, Any]] = (),
     past: Past = _NO_PAST,
@@ -99,8 +125,7 @@ def measure_coverage(
         spark=spark,
         plan=plan,
         ingested=ingested,
-        output=config.output,
-        run_id=run_id,
+        tables=tables,
         config=config,
         replicas=set_current(replicas, coverage),
         coverage=coverage,
@@ -125,9 +150,9 @@ def _list_history_starts(logs: list[ReplicaFacts], ingested: Ingested) -> dict[i
 
 def write_replicas(run: Run) -> None:
     """Writes `silver.replica` and `silver.progress`, which the replays read."""
-    stored.replace_rows(list_replica_rows(run), silver.REPLICA, run.output, run.run_id)
+    run.write_rows(list_replica_rows(run), silver.REPLICA)
     for table in run.list_state_tables(PROGRESS):
-        stored.replace_rows(_list_progress(run), table, run.output, run.run_id)
+        run.write_rows(_list_progress(run), table)
 
 
 def _list_progress(run: Run) -> list[Progress]:

@@ -16,6 +16,7 @@ from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
 from pipeline.gold import lifecycle, metrics
 from pipeline.gold.figure_queries import write_figures
+from pipeline.gold.transaction_figures import measure_transactions
 from pipeline.model.finding import Finding
 from pipeline.model.summary import SuppressionUsage
 from pipeline.report.advice import fill_address
@@ -23,7 +24,6 @@ from pipeline.report.causes import find_consequences
 from pipeline.run import selection
 from pipeline.run.main_judgement import read_findings
 from pipeline.silver.run import Run
-from pipeline.storage import stored
 from schemas import gold
 
 _QUERIES_AT_ONCE = 6
@@ -36,6 +36,12 @@ class Detected(NamedTuple):
     findings: list[Finding]
     suppressions: list[SuppressionUsage]
     unmet_needs: dict[str, str | None]
+
+
+def prepare_findings(run: Run) -> None:
+    """Starts early on the queries that need only the coordinators' tables. `run.select` keeps their results."""
+    if run.config.stage != "replay":
+        measure_transactions(run.select)
 
 
 def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
@@ -67,7 +73,7 @@ def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
         findings, config.suppressions, config.now_ms, find_consequences(findings)
     )
     rows = finding_rows.to_stored_rows(findings, run.run_id)
-    stored.replace_rows(rows, gold.FINDING, run.output, run.run_id)
+    run.write_rows(rows, gold.FINDING)
     return Detected(findings, suppressions, unmet_needs)
 
 

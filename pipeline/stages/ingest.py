@@ -6,29 +6,40 @@ Parquet itself, so they never pass through the JVM. One Delta commit then adds t
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
 from operator import attrgetter
 
-import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.ingest.bronze import Ingested, read_details, read_segments
+from pipeline.ingest.decode import decode_shares
 from pipeline.ingest.entry import Row
-from pipeline.ingest.equal_parts import EqualParts
-from pipeline.ingest.plan_rows import build_plan_batches, list_plan_items
-from pipeline.ingest.read_file import read_task
-from pipeline.ingest.redaction import redact_batches
+from pipeline.ingest.plan_rows import list_plan_items
 from pipeline.ingest.resume import Resume, make_resumer
 from pipeline.ingest.segment_cache import SegmentCache
-from pipeline.ingest.shares import divide_tasks, pack_shares, unpack_shares
+from pipeline.ingest.shares import divide_tasks, pack_shares
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan
 from pipeline.replay.pseudonyms import Pseudonyms
-from pipeline.storage import commits, parquet, stored
+from pipeline.run.night import NightReader
+from pipeline.run.start import StartedRun
+from pipeline.run.step import Step
+from pipeline.storage import stored
+from pipeline.tables import writer
 from schemas import bronze
 
-Batches = Iterator[pa.RecordBatch]
+
+def ingest_input(step: Step, started: StartedRun) -> tuple[Ingested, NightReader | None]:
+    """Ingests everything. In an incremental audit, the returned reader has chosen what to ingest."""
+    origin, config, plan, names, cache = started
+    ingest = partial(
+        ingest_logs, step.spark, plan, config.output, origin.run_id, names=names, cache=cache
+    )
+    if not config.incremental:
+        return ingest(), None
+    reader = NightReader(config, plan, origin.run_id, step.list_earlier_runs(origin))
+    return reader.read(lambda resumes: ingest(resumes=resumes)), reader
 
 
 def ingest_logs(
@@ -45,20 +56,11 @@ def ingest_logs(
 
     Of the replicas in `resumes`, only what earlier runs have not read is read and stored.
     """
-    decode_and_write = parquet.make_writer(
-        bronze.ENTRY,
-        stored.locate(bronze.ENTRY, output),
-        f"{parquet.RUN}={run_id}",
-        lambda shares: redact_batches(_decode_shares(shares, cache), names),
-    )
+    decode = partial(decode_shares, cache=cache, names=names)
 
     def write_entries(whole: Collection[int]) -> tuple[list[Row], list[Row]]:
-        commits.call_hook("before", bronze.ENTRY)
         tasks = list_tasks(plan, whole=whole, adjust=make_resumer(plan, resumes or {}))
-        shares = _divide_input(spark, plan, tasks)
-        written = shares.mapInArrow(decode_and_write, parquet.WRITTEN).collect()
-        files = [parquet.File(**row.asDict()) for row in written]
-        stored.commit_files(files, bronze.ENTRY, output, run_id)
+        writer.replace(_divide_input(spark, plan, tasks), bronze.ENTRY, output, run_id, decode)
         return read_details(output, run_id, "scan"), read_details(output, run_id, "unreadable")
 
     ingested = read_segments(plan, write_entries)
@@ -73,12 +75,3 @@ def _divide_input(spark: SparkSession, plan: Plan, tasks: list[Task]) -> DataFra
     items = list_plan_items(plan)
     work = [(items[number :: len(shares)], share) for number, share in enumerate(shares)]
     return pack_shares(spark, work)
-
-
-def _decode_shares(shares: Batches, cache: SegmentCache | None) -> Batches:
-    """Runs in a task, and yields the rows of `bronze.entry`."""
-    for plan_items, tasks in unpack_shares(shares):
-        yield from build_plan_batches(plan_items)
-        read = partial(read_task, equal=EqualParts(tasks))
-        for task in tasks:
-            yield from read(task) if cache is None else cache.read(task, read)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pyarrow as pa
 
 from pipeline.silver.nightly.offsets import NightlyOffsetsReplay
-from pipeline.silver.nightly.saved import read_previous
 from pipeline.silver.offset_rows import SOURCES, CommittedOffsetReplay, describe_offsets_logs
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
@@ -29,7 +28,7 @@ def replay_offsets(run: Run) -> None:
     replayed = map_groups_with_state(
         read_logs(run, SOURCES, replicas),
         start,
-        initial_state=read_previous(run, GROUP_STATE),
+        initial_state=run.read_previous(GROUP_STATE),
         state_table=GROUP_STATE if night else None,
     )
     run.write_all(replayed, silver.COMMITTED_OFFSET, *run.list_state_tables(GROUP_STATE))

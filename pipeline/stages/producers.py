@@ -6,6 +6,7 @@ from functools import partial, reduce
 
 from pyspark.sql.pandas.types import from_arrow_schema
 
+from pipeline.model.query import Span
 from pipeline.silver import content_repeats, expected_markers, sequence_events
 from pipeline.silver.nightly.earlier_rows import (
     carry_sequence_events,
@@ -14,7 +15,6 @@ from pipeline.silver.nightly.earlier_rows import (
     select_new_events,
 )
 from pipeline.silver.nightly.partitions import NightlyPartitionReplay
-from pipeline.silver.nightly.saved import read_previous
 from pipeline.silver.partitions import (
     PRODUCERS,
     REPLICAS,
@@ -25,9 +25,14 @@ from pipeline.silver.partitions import (
 )
 from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import Run
-from pipeline.silver.stateful import map_groups_with_state, map_pieces, read_logs
-from pipeline.storage import stored
-from pipeline.storage.tables import format_replica_filter, make_local_frame, read_history
+from pipeline.silver.stateful import map_groups_with_state, read_logs
+from pipeline.storage.search import Search
+from pipeline.tables.spark_reader import (
+    format_replica_filter,
+    make_local_frame,
+    map_scans,
+    to_frame,
+)
 from schemas import bronze, silver
 from schemas.nights import PRODUCER_STATE
 
@@ -47,7 +52,7 @@ def replay_partitions(run: Run) -> None:
     replicas = make_local_frame(run.spark, partitions.list_replicas(), REPLICAS)
     is_replayed = format_replica_filter(partitions.keys)
     restored = make_local_frame(run.spark, partitions.list_restored_producers(), PRODUCERS)
-    if (state := read_previous(run, PRODUCER_STATE)) is not None:
+    if (state := run.read_previous(PRODUCER_STATE)) is not None:
         restored = restored.union(state.selectExpr("replica_id", "explode(producer_ids)"))
     owners = find_owners(
         batch=run.read(bronze.BATCH, ("replica_id", "producer_id")).where(is_replayed),
@@ -55,12 +60,11 @@ def replay_partitions(run: Run) -> None:
         owner=run.read(silver.OWNER),
         replicas=replicas,
     )
-    expected = map_pieces(
-        run,
-        silver.TRANSACTION,
-        expected_markers.TRANSACTION_COLUMNS,
+    expected = map_scans(
+        run.spark,
         expected_markers.combine_by_partition,
-        expected_markers.COMBINED,
+        run.tables.scan(silver.TRANSACTION, Span.RUN, expected_markers.TRANSACTION_COLUMNS),
+        ddl=expected_markers.COMBINED,
     )
     expected = expected_markers.address_to_replicas(expected, replicas)
     if (earlier := read_earlier_expected(run, partitions)) is not None:
@@ -89,7 +93,7 @@ def _find_sequence_events(run: Run) -> None:
     parts = [] if (carried := carry_sequence_events(run)) is None else [carried]
     if counts := sequence_events.count_irregular_txns(run.to_facts()):
         overlaps = list(run.ingested.keep_from.items())
-        batch = read_history(run.spark, bronze.BATCH, run.open_history(), replica_ids=counts)
+        batch = to_frame(run.spark, run.tables.plan(Search(bronze.BATCH), Span.NIGHTS, counts))
         events = sequence_events.derive_sequence_event(
             batch=batch.where(format_replica_filter(counts)),
             partition_txn=run.read(silver.PARTITION_TXN),
@@ -101,13 +105,13 @@ def _find_sequence_events(run: Run) -> None:
     if parts:
         run.write(reduce(lambda old, new: old.union(new), parts), silver.SEQUENCE_EVENT)
     else:
-        stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id)
+        run.write_rows([], silver.SEQUENCE_EVENT)
 
 
 def _find_repeated_contents(run: Run) -> None:
     """For `deep: true`, reads the log files again and compares hashes of the committed records."""
     if not run.config.deep or not (files := content_repeats.divide_files(run)):
-        stored.replace_rows([], silver.CONTENT_REPEAT, run.output, run.run_id)
+        run.write_rows([], silver.CONTENT_REPEAT)
         return
     commits = content_repeats.sort_commits(
         partition_txn=run.read(silver.PARTITION_TXN, content_repeats.TXN_COLUMNS),

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from pipeline.silver.replica_comparison import PAIRS, derive_replica_comparison, find_unequal
 from pipeline.silver.run import Run
-from pipeline.storage import stored
-from pipeline.storage.tables import format_replica_filter, make_local_frame
+from pipeline.tables.spark_reader import format_replica_filter, make_local_frame
 from schemas import bronze, silver
 
 
 def compare_replicas(run: Run) -> None:
     """Compares digests of all replicas in one aggregate, and then the rows of those that differ."""
     if not (pairs := find_unequal(run.replicas, run.ingested.segments, run.select, run.night)):
-        stored.replace_rows([], silver.REPLICA_COMPARISON, run.output, run.run_id)
+        run.write_rows([], silver.REPLICA_COMPARISON)
         return
     is_paired = format_replica_filter({replica_id for pair in pairs for replica_id in pair[:2]})
     compared = derive_replica_comparison(

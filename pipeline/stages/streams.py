@@ -12,7 +12,6 @@ from pipeline.silver.changelogs import Changelogs
 from pipeline.silver.run import Run
 from pipeline.silver.state_stores import StoreJudge
 from pipeline.silver.store_contents import ContentReader
-from pipeline.storage import stored
 from schemas import silver, streams
 from schemas.table import Table
 
@@ -20,7 +19,7 @@ from schemas.table import Table
 def check_streams_state(run: Run) -> None:
     """Writes `silver.changelog` and `silver.state_store`. This needs the tables of the producers and the offsets."""
     for table, rows in list_rows(run, partial(run.read, silver.PARTITION_TXN)).items():
-        stored.replace_rows(rows, table, run.output, run.run_id)
+        run.write_rows(rows, table)
 
 
 def list_rows(run: Run, read_txns: Callable[[], DataFrame]) -> dict[Table, Sequence[Sequence[Any]]]:

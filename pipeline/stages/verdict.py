@@ -21,6 +21,7 @@ from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.result import Validation
 from pipeline.gold.group_gaps import count_group_gaps
+from pipeline.model.query import Span
 from pipeline.records.measure import measure_records
 from pipeline.report.examples import format_reference
 from pipeline.run import expiry
@@ -32,7 +33,8 @@ from pipeline.settings.config import Config
 from pipeline.silver import views
 from pipeline.silver.run import Run
 from pipeline.stages.findings import Detected
-from pipeline.storage import stored, tables
+from pipeline.storage import stored
+from pipeline.tables.spark_reader import make_local_frame
 from schemas import gold
 from schemas.table import Table
 
@@ -67,11 +69,11 @@ def _run_own_suites(run: Run, judge: Callable[[Config], AuditResult]) -> list[Va
 
     def read_table(table: Table) -> DataFrame:
         if table is not gold.RUN:
-            return views.view(spark, table, config.output, run_id)
+            return views.view(spark, table, run.tables, Span.RUN)
         gate = config.gate.model_copy(update={"suites": (), "data_docs": False})
         runs = stored.read_completed_runs(config.output)
         last = max((row["sequence"] for row in runs if row["run_id"] != run_id), default=0)
         row = build_run_row(judge(config.model_copy(update={"gate": gate})), last + 1)
-        return tables.make_local_frame(spark, [row], table.ddl())
+        return make_local_frame(spark, [row], table.ddl())
 
     return own_suites.run_suites(own_suites.load_suites(config.gate.suites), read_table)

@@ -239,7 +239,7 @@ class _EarlierReader:
             if name in rows.column_names:
                 values = pa.repeat(pa.scalar(value, rows[name].type), len(rows))
                 rows = _set_column(rows, name, values)
-        return Search(rows.schema, rows.column_names, self._only, self._where).apply(rows)
+        return Search(self._table, rows.column_names, self._only, self._where).apply(rows)
 
 
 _NightReader = _NewestReader | _EarlierReader

@@ -11,7 +11,7 @@ from pipeline.model.earlier_formats import MADE_TOGETHER, UNSTORED_TABLES
 from pipeline.model.summary import Summary, parse_summary
 from pipeline.storage import commits, store, stored
 from pipeline.storage.parquet import RUN
-from schemas import bronze, gold, nights, silver
+from schemas import bronze, get_physical_table, gold, nights, silver
 from schemas.table import OneRun, Table
 
 
@@ -27,7 +27,7 @@ def _compare_with_summary(output: str, run_id: str, summary: Summary) -> dict[Ta
     release = tuple(map(int, summary["version"].split(".")[:2]))
     unions = MADE_TOGETHER | UNSTORED_TABLES if release == (1, 0) else {}
     places = {
-        table: unions.get(table) or stored.get_physical_table(table)
+        table: unions.get(table) or get_physical_table(table)
         for table in schemas.TABLES
         if table.since <= release and table is not gold.FIGURE  # Figures are computed again.
         if table.history is not OneRun.ONLY_NIGHTS or "night" in summary

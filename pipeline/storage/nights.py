@@ -16,7 +16,7 @@ import schemas
 from pipeline.model.summary import parse_summary
 from pipeline.storage import commits, stored
 from pipeline.storage.parquet import RUN
-from schemas import applications, nights
+from schemas import applications, get_physical_table, nights
 from schemas.table import IS_CARRIED, IS_PROVISIONAL, ByLog, DerivedFrom, OneRun, Table
 
 TopicPartition = tuple[str, int]
@@ -58,7 +58,7 @@ def read_progress(output: str, run_id: str) -> dict[TopicPartition, Progress]:
 def count_rows(output: str) -> defaultdict[str, dict[str, int]]:
     """Counts, for each run, the rows that later runs rely on. Only the logs of the Delta tables are read."""
     names = {
-        stored.get_physical_table(table).full_name: stored.locate(table, output)
+        get_physical_table(table).full_name: stored.locate(table, output)
         for table in schemas.TABLES
         if table.history is not OneRun.INDEPENDENT and not isinstance(table.history, DerivedFrom)
     }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -10,38 +11,54 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from pipeline.storage import parquet
+from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
+from schemas import get_physical_table
+from schemas.table import Table
 
 PIECE_ROWS = 65_536
+Only = Mapping[str, Collection[Any]]
 
 
 class Search:
-    """Columns and rows to read from a table with the given schema; see `stored.read_pieces`.
+    """Columns and rows to read from a table. Deleted rows are left out, and a column that a file lacks is null.
 
-    Deleted rows are left out, and a column that a file lacks is null.
+    Args:
+        columns: Any of `run_id` and the columns of the physical table. By default they are the declared ones.
+        only: The wanted values of any columns.
+        where: A condition on the wanted columns, except `replica_id`. As in SQL, a comparison with null drops the row.
     """
 
     def __init__(
         self,
-        schema: pa.Schema,
-        columns: Sequence[str],
-        only: Mapping[str, Collection[Any]] | None = None,
+        table: Table,
+        columns: Iterable[str] = (),
+        only: Only | None = None,
         where: pc.Expression | None = None,
     ) -> None:
-        self._schema, self._columns, self._where = schema, list(columns), where
+        self.table, self.columns = table, list(columns or table.names)
+        self.only, self.where = only or {}, where
+        self.is_filtered = bool(only) or where is not None
+        self._schema = schema = build_arrow_schema(parquet.with_run(get_physical_table(table)))
+        self.schema = pa.schema(map(schema.field, self.columns))
         self._only = {
             name: pa.array(list(values), schema.field(name).type)
-            for name, values in (only or {}).items()
+            for name, values in self.only.items()
         }
         self._bounds = {
             name: (pc.min(values).as_py(), pc.max(values).as_py())
             for name, values in self._only.items()
             if len(values) and not values.null_count
         }
-        self._needed = list(dict.fromkeys([*columns, *self._only]))
+        self._replica_ids = sorted(self.only["replica_id"]) if "replica_id" in self._bounds else []
+        self._needed = list(dict.fromkeys([*self.columns, *self._only]))
         # Arrow shows the columns of an expression only in its text. A column too many does no harm.
         condition = "" if where is None else str(where)
         self._tested = [name for name in self._needed if name in self._only or name in condition]
+
+    def may_match(self, file: DataFile) -> bool:
+        """Whether Delta's log allows that a file has rows of the wanted replicas."""
+        return not self._replica_ids or may_hold(self._replica_ids, *file.replica_bounds)
 
     def read(self, files: Iterable[DataFile]) -> Iterator[pa.Table]:
         """Yields the rows in pieces, none of them empty."""
@@ -56,7 +73,7 @@ class Search:
                     is_probing = can_probe
                     for piece in self._read_group(file, source, group, self._needed):
                         is_probing = False
-                        yield piece.select(self._columns)
+                        yield piece.select(self.columns)
 
     def _list_row_groups(self, source: pq.ParquetFile) -> Iterator[int]:
         """Leaves out the row groups whose statistics show that they have none of the wanted values."""
@@ -64,7 +81,7 @@ class Search:
         columns = {paths.index(name): self._bounds[name] for name in self._bounds if name in paths}
         for number in range(source.num_row_groups):
             group = source.metadata.row_group(number)
-            if all(_may_hold(group.column(index), *columns[index]) for index in columns):
+            if all(_may_overlap(group.column(index), *columns[index]) for index in columns):
                 yield number
 
     def read_row_group(
@@ -72,7 +89,7 @@ class Search:
     ) -> Iterator[pa.Table]:
         """Does what `read` does for one row group of an open file."""
         pieces = self._read_group(file, source, group, self._needed)
-        return (piece.select(self._columns) for piece in pieces)
+        return (piece.select(self.columns) for piece in pieces)
 
     def _read_group(
         self, file: DataFile, source: pq.ParquetFile, group: int, names: list[str]
@@ -97,15 +114,22 @@ class Search:
 
     def apply(self, rows: pa.Table) -> pa.Table:
         """Searches rows that are in memory."""
-        return self._filter(rows).select(self._columns)
+        return self._filter(rows).select(self.columns)
 
     def _filter(self, rows: pa.Table) -> pa.Table:
         for name, values in self._only.items():
             rows = rows.filter(pc.is_in(rows[name], value_set=values))
-        return rows.filter(self._where) if rows.num_rows and self._where is not None else rows
+        return rows.filter(self.where) if rows.num_rows and self.where is not None else rows
 
 
-def _may_hold(chunk: pq.ColumnChunkMetaData, lowest: Any, highest: Any) -> bool:
+def may_hold(replica_ids: Sequence[int], lowest: int | None, highest: int | None) -> bool:
+    """Whether rows with these bounds can belong to one of some replicas, whose ids are sorted."""
+    if lowest is None or highest is None:
+        return True
+    return bisect_left(replica_ids, lowest) < bisect_right(replica_ids, highest)
+
+
+def _may_overlap(chunk: pq.ColumnChunkMetaData, lowest: Any, highest: Any) -> bool:
     if (statistics := chunk.statistics) is None:
         return True
     if not statistics.has_min_max:

@@ -24,16 +24,13 @@ from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN
 from pipeline.storage.search import Search
 from pipeline.storage.workers import Result
-from schemas import bronze, gold
+from schemas import get_physical_table, gold
 from schemas.table import Table
 
 SHARE_ROWS = 2_500_000
 """Rows that one task searches or aggregates. A smaller table costs no Spark job."""
 _ROWS_WORTH_A_FILE = 10_000
 _MAX_SENT_BYTES = 2 << 20
-_PHYSICAL = {
-    table: bronze.ENTRY for table in bronze.TABLES if table.name in dict(bronze.ENTRY.parts)
-}
 _refused: ContextVar[Mapping[Table, str]] = ContextVar("refused")
 
 
@@ -91,15 +88,10 @@ def read_small_table(table: Table, output: str, run_id: str | None = None) -> li
     """Returns the rows of one run or of all, for a table that a command needs many times."""
 
     def read(files: Sequence[DataFile]) -> list[pa.Table]:
-        return list(Search(_build_schema(table), table.names).read(files))
+        return list(Search(table).read(files))
 
     pieces = commits.remember_content(list_files(table, output, run_id), read)
     return [row for piece in pieces for row in piece.to_pylist()]
-
-
-def get_physical_table(table: Table) -> Table:
-    """The table whose files hold the rows of a logical one."""
-    return _PHYSICAL.get(table, table)
 
 
 def read_types(table: Table, output: str, run_id: str) -> dict[str, pa.DataType]:
@@ -189,7 +181,7 @@ def build_search(
     where: pc.Expression | None,
 ) -> Search:
     """Returns the search for the arguments of `read_pieces`."""
-    return Search(_build_schema(table), columns, only, where)
+    return Search(table, columns, only, where)
 
 
 def divide_files(files: Sequence[DataFile]) -> list[list[DataFile]]:
@@ -203,10 +195,6 @@ def divide_files(files: Sequence[DataFile]) -> list[list[DataFile]]:
         shares[-1].append(file)
         rows += file.row_count + _ROWS_WORTH_A_FILE
     return shares
-
-
-def _build_schema(table: Table) -> pa.Schema:
-    return build_arrow_schema(parquet.with_run(get_physical_table(table)))
 
 
 def _collect_if_small(pieces: Iterator[pa.Table]) -> list[pa.Table] | None:

@@ -14,7 +14,8 @@ from pipeline.gate.result import combine_outcomes
 from pipeline.model.verdict import Verdict
 from pipeline.settings.sections import Gate
 from pipeline.storage import parquet, stored, workers
-from pipeline.storage.queries import RunQueries
+from pipeline.tables.queries import RunQueries
+from pipeline.tables.run_tables import RunTables
 from tests import stored_output
 from tests.report.rendered import list_numbers
 from tests.stored_output import RUN_ID, START_MS, finding
@@ -113,7 +114,7 @@ def test_duplicate_keys_are_counted_exactly(spark, tmp_path):
     ):
         change(tables)
     output = stored_output.write(tmp_path, tables, stored_output.summary())
-    with closing(RunQueries(spark, output, RUN_ID)) as queries:
+    with closing(RunQueries(spark, RunTables(output, RUN_ID))) as queries:
         counts = count_duplicate_keys(queries.select, output, RUN_ID)
     assert {name: count for name, count in counts.items() if count} == {
         "bronze.txn_state": 1,
@@ -143,7 +144,7 @@ def test_a_key_that_two_tasks_see_is_a_duplicate(spark, tmp_path, monkeypatch):
     monkeypatch.setattr(parquet, "write", write_three_rows)
     monkeypatch.setattr(stored, "SHARE_ROWS", 1)
     output = stored_output.write(tmp_path, tables, stored_output.summary())
-    with closing(RunQueries(spark, output, RUN_ID)) as queries:
+    with closing(RunQueries(spark, RunTables(output, RUN_ID))) as queries:
         counts = count_duplicate_keys(queries.select, output, RUN_ID)
     assert {name: count for name, count in counts.items() if count} == {"bronze.txn_state": 1}
 

@@ -31,8 +31,10 @@ from pipeline.run.expiry import expire_runs
 from pipeline.run.main_judgement import read_findings
 from pipeline.run.previous_night import PreviousNight
 from pipeline.settings.config import Config
-from pipeline.storage import parquet, stored, tables
+from pipeline.storage import parquet, stored
 from pipeline.storage.history_rows import HistoryRows
+from pipeline.tables.run_tables import scan_all_runs
+from pipeline.tables.spark_reader import to_frame
 from schemas import applications, bronze, gold, nights, silver
 from tests import cuts
 from tests.spark.audits import run_audit
@@ -161,7 +163,9 @@ def test_the_recipe_of_the_manual_gives_the_same_rows(spark, last_night, full):
     for place in set(re.findall("delta.`/audits/(.*?)`", recipe)):
         # The session of the tests has no Delta. These views have the rows of all runs, as its tables do.
         table, name = places[place], f"delta_{places[place].name}"
-        rows = tables.read(spark, table, last_night.output, None, parquet.with_run(table).names)
+        rows = to_frame(
+            spark, scan_all_runs(table, last_night.output, parquet.with_run(table).names)
+        )
         rows.createOrReplaceTempView(name)
         recipe = recipe.replace(f"delta.`/audits/{place}`", name)
     for statement in recipe.split(";"):

@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.storage import stored, tables
+from pipeline.storage import stored
+from pipeline.tables.run_tables import scan_all_runs
+from pipeline.tables.spark_reader import to_frame
 from schemas import gold
 from tests.recordings import recording
 from tests.spark.audits import copy_side_by_side, run_audit
@@ -27,7 +29,7 @@ def output(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Pat
         (gold.FINDING, "producer_id is null or producer_id <> 424242"),
         (gold.RUN, "true"),
     ):
-        rows = tables.read(spark, table, str(output)).filter(kept).toArrow().to_pylist()
+        rows = to_frame(spark, scan_all_runs(table, str(output))).filter(kept).toArrow().to_pylist()
         earlier = {"run_id": BEFORE, "sequence": -1}
         changed = [tuple((row | earlier)[name] for name in table.names) for row in rows]
         stored.replace_rows(changed, table, str(output), BEFORE)

@@ -17,8 +17,9 @@ from pipeline.gold.figures import read_figures, store_figures
 from pipeline.model.finding import Finding
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
-from pipeline.storage.queries import RunQueries
 from pipeline.storage.store import write_files
+from pipeline.tables.queries import RunQueries
+from pipeline.tables.run_tables import RunTables
 from tests import stored_output
 from tests.report.hostile import corpus
 from tests.shared_spark import get_spark
@@ -65,7 +66,7 @@ def _write_page(
 ) -> Path:
     stored_output.write(root, rows or stored_output.tables(), summary())
     if rows:
-        with closing(RunQueries(get_spark(), str(root), RUN_ID)) as queries:
+        with closing(RunQueries(get_spark(), RunTables(str(root), RUN_ID))) as queries:
             store_figures(compute_figures(queries.select, str(root), RUN_ID), str(root), RUN_ID)
     directory = root / "runs" / RUN_ID
     run = summary(verdict="failed", **changed)

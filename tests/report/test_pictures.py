@@ -36,7 +36,8 @@ from pipeline.report.markdown import render_markdown
 from pipeline.report.words import format_instant, format_utc
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Report
-from pipeline.storage.queries import RunQueries
+from pipeline.tables.queries import RunQueries
+from pipeline.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC
 from tests import stored_output
 from tests.report.rendered import list_numbers
@@ -59,7 +60,7 @@ def _draw(tables: ReportTables, clock_skew_ms=1000, **limits):
 
 def _compute(spark, root: Path, rows: Tables) -> ReportTables:
     tables = _store(root, rows)
-    with closing(RunQueries(spark, str(root), RUN_ID)) as queries:
+    with closing(RunQueries(spark, RunTables(str(root), RUN_ID))) as queries:
         tables.figures = compute_figures(queries.select, str(root), RUN_ID)
     return tables
 
@@ -181,7 +182,7 @@ def test_times_that_are_garbage_do_not_overflow(spark, tmp_path: Path) -> None:
     for times in product((-(2**63), 2**63 - 1), repeat=4):
         rows["coordinator"].append(rows["coordinator"][3] | dict(zip(names, times)))
     tables = _store(tmp_path, rows)
-    with closing(RunQueries(spark, str(tmp_path), RUN_ID)) as queries:
+    with closing(RunQueries(spark, RunTables(str(tmp_path), RUN_ID))) as queries:
         tables.figures = FIGURES._replace(transactions=measure_transactions(queries.select))
     assert list_numbers(_draw(tables)["outcomes"].words).startswith("9 ")
 

@@ -6,7 +6,9 @@ import pytest
 
 from pipeline import catalog
 from pipeline.stages.ingest import ingest_logs
-from pipeline.storage import tables
+from pipeline.storage import parquet
+from pipeline.tables.run_tables import RunTables
+from pipeline.tables.spark_reader import to_frame
 from schemas import bronze
 from tests import builders
 from tests.log_layout import LogDir
@@ -22,7 +24,7 @@ def ingest(spark, root, output, run_id):
 
 
 def read_rows(spark, table, output, run_id):
-    return sorted(tables.read(spark, table, str(output), run_id).collect(), key=repr)
+    return sorted(to_frame(spark, RunTables(str(output), run_id).scan(table)).collect(), key=repr)
 
 
 def read_tables(spark, output, run_id):
@@ -33,9 +35,9 @@ def count_registered_rows(spark, output):
     catalog.open_tables(spark, str(output))
     counts_by_table = {}
     for table in bronze.TABLES:
-        assert spark.table(table.view_name).columns == [tables.RUN, *table.add_code_names().names]
-        counts = spark.table(table.view_name).groupBy(tables.RUN).count().collect()
-        counts_by_table[table.name] = {row[tables.RUN]: row["count"] for row in counts}
+        assert spark.table(table.view_name).columns == [parquet.RUN, *table.add_code_names().names]
+        counts = spark.table(table.view_name).groupBy(parquet.RUN).count().collect()
+        counts_by_table[table.name] = {row[parquet.RUN]: row["count"] for row in counts}
     return counts_by_table
 
 

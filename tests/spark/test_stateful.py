@@ -7,8 +7,9 @@ from pipeline.silver import content_repeats, stateful
 from pipeline.stages import coordinators, offsets, producers
 from pipeline.stages.ingest import ingest_logs
 from pipeline.storage import stored
-from pipeline.storage.tables import make_local_frame
 from pipeline.storage.workers import balance
+from pipeline.tables.run_tables import RunTables
+from pipeline.tables.spark_reader import make_local_frame
 from schemas import silver
 from tests import harness
 from tests.recordings import recording
@@ -37,7 +38,7 @@ def in_memory():
 def run(spark, in_memory, tmp_path_factory):
     output = str(tmp_path_factory.mktemp("output"))
     ingest_logs(spark, in_memory.run.plan, output, "a")
-    run = in_memory.run._replace(output=output, run_id="a")
+    run = in_memory.run._replace(tables=RunTables(output, "a"))
     coordinators.replay_coordinators(run)
     return run
 

@@ -8,7 +8,10 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.model.errors import OutputConflict
-from pipeline.storage import commits, stored, tables
+from pipeline.storage import commits, parquet, stored
+from pipeline.tables import writer
+from pipeline.tables.run_tables import RunTables, scan_all_runs
+from pipeline.tables.spark_reader import make_local_frame, to_frame
 from schemas.table import Column, OneRun, Table
 from tests.spark.audits import kill_at
 
@@ -25,13 +28,13 @@ THING = Table(
 
 
 def write(spark: SparkSession, output: Path, run_id: str, *names: str) -> None:
-    rows = tables.make_local_frame(spark, [(name,) for name in names], THING.ddl())
-    tables.replace(rows, THING, str(output), run_id)
+    rows = make_local_frame(spark, [(name,) for name in names], THING.ddl())
+    writer.replace(rows, THING, str(output), run_id)
 
 
 def read_rows(spark: SparkSession, output: Path) -> list[tuple[str, str]]:
-    rows = tables.read(spark, THING, str(output), columns=("run_id", *THING.names)).collect()
-    return sorted((row[tables.RUN], row["name"]) for row in rows)
+    rows = to_frame(spark, scan_all_runs(THING, str(output), ("run_id", *THING.names))).collect()
+    return sorted((row[parquet.RUN], row["name"]) for row in rows)
 
 
 def test_a_run_replaces_its_own_rows_only(spark: SparkSession, tmp_path: Path) -> None:
@@ -40,7 +43,7 @@ def test_a_run_replaces_its_own_rows_only(spark: SparkSession, tmp_path: Path) -
     write(spark, tmp_path, "two", "c")
     write(spark, tmp_path, "one", "d")
     assert read_rows(spark, tmp_path) == [("one", "d"), ("two", "c")]
-    read = tables.read(spark, THING, str(tmp_path), "two")
+    read = to_frame(spark, RunTables(str(tmp_path), "two").scan(THING))
     assert (read.columns, read.count()) == (["name"], 1)
     write(spark, tmp_path, "three", "e")
     commits.remove_runs(stored.locate(THING, str(tmp_path)), ["one"])
@@ -59,13 +62,17 @@ def test_a_table_grows_columns_and_keeps_their_types(spark: SparkSession, tmp_pa
     output = str(tmp_path)
     write(spark, tmp_path, "one", "a")
     newer = THING._replace(columns=(Column("size", "long", "Size.", True), *THING.columns))
-    assert tables.read(spark, newer, output).collect() == [(None, "a")]
+    assert to_frame(spark, scan_all_runs(newer, output)).collect() == [(None, "a")]
     assert stored.read_rows(newer, output, "one", ["size"]).to_pylist() == [{"size": None}]
     stored.replace_rows([(1, "b")], newer, output, "two")
     stored.replace_rows([("c",)], THING, output, "three")
     with commits.open_table(stored.locate(THING, output)) as delta:
         assert [field.name for field in delta.schema().fields] == ["name", "run_id", "size"]
-    assert set(tables.read(spark, newer, output).collect()) == {(None, "a"), (1, "b"), (None, "c")}
+    assert set(to_frame(spark, scan_all_runs(newer, output)).collect()) == {
+        (None, "a"),
+        (1, "b"),
+        (None, "c"),
+    }
     retyped = THING._replace(columns=(Column("name", "long", "Name."),))
     with pytest.raises(OutputConflict, match=r"column name\b"):
         stored.replace_rows([(1,)], retyped, output, "four")

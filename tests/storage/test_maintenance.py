@@ -15,7 +15,9 @@ from pipeline.gate.profile import build_profile
 from pipeline.ingest import read_export
 from pipeline.inputs import exports
 from pipeline.model.errors import OutputConflict
-from pipeline.storage import commits, stored, tables
+from pipeline.storage import commits, stored
+from pipeline.tables.run_tables import RunTables
+from pipeline.tables.spark_reader import to_frame
 from schemas import bronze, gold, silver
 from schemas.codes import TXN_TOPIC
 from schemas.table import Table
@@ -110,7 +112,7 @@ def test_deletion_vectors_of_spark(
     expected = read_with_delta_spark(spark, table, output)
     assert 0 < len(expected) < len(before)
     assert read_rows(table, output) == expected
-    assert sort_rows(tables.read(spark, table, output, RUN).toArrow()) == expected
+    assert sort_rows(to_frame(spark, RunTables(output, RUN).scan(table)).toArrow()) == expected
     assert build_profile(output, RUN).tables[bronze.BATCH].rows == len(
         read_rows(bronze.BATCH, output)
     )

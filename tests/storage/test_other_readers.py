@@ -11,7 +11,7 @@ from deltalake import DeltaTable
 from pipeline import catalog
 from pipeline.model.errors import UsageError
 from pipeline.storage import stored
-from schemas import bronze, gold, silver
+from schemas import bronze, get_physical_table, gold, silver
 from tests.recordings import recording
 from tests.spark.audits import run_audit
 
@@ -136,7 +136,7 @@ def test_one_call_registers_the_tables_in_a_catalog(spark, output, tmp_path):
     with pytest.raises(UsageError, match=f"--output {tmp_path}"):
         catalog.register_tables(spark, str(tmp_path), "audit")
     for table in TABLES:
-        stored.replace_rows([], stored.get_physical_table(table), str(tmp_path), "night")
+        stored.replace_rows([], get_physical_table(table), str(tmp_path), "night")
     shutil.rmtree(stored.locate(gold.FIGURE, str(tmp_path)))  # Earlier versions did not write it.
     with pytest.raises(UsageError, match="`audit`"):
         catalog.register_tables(spark, str(tmp_path), "audit")

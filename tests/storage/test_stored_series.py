@@ -1,20 +1,36 @@
 """Every declared table, in a series of nights that release 1.2.0 stored."""
 
+import json
 import shutil
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
 import schemas
 from jobs import cli
+from pipeline.model.errors import UsageError
+from pipeline.model.query import Span
 from pipeline.run import handover
+from pipeline.spark_compat import collect_arrow
 from pipeline.storage import stored
 from pipeline.storage.lost_tables import find_lost_tables
-from pipeline.storage.nights import History
-from schemas import silver
+from pipeline.storage.nights import History, read_progress
+from pipeline.storage.parquet import with_run
+from pipeline.tables.run_tables import RunTables
+from pipeline.tables.spark_reader import to_frame
+from schemas import bronze, nights, silver
+from schemas.applications import TRANSACTION_INPUT, TRANSACTION_OUTPUT
+from schemas.table import ByLog, Column
 from tests.storage.released import RELEASES, RUNS, SERIES, unpack
+from tests.stored_output import write_table
 
 NEWEST = RUNS[-1]
+SPREAD = [table for table in schemas.TABLES if isinstance(table.history, ByLog)]
+
+
+def for_each(tables):
+    return pytest.mark.parametrize("table", tables, ids=lambda table: table.name)
 
 
 @pytest.fixture(scope="module")
@@ -37,9 +53,124 @@ def remove(series, tmp_path):
         kept.rename(folder)
 
 
+@pytest.fixture(scope="module")
+def moved(tmp_path_factory):
+    """The series, as if the last night had replayed other replicas and had read each partition 1 in full."""
+    output = unpack(tmp_path_factory.mktemp("moved"), SERIES)
+    progress = [
+        row._replace(previous_run_id=None)
+        if row.partition == 1
+        else row._replace(replica_id=number)
+        for number, row in enumerate(read_progress(output, NEWEST).values())
+    ]
+    stored.replace_rows(progress, nights.PROGRESS, output, NEWEST)
+    return output
+
+
+def count_rows(rows):
+    return Counter(map(repr, rows.to_pylist()))
+
+
+def assert_engines_agree(spark, scan):
+    assert count_rows(collect_arrow(to_frame(spark, scan))) == count_rows(scan.read())
+
+
 def ask(output, capsys, *words):
     exit_code = cli.run([*words, "--output", output])
     return exit_code, " ".join(" ".join(capsys.readouterr()).split())
+
+
+@pytest.mark.spark
+@for_each(schemas.TABLES)
+def test_arrow_and_spark_return_the_same_rows(spark, series, table):
+    scan = RunTables(series, NEWEST).scan(table, Span.HISTORY, with_run(table).names)
+    assert_engines_agree(spark, scan)
+
+
+@pytest.mark.spark
+@pytest.mark.parametrize(
+    ("table", "span", "only"),
+    [
+        (bronze.BATCH, Span.NIGHTS, None),
+        (silver.TRANSACTION_PARTITION, Span.NIGHTS, None),
+        (TRANSACTION_INPUT, Span.LEDGER, None),
+        (TRANSACTION_INPUT, Span.HISTORY, {"is_latest": [True]}),
+        (nights.PRODUCER_STATE, Span.PREVIOUS, None),
+    ],
+    ids=lambda value: getattr(value, "name", ""),
+)
+def test_they_also_agree_on_other_spans_and_replicas(spark, moved, table, span, only):
+    scan = RunTables(moved, NEWEST).scan(table, span, only=only)
+    assert len(scan.read())
+    assert_engines_agree(spark, scan)
+
+
+@pytest.mark.spark
+def test_a_column_that_the_nights_lack_is_null(spark, series):
+    column = Column("added", "long", "A column of a later release.", nullable=True)
+    table = TRANSACTION_INPUT._replace(columns=(column, *TRANSACTION_INPUT.columns))
+    scan = RunTables(series, NEWEST).scan(table, Span.HISTORY, ["added"])
+    assert set(scan.read()["added"].to_pylist()) == {None}
+    assert_engines_agree(spark, scan)
+
+
+@for_each([table for table in SPREAD if table is not bronze.SIDECAR])
+def test_each_row_of_the_history_comes_once(series, table):
+    rows = RunTables(series, NEWEST).scan(table, Span.HISTORY, table.key).read()
+    assert set(count_rows(rows).values()) == {1}
+
+
+@pytest.mark.spark
+def test_earlier_nights_add_only_the_aborts_that_the_last_one_lacks(spark, tmp_path):
+    tables = RunTables(unpack(tmp_path, SERIES), NEWEST)
+    ids = {log.run_id: log.progress.replica_id for log in tables.history.logs["orders", 0]}
+    ids[NEWEST] = tables.history.progress["orders", 0].replica_id
+    for run_id, offsets in zip(RUNS, ([1, 2], [2, 3], [3]), strict=True):
+        details = [
+            {"entry_kind": kind, "producer_id": 7, "last_offset": offset}
+            for kind in ("aborted_txn", "producer")
+            for offset in offsets
+        ]
+        rows = [
+            {"kind": "sidecar", "replica_id": ids[run_id], "detail": json.dumps(detail)}
+            for detail in details
+        ]
+        write_table(tables.output, bronze.ENTRY, rows, run_id)
+    scan = tables.scan(bronze.SIDECAR, Span.HISTORY, ["last_offset", "run_id"])
+    assert scan.read().to_pydict() == {
+        "last_offset": [1, 2, 3, 3],
+        "run_id": ["monday"] * 2 + [NEWEST] * 2,
+    }
+    assert_engines_agree(spark, scan)
+
+
+def test_the_original_of_a_repeated_commit_says_where_its_group_stands(series):
+    def read_latest(span, *columns):
+        scan = RunTables(series, NEWEST).scan(
+            TRANSACTION_INPUT, span, columns, {"is_latest": [True]}
+        )
+        return count_rows(scan.read())
+
+    position = "group_id", "record_offset", "lag_count"
+    assert read_latest(Span.HISTORY, *position) == read_latest(Span.RUN, *position)
+    assert read_latest(Span.HISTORY, "run_id") != read_latest(Span.RUN, "run_id")
+
+
+def test_earlier_rows_get_the_replica_ids_of_the_last_night(moved):
+    tables = RunTables(moved, NEWEST)
+    scan = tables.scan(silver.PARTITION_TXN, Span.HISTORY, ["topic", "partition", "replica_id"])
+    rows = [row for piece in scan.pieces(RUNS[:-1]) for row in piece.to_pylist()]
+    assert rows
+    for row in rows:
+        assert row["partition"] != 1
+        assert (
+            row["replica_id"] == tables.history.progress[row["topic"], row["partition"]].replica_id
+        )
+
+
+def test_a_night_is_not_replayed_without_the_state_before_it(series):
+    with pytest.raises(UsageError, match="sunday"):
+        RunTables(series, "monday").scan(nights.PRODUCER_STATE, Span.PREVIOUS)
 
 
 @pytest.mark.parametrize("release", [*RELEASES, SERIES])
@@ -57,7 +188,7 @@ def test_one_more_table_costs_no_night(series, monkeypatch):
 def test_a_lost_ledger_is_not_a_transaction_without_output(series, remove, capsys):
     question = "show", "orders-0@30"
     assert "invoices-" in ask(series, capsys, *question)[1]
-    remove(schemas.applications.TRANSACTION_OUTPUT)
+    remove(TRANSACTION_OUTPUT)
     assert "silver/transaction_output" in ask(series, capsys, *question)[1]
 
 

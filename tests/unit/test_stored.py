@@ -13,15 +13,18 @@ from pipeline.storage.commits import DataFile
 from pipeline.storage.nights import Progress, read_progress
 from pipeline.storage.search import PIECE_ROWS, Search
 from schemas import nights
+from schemas.table import Column
 
 GROUP_ROWS = PIECE_ROWS + 1_000
+NUMBERS = [Column(name, "long", "") for name in ("a", "offset", "position", "added_later")]
+THING = nights.PROGRESS._replace(columns=(*NUMBERS, Column("cause", "string", "")))
 
 
 def write_and_read(path, groups):
     """Writes row groups of numbers that cannot be compressed, and returns the pieces in which they are read."""
     rows = pa.table({"a": np.random.default_rng(1).integers(0, 1 << 60, groups * GROUP_ROWS)})
     pq.write_table(rows, path, row_group_size=GROUP_ROWS)
-    return Search(rows.schema, ["a"]).read([DataFile(str(path), {}, None, len(rows))])
+    return Search(THING, ["a"]).read([DataFile(str(path), {}, None, len(rows))])
 
 
 def test_every_row_comes_once_in_its_order(tmp_path):
@@ -54,7 +57,7 @@ def test_search_skips_row_groups_and_deleted_rows(tmp_path, only, where, offsets
     is_live = pa.array([offset != 55 for offset in range(100)])
     file = DataFile(str(tmp_path / "a"), {"run_id": "r"}, is_live, 100)
     schema = pa.schema([*rows.schema, ("added_later", pa.int64()), ("run_id", pa.string())])
-    pieces = Search(schema, schema.names, only, where).read([file])
+    pieces = Search(THING, schema.names, only, where).read([file])
     assert [row for piece in pieces for row in piece.to_pylist()] == [
         {"offset": offset, "position": offset + 100, "added_later": None, "run_id": "r"}
         for offset in offsets
@@ -80,7 +83,7 @@ def test_statistics_rule_out_row_groups(tmp_path, monkeypatch, causes, read_grou
         return read_group(search, file, source, group, names)
 
     monkeypatch.setattr(Search, "_read_group", note_group)
-    search = Search(rows.schema, ["cause"], {"cause": causes})
+    search = Search(THING, ["cause"], {"cause": causes})
     pieces = search.read([DataFile(str(tmp_path / "a"), {}, None, len(rows))])
     assert (sum(map(len, pieces)), groups) == (count, read_groups)
 

@@ -2,18 +2,18 @@
 
 import random
 
-import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from pipeline.silver import expected_markers, stored_logs
+from pipeline.silver import expected_markers
 from pipeline.silver.stateful import divide_replicas, group_sorted
-from pipeline.silver.stored_logs import BronzeFile, LogReader
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from pipeline.storage.search import Search
-from schemas import silver
+from pipeline.tables import log_reader
+from pipeline.tables.log_reader import BronzeFile, LogReader
+from schemas import bronze, silver
 
 ROWS = [
     {"replica_id": replica_id, "segment_id": replica_id * 10 + segment, "base_offset": offset}
@@ -31,8 +31,8 @@ def read_offsets(folder, rows, *, is_live=None, **options):
         pq.write_table(part, path, row_group_size=25, **options)
         live_rows = is_live and pa.array(map(is_live, part["base_offset"].to_pylist()))
         files.append(DataFile(path, {}, live_rows, len(part)))
-    search = Search(part.schema, part.column_names)
-    places = pa.Table.from_batches(stored_logs.find_places(np.array([-5, 2]), enumerate(files)))
+    search = Search(bronze.BATCH, part.column_names)
+    places = pa.Table.from_batches(log_reader.find_places([-5, 2], enumerate(files)))
     reader = LogReader([BronzeFile(file, search) for file in files], KEEP_FROM)
     return {
         key: [
@@ -51,7 +51,7 @@ def read_offsets(folder, rows, *, is_live=None, **options):
     ids=["as written", "reversed", "shuffled"],
 )
 def test_the_stored_order_does_not_matter(tmp_path, monkeypatch, rows, write_statistics):
-    monkeypatch.setattr(stored_logs, "STEP_ROWS", 20)
+    monkeypatch.setattr(log_reader, "STEP_ROWS", 20)
     assert read_offsets(tmp_path, rows, write_statistics=write_statistics) == {
         -5: list(range(90)),
         2: sorted([*range(40), *range(35, 90)]),
@@ -66,7 +66,7 @@ def test_a_log_in_order_is_not_held_in_memory():
     pieces = iter(
         [(start, pa.table({"base_offset": [start, start + 1]})) for start in (0, 2, 4, 6)]
     )
-    assert next(stored_logs.merge_by_offset(pieces))["base_offset"].to_pylist() == [0, 1]
+    assert next(log_reader.merge_by_offset(pieces))["base_offset"].to_pylist() == [0, 1]
     assert len(list(pieces)) == 2
 
 
@@ -81,8 +81,8 @@ def test_a_group_goes_on_in_the_next_batch():
 
 
 def test_wide_rows_come_in_short_steps(monkeypatch):
-    monkeypatch.setattr(stored_logs, "_STEP_BYTES", 10_000)
-    steps = list(stored_logs.join_into_steps([pa.table({"partitions": ["p" * 996] * 95})]))
+    monkeypatch.setattr(log_reader, "_STEP_BYTES", 10_000)
+    steps = list(log_reader.join_into_steps([pa.table({"partitions": ["p" * 996] * 95})]))
     assert sum(map(len, steps)) == 95
     assert max(map(len, steps)) <= 10
 

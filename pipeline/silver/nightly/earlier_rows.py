@@ -9,14 +9,11 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
+from pipeline.model.query import Span
 from pipeline.silver import expected_markers
-from pipeline.silver.nightly.saved import read_previous
 from pipeline.silver.partitions import REPLICAS, Partitions
 from pipeline.silver.run import Run
-from pipeline.storage import stored, tables
-from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.commits import DataFile
-from pipeline.storage.search import Search
+from pipeline.tables.spark_reader import make_local_frame, map_scans
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 
@@ -36,30 +33,22 @@ def read_earlier_expected(run: Run, partitions: Partitions) -> DataFrame | None:
     ]
     if not replicas:
         return None
-    is_final = ~pc.field("is_provisional")
-    sources = [
-        (file, {"coordinator_partition": [log.progress.partition for log in logs]})
-        for run_id, logs in run.open_history().list_logs(silver.TRANSACTION).items()
-        for file in stored.list_files(silver.TRANSACTION, run.output, run_id)
-    ]
     topics = pa.array(sorted({replica[2] for replica in replicas}))
-    schema, columns = build_arrow_schema(silver.TRANSACTION), expected_markers.TRANSACTION_COLUMNS
 
-    def combine(files: Iterator[tuple[int, DataFile]]) -> Iterator[pa.RecordBatch]:
-        for number, file in files:
-            pieces = Search(schema, columns, sources[number][1], is_final).read([file])
-            for rows in expected_markers.combine_by_partition(pieces, is_carried=True):
-                yield rows.filter(pc.is_in(rows["topic"], topics))
+    def combine(pieces: Iterator[pa.Table]) -> Iterator[pa.RecordBatch]:
+        for rows in expected_markers.combine_by_partition(pieces, is_carried=True):
+            yield rows.filter(pc.is_in(rows["topic"], topics))
 
-    files = [file for file, _ in sources]
-    combined = tables.map_files(run.spark, files, combine, expected_markers.COMBINED)
-    wanted = tables.make_local_frame(run.spark, replicas, REPLICAS)
+    scan = run.tables.scan(silver.TRANSACTION, Span.NIGHTS, expected_markers.TRANSACTION_COLUMNS)
+    earlier = scan._replace(parts=scan.parts[:-1])
+    combined = map_scans(run.spark, combine, earlier, ddl=expected_markers.COMBINED)
+    wanted = make_local_frame(run.spark, replicas, REPLICAS)
     return combined.join(wanted.hint("broadcast"), expected_markers.PARTITION_KEY)
 
 
 def carry_sequence_events(run: Run) -> DataFrame | None:
     """Returns the previous run's irregular steps that a full audit would still find, so that their findings stay."""
-    if (events := read_previous(run, silver.SEQUENCE_EVENT)) is None:
+    if (events := run.read_previous(silver.SEQUENCE_EVENT)) is None:
         return None
     logs = run.read(silver.REPLICA, ("replica_id", "history_start_offset", "is_complete"))
     return (
@@ -93,4 +82,4 @@ def _list_offsets(run: Run) -> DataFrame | None:
         return None
     rows = [(key, log.start_offset, log.kept_offset) for key, log in run.night.logs.items()]
     ddl = "replica_id bigint, start_offset bigint, kept_offset bigint"
-    return tables.make_local_frame(run.spark, rows, ddl).hint("broadcast")
+    return make_local_frame(run.spark, rows, ddl).hint("broadcast")

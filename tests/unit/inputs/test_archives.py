@@ -7,10 +7,10 @@ import zipfile
 import pyarrow as pa
 import pytest
 
+from pipeline.ingest import decode
 from pipeline.ingest.shares import pickle_share
 from pipeline.ingest.tasks import balance_tasks, list_tasks
 from pipeline.inputs.plan import build_plan
-from pipeline.stages import ingest
 from pipeline.storage import archives, files
 from pipeline.storage.archives import list_members
 from pipeline.storage.files import open_input, read_bounded
@@ -233,7 +233,7 @@ def test_ingest_reads_a_compressed_archive_in_its_order(tmp_path, monkeypatch):
     archive = pack(tmp_path / "a.tar.gz", recording("06") / "logs")
     (tasks,) = balance_tasks(list_tasks(build_plan([str(archive)])), 4)
     paths = []
-    monkeypatch.setattr(ingest, "read_task", lambda task, equal: paths.append(task.path) or ())
+    monkeypatch.setattr(decode, "read_task", lambda task, equal: paths.append(task.path) or ())
     shares = pa.record_batch({"packed": [pickle_share(([], tasks))]})
-    assert not list(ingest._decode_shares(iter([shares]), None))
+    assert not list(decode.decode_shares(iter([shares]), None, None))
     assert paths == sorted(task.path for task in tasks)

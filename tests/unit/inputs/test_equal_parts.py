@@ -6,14 +6,14 @@ import pytest
 
 from pipeline.coverage.segments import sum_digests
 from pipeline.ingest import read_file
+from pipeline.ingest.decode import decode_shares
 from pipeline.ingest.equal_parts import EqualParts
 from pipeline.ingest.segment_stats import merge_parts
 from pipeline.ingest.shares import pickle_share
 from pipeline.ingest.tasks import PART_BYTES, balance_tasks, list_tasks
 from pipeline.model.replica_ids import is_further
-from pipeline.stages import ingest
 from pipeline.storage import parquet
-from pipeline.storage.tables import format_replica_filter
+from pipeline.tables.spark_reader import format_replica_filter
 from schemas import bronze
 from tests import builders
 from tests.log_layout import LogDir, offset_index
@@ -110,7 +110,7 @@ def test_further_replicas_have_files_of_their_own(tmp_path):
     plan = plan_inputs(tmp_path / "logs")
     assert [log.broker_id for log in plan.replicas if not is_further(log.replica_id)] == [2]
     shares = pa.record_batch({"packed": [pickle_share(([], list_in_order(tmp_path / "logs")))]})
-    rows = ingest._decode_shares(iter([shares]), None)
+    rows = decode_shares(iter([shares]), None, None)
     files = parquet.write(rows, bronze.ENTRY, str(tmp_path), "run")
     signs = [
         set(map(is_further, pq.read_table(tmp_path / file.path)["replica_id"].to_pylist()))

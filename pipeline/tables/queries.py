@@ -7,7 +7,6 @@ import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from threading import Lock
 from typing import Any
 
 import pyarrow as pa
@@ -15,11 +14,13 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import ArrayType, DataType, StructType
 
 import schemas
-from pipeline.model.query import Argument, Query, RowT, build_row
+from pipeline.model.query import Argument, Query, RowT, Span, build_row
 from pipeline.spark_compat import collect_arrow, make_nullable
-from pipeline.storage import store, stored, tables
+from pipeline.storage import store
 from pipeline.storage.arrow import parse_ddl
-from pipeline.storage.nights import History
+from pipeline.storage.search import Search
+from pipeline.tables.run_tables import Memo, RunTables
+from pipeline.tables.spark_reader import format_replica_filter, make_local_frame, to_frame
 from schemas import applications
 from schemas.table import Table
 
@@ -33,11 +34,9 @@ _PYTHON_ROWS = 10_000
 class RunQueries:
     """Answers the queries of any thread, each once. A table has to be committed before a query names it."""
 
-    def __init__(self, spark: SparkSession, output: str, run_id: str) -> None:
-        self._spark, self._output, self._run_id = spark, output, run_id
-        self._views = ExitStack()
-        self._results: dict[object, Any] = {}
-        self._locks: dict[object, Lock] = {}
+    def __init__(self, spark: SparkSession, tables: RunTables) -> None:
+        self._spark, self._tables = spark, tables
+        self._views, self._memo = ExitStack(), Memo()
 
     def close(self) -> None:
         """Removes its views from the session, which may be the user's."""
@@ -46,25 +45,14 @@ class RunQueries:
     def select(self, query: Query[RowT], /, **arguments: Argument) -> Iterator[RowT]:
         """See `Select`."""
         frozen = freeze_arguments(query, arguments)
-        has_rows = self._get_history(query).has_rows if query.spans_nights else self._has_rows
-        if lacks_rows(query, frozen, has_rows):
+        if lacks_rows(
+            query, frozen, lambda table: bool(self._tables.scan(table, _get_span(query)).files)
+        ):
             return iter(())
         key = query, *sorted(frozen.items())
-        return iterate_rows(query, self._compute_once(key, partial(self._fetch, query, frozen)))
-
-    def _has_rows(self, table: Table) -> bool:
-        return bool(stored.list_files(table, self._output, self._run_id))
-
-    def _get_history(self, query: Query[Any]) -> History:
-        history: History = self._compute_once(History, partial(History, self._output, self._run_id))
-        is_about_ledger = any(TABLES[name] in applications.TABLES for name in query.table_names)
-        return history.limit_for_ledger() if is_about_ledger else history
-
-    def _compute_once(self, key: object, compute: Callable[[], Any]) -> Any:
-        with self._locks.setdefault(key, Lock()):
-            if key not in self._results:
-                self._results[key] = compute()
-            return self._results[key]
+        return iterate_rows(
+            query, self._memo.compute_once(key, partial(self._fetch, query, frozen))
+        )
 
     def _fetch(self, query: Query[Any], arguments: Arguments) -> pa.Table:
         views = {
@@ -74,22 +62,27 @@ class RunQueries:
 
     def _open_view(self, table: Table, query: Query[Any], arguments: Arguments) -> str:
         columns = table.names
-        if store.is_remote(self._output):
+        if store.is_remote(self._tables.output):
             # Python tasks read an object store, and Spark cannot tell them which columns it needs.
             words = {*re.findall(r"\w+", query.sql), *query.columns}
             columns = tuple(name for name in columns if name in words) or columns[:1]
-
-        if query.spans_nights:
-            history, ids = self._get_history(query), _list_replica_ids(query, arguments)
-            if history.list_logs(table, ids):
-                rows = tables.read_history(self._spark, table, history, columns, ids)
-                return self._views.enter_context(register_view(rows))
+        replica_ids = _list_replica_ids(query, arguments)
+        scan = self._tables.plan(Search(table, columns), _get_span(query), replica_ids)
 
         def register() -> str:
-            rows = tables.read(self._spark, table, self._output, self._run_id, columns)
-            return self._views.enter_context(register_view(rows))
+            return self._views.enter_context(register_view(to_frame(self._spark, scan)))
 
-        return str(self._compute_once((table.name, columns), register))
+        is_one_run = [part.run_id for part in scan.parts] == [self._tables.run_id]
+        return (
+            self._memo.compute_once((table.name, columns), register) if is_one_run else register()
+        )
+
+
+def _get_span(query: Query[Any]) -> Span:
+    if not query.spans_nights:
+        return Span.RUN
+    is_about_ledger = any(TABLES[name] in applications.TABLES for name in query.table_names)
+    return Span.LEDGER if is_about_ledger else Span.NIGHTS
 
 
 def _list_replica_ids(query: Query[Any], arguments: Arguments) -> set[int] | None:
@@ -138,9 +131,7 @@ def fetch_rows(
     )
     with ExitStack() as stack:
         inputs = {
-            name: stack.enter_context(
-                register_view(tables.make_local_frame(spark, arguments[name], ddl))
-            )
+            name: stack.enter_context(register_view(make_local_frame(spark, arguments[name], ddl)))
             for name, ddl in query.inputs.items()
         }
         columns = ", ".join(f"`{name}`" for name in query.columns)
@@ -164,7 +155,7 @@ def _format_argument(query: Query[Any], name: str, arguments: Arguments) -> str:
     if name not in query.inputs:
         return f"double('{value!r}')" if isinstance(value, float) else f"bigint({value:d})"
     position = parse_ddl(query.inputs[name]).get_field_index("replica_id")
-    return tables.format_replica_filter({row[position] for row in value})
+    return format_replica_filter({row[position] for row in value})
 
 
 def _filter_batches(

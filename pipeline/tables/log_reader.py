@@ -15,11 +15,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from pipeline.replay.columns import Longs, group_row_numbers
+from pipeline.replay.columns import group_row_numbers
 from pipeline.storage import parquet
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
-from pipeline.storage.search import Search
+from pipeline.storage.search import Search, may_hold
+from pipeline.tables.scan import Scan
 
 OFFSET = "base_offset"
 PLACES = "replica_id bigint, first_offset bigint, file_number int, row_group int"
@@ -40,7 +41,9 @@ class BronzeFile(NamedTuple):
 
 
 def find_places(
-    replica_ids: Longs, files: Iterable[tuple[int, DataFile]], from_offset: int | None = None
+    replica_ids: Sequence[int],
+    files: Iterable[tuple[int, DataFile]],
+    from_offset: int | None = None,
 ) -> Iterator[pa.RecordBatch]:
     """Yields the `PLACES` of some replicas, whose ids are sorted, in some numbered files.
 
@@ -57,15 +60,20 @@ def find_places(
         yield from to_arrow(places, parse_ddl(PLACES)).to_batches()
 
 
-def may_hold(replica_ids: Longs, lowest: int | None, highest: int | None) -> bool:
-    """Whether rows with these bounds can belong to one of some replicas, whose ids are sorted."""
-    if lowest is None or highest is None:
-        return True
-    return bool(replica_ids.searchsorted(lowest) < replica_ids.searchsorted(highest, "right"))
+def read_earlier_batches(scan: Scan, replica_id: int, offset: int) -> Iterator[pa.Table]:
+    """Yields in their order the batches that earlier nights stored. The first one holds the offset, or precedes it."""
+    for part in scan.parts:
+        if (log := part.logs.get(replica_id)) and log.end_offset > offset:
+            files = [
+                file for file in part.files if may_hold([log.replica_id], *file.replica_bounds)
+            ]
+            if places := list(find_places([log.replica_id], enumerate(files), offset)):
+                reader = LogReader([BronzeFile(file, scan.search) for file in files], {})
+                yield from reader.read(log.replica_id, pa.Table.from_batches(places))
 
 
 def _find_first_offsets(
-    source: pq.ParquetFile, group: int, replica_ids: Longs
+    source: pq.ParquetFile, group: int, replica_ids: Sequence[int]
 ) -> list[tuple[int, int]]:
     """Most row groups hold a single replica, or none that is wanted. Their statistics then give the answer."""
     ids, offsets = (_get_bounds(source, group, name) for name in ("replica_id", OFFSET))
@@ -76,8 +84,8 @@ def _find_first_offsets(
             return [(ids[0], offsets[0])]
     rows = source.read_row_group(group, ["replica_id", OFFSET], use_threads=False)
     first = rows.group_by("replica_id", use_threads=False).aggregate([(OFFSET, "min")])
-    first = first.filter(np.isin(first["replica_id"].to_numpy(), replica_ids))
-    return list(zip(first["replica_id"].to_pylist(), first[f"{OFFSET}_min"].to_pylist()))
+    pairs = zip(first["replica_id"].to_pylist(), first[f"{OFFSET}_min"].to_pylist())
+    return [(key, offset) for key, offset in pairs if may_hold(replica_ids, key, key)]
 
 
 def _may_reach(source: pq.ParquetFile, group: int, offset: int) -> bool:

@@ -1,0 +1,31 @@
+"""What a task of the ingest runs. Spark's workers import this module before they start."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+import pyarrow as pa
+
+from pipeline.ingest.equal_parts import EqualParts
+from pipeline.ingest.plan_rows import build_plan_batches
+from pipeline.ingest.read_file import read_task
+from pipeline.ingest.redaction import redact_batches
+from pipeline.ingest.segment_cache import SegmentCache
+from pipeline.ingest.shares import unpack_shares
+from pipeline.replay.pseudonyms import Pseudonyms
+
+Batches = Iterator[pa.RecordBatch]
+
+
+def decode_shares(shares: Batches, cache: SegmentCache | None, names: Pseudonyms | None) -> Batches:
+    """Yields the rows of `bronze.entry`."""
+    return redact_batches(_read_shares(shares, cache), names)
+
+
+def _read_shares(shares: Batches, cache: SegmentCache | None) -> Batches:
+    for plan_items, tasks in unpack_shares(shares):
+        yield from build_plan_batches(plan_items)
+        read = partial(read_task, equal=EqualParts(tasks))
+        for task in tasks:
+            yield from read(task) if cache is None else cache.read(task, read)

@@ -1,0 +1,140 @@
+"""The one way to read the tables of a run. To its users, a full audit is a history of one night.
+
+A table that the run's release did not have is empty, and a column that a file lacks is null.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from threading import Lock
+from typing import Any, TypeVar, cast
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from pipeline.model.errors import UsageError
+from pipeline.model.query import Span
+from pipeline.storage import stored
+from pipeline.storage.nights import History, list_excluding_flags, read_progress
+from pipeline.storage.parquet import RUN
+from pipeline.storage.search import Only, Search
+from pipeline.tables.scan import Part, Repeats, Scan
+from schemas.table import BY_REPLICA, IS_CARRIED, ByLog, Table
+
+Value = TypeVar("Value")
+
+
+class Memo:
+    """Computes the value of each key once, whichever threads ask for it."""
+
+    def __init__(self) -> None:
+        self._values: dict[object, Any] = {}
+        self._locks: dict[object, Lock] = {}
+
+    def compute_once(self, key: object, compute: Callable[[], Value]) -> Value:
+        with self._locks.setdefault(key, Lock()):
+            if key not in self._values:
+                self._values[key] = compute()
+            return cast(Value, self._values[key])
+
+
+class RunTables:
+    """The tables of one run and of its earlier nights. A command makes this object once, and passes it on."""
+
+    def __init__(self, output: str, run_id: str) -> None:
+        self.output, self.run_id, self._memo = output, run_id, Memo()
+
+    @property
+    def history(self) -> History:
+        """The earlier nights. An audit may ask for them only after it has written `silver.progress`."""
+        return self._memo.compute_once(History, lambda: History(self.output, self.run_id))
+
+    @property
+    def ledger_history(self) -> History:
+        """The nights of `Span.LEDGER`."""
+        return self._memo.compute_once(Span.LEDGER, self.history.limit_for_ledger)
+
+    def read(self, table: Table, columns: Sequence[str] = (), only: Only | None = None) -> pa.Table:
+        """Returns the few rows that this run stored in a table, by default with all columns but `run_id`."""
+        names = columns or [name for name in table.names if name != RUN]
+        return self.scan(table, Span.RUN, names, only).read()
+
+    def scan(
+        self,
+        table: Table,
+        span: Span = Span.RUN,
+        columns: Sequence[str] = (),
+        only: Only | None = None,
+        where: pc.Expression | None = None,
+    ) -> Scan:
+        """Plans to read a table. `Search` describes the other arguments."""
+        return self.plan(Search(table, columns, only, where), span, (only or {}).get("replica_id"))
+
+    def plan(
+        self, search: Search, span: Span = Span.RUN, replica_ids: Collection[int] | None = None
+    ) -> Scan:
+        """Does what `scan` does. With `replica_ids`, earlier nights may leave out the rows of other replicas."""
+        table, by_log = search.table, search.table.history
+        if span is Span.PREVIOUS:
+            return Scan(self.output, search, self._plan_previous(table))
+        if span is Span.RUN or not isinstance(by_log, ByLog):
+            return Scan(self.output, search, [self._plan_run(table, self.run_id)])
+        if span is Span.HISTORY and (by_log.has_repeats or by_log.lasting_kind):
+            repeats = self._memo.compute_once(table, lambda: self._plan_repeats(table, by_log))
+            if repeats:
+                return Scan(self.output, search, repeats.parts, repeats)
+        history = self.ledger_history if span is Span.LEDGER else self.history
+        return Scan(self.output, search, self._plan_nights(table, by_log, history, replica_ids))
+
+    def _plan_run(self, table: Table, run_id: str, **rules: Any) -> Part:
+        return Part(run_id, stored.list_files(table, self.output, run_id), **rules)
+
+    def _plan_previous(self, table: Table) -> list[Part]:
+        progress = read_progress(self.output, self.run_id)
+        continued = {key: row for key, row in progress.items() if row.previous_run_id}
+        if not (run_id := next((row.previous_run_id for row in continued.values()), None)):
+            return []
+        earlier = read_progress(self.output, run_id)
+        if continued.keys() - earlier.keys():
+            raise UsageError(
+                f"run {self.run_id} continues from run {run_id}, whose rows the output no longer holds. "
+                "Begin again with ingest."
+            )
+        logs = {row.replica_id: earlier[key] for key, row in continued.items()}
+        return [self._plan_run(table, run_id, logs=logs, log_columns=BY_REPLICA.columns)]
+
+    def _plan_nights(
+        self, table: Table, by_log: ByLog, history: History, replica_ids: Collection[int] | None
+    ) -> list[Part]:
+        by_run = history.list_logs(table, None if replica_ids is None else set(replica_ids))
+        earlier = [
+            self._plan_run(
+                table,
+                run_id,
+                logs={log.replica_id: log.progress for log in logs},
+                log_columns=by_log.columns,
+                excluding_flags=list_excluding_flags(table, is_earlier=True),
+                constants=dict(by_log.reset_in_earlier_runs),
+            )
+            for run_id, logs in reversed(by_run.items())
+        ]
+        flags = list_excluding_flags(table, is_earlier=False) if earlier else ()
+        return [*earlier, self._plan_run(table, self.run_id, excluding_flags=flags)]
+
+    def _plan_repeats(self, table: Table, by_log: ByLog) -> Repeats | None:
+        """Returns None if `Span.NIGHTS` already has each row once."""
+        *earlier, newest = self._plan_nights(table, by_log, self.history, None)
+        if earlier and by_log.lasting_kind:
+            lasting = [part._replace(repeat_mark=by_log.lasting_kind) for part in earlier]
+            return Repeats(table, [*lasting, newest], by_log.lasting_key)
+        updated = list(dict(by_log.reset_in_earlier_runs))
+        if not earlier or not (updated or self.history.has_expired(table)):
+            return None
+        carried = newest._replace(excluding_flags=(), repeat_mark=(IS_CARRIED.name, True))
+        own = newest._replace(excluding_flags=[IS_CARRIED.name])
+        return Repeats(table, [*earlier, carried, own], table.key, updated)
+
+
+def scan_all_runs(table: Table, output: str, columns: Sequence[str] = ()) -> Scan:
+    """Plans to read the rows of every run of an output, as they are stored."""
+    return Scan(output, Search(table, columns), [Part("", stored.list_files(table, output))])

@@ -1,0 +1,208 @@
+"""Executes a `Scan` with Spark."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import reduce
+from itertools import groupby
+from typing import Any
+
+import pyarrow as pa
+from pyspark.sql import DataFrame, SparkSession, Window
+from pyspark.sql import functions as F
+
+from pipeline.model.query import format_list
+from pipeline.model.replica_ids import is_further
+from pipeline.spark_compat import create_frame
+from pipeline.storage import parquet, store, stored
+from pipeline.storage.arrow import parse_ddl, to_arrow
+from pipeline.storage.commits import DataFile
+from pipeline.storage.parquet import KIND, RUN, Function
+from pipeline.storage.search import Search
+from pipeline.tables.scan import Part, Scan, read_sources
+from schemas import get_physical_table
+
+Batches = Iterator[pa.RecordBatch]
+MapPieces = Callable[[Iterator[pa.Table]], Batches]
+_LOGS = "run_id string, topic string, partition int, replica_id bigint, new_id bigint"
+_MAX_LISTED = 500
+"""With more replicas than this, hardly a row group can be skipped."""
+_ROWS_PER_TASK = 500_000
+_FEW_ROWS = 20_000
+"""A smaller table is read as one partition, which Spark aggregates and sorts without a shuffle."""
+
+
+def plan_file_tasks(
+    spark: SparkSession, files: Sequence[DataFile], function: Callable[[Iterator[int]], Batches]
+) -> tuple[DataFrame, Function]:
+    """Returns the input and the function for `mapInArrow`. The given function gets the numbers of a task's files."""
+
+    def run_task(batches: Batches) -> Batches:
+        yield from function(number for batch in batches for number in batch.column(0).to_pylist())
+
+    task_count = min(len(files), sum(file.row_count for file in files) // _ROWS_PER_TASK + 1)
+    return spark.range(0, len(files), 1, max(task_count, 1)), run_task
+
+
+def plan_scan_tasks(
+    spark: SparkSession, function: MapPieces, *scans: Scan
+) -> tuple[DataFrame, Function]:
+    """Like `plan_file_tasks`, but the function gets the pieces of a task's files."""
+    sources = [source for scan in scans for source in scan.list_sources()]
+    return plan_file_tasks(
+        spark,
+        [source.file for source in sources],
+        lambda numbers: function(read_sources(sources[number] for number in numbers)),
+    )
+
+
+def map_scans(spark: SparkSession, function: MapPieces, *scans: Scan, ddl: str) -> DataFrame:
+    """Does what `mapInArrow` does, but the tasks read the files themselves, so the input stays out of the JVM."""
+    numbers, run_task = plan_scan_tasks(spark, function, *scans)
+    return numbers.mapInArrow(run_task, ddl)
+
+
+def to_frame(spark: SparkSession, scan: Scan) -> DataFrame:
+    """Returns the rows of `scan.pieces`. It is faster to filter the result than to give the scan a condition.
+
+    Spark's own Parquet reader takes local files. Python tasks read the rest, so the session needs neither Delta's nor
+    an object store's JARs.
+    """
+    columns, repeats = scan.search.columns, scan.repeats
+    if scan.search.is_filtered:
+        return _read_in_tasks(spark, scan)
+    if repeats is None:
+        return _read_parts(spark, scan, scan.parts or [Part("", ())], columns)
+    key, names = list(repeats.key), [*columns, *repeats.identity, *repeats.updated]
+    marked = [part for part in scan.parts if part.repeat_mark]
+    originals = _read_parts(
+        spark, scan, [part for part in scan.parts if not part.repeat_mark], names
+    )
+    repeated = _read_parts(spark, scan, marked, names)
+    alone = repeated.join(originals.select(key), key, "left_anti")
+    if repeats.key != repeats.table.key:
+        rank = F.row_number().over(Window.partitionBy(*key).orderBy(*repeats.identity))
+        alone = alone.withColumn("rank", rank).where("rank = 1")
+    if repeats.updated:
+        latest = repeated.selectExpr(*key, *(f"{name} AS new_{name}" for name in repeats.updated))
+        originals = originals.join(latest, key, "left").withColumns(
+            {name: F.coalesce(f"new_{name}", name) for name in repeats.updated}
+        )
+    return _select(originals, columns).union(_select(alone, columns))
+
+
+def _read_parts(
+    spark: SparkSession, scan: Scan, parts: Sequence[Part], columns: Sequence[str]
+) -> DataFrame:
+    """Reads the nights that have the same rules together, so that the query does not grow with their number."""
+    frames, columns = [], list(dict.fromkeys(columns))
+    for rules, group in groupby(parts, lambda part: part._replace(run_id="", files=(), logs={})):
+        nights, keys = list(group), [RUN, *rules.log_columns] if rules.log_columns else []
+        mark = dict([rules.repeat_mark] if rules.repeat_mark else [])
+        names = list(dict.fromkeys([*columns, *keys, *rules.excluding_flags, *mark]))
+        files = [file for part in nights for file in part.files]
+        rows = _read_files(
+            spark, Scan(scan.output, Search(scan.search.table, names), [Part("", files)])
+        )
+        for flag in rules.excluding_flags:
+            rows = rows.where(f"{flag} IS NOT TRUE")
+        for name, value in mark.items():
+            rows = rows.where(F.col(name) == value)
+        for name in rules.constants.keys() & columns:
+            rows = rows.withColumn(
+                name, F.lit(rules.constants[name]).cast(rows.schema[name].dataType)
+            )
+        if keys:
+            rows = _keep_logs(rows, nights, keys)
+        frames.append(_select(rows, columns) if keys or names != columns else rows)
+    return reduce(lambda older, newer: older.union(newer), frames)
+
+
+def _keep_logs(rows: DataFrame, nights: Sequence[Part], keys: list[str]) -> DataFrame:
+    logs = [
+        (part.run_id, log.topic, log.partition, log.replica_id, new_id)
+        for part in nights
+        for new_id, log in part.logs.items()
+    ]
+    valid = make_local_frame(rows.sparkSession, logs, _LOGS)
+    if "replica_id" not in keys:
+        valid = valid.withColumnRenamed("partition", keys[-1]).select(*keys)
+        return rows.join(valid.hint("broadcast"), keys, "left_semi")
+    return (
+        rows.where(format_replica_filter({log[3] for log in logs}))
+        .join(valid.select(*keys, "new_id").hint("broadcast"), keys)
+        .withColumn("replica_id", F.col("new_id"))
+    )
+
+
+def _select(rows: DataFrame, columns: Sequence[str]) -> DataFrame:
+    return rows.selectExpr(*(f"`{name}`" for name in columns))
+
+
+def format_replica_filter(replica_ids: Collection[int]) -> str:
+    """Returns a condition by which Spark skips the row groups of other replicas. It may keep their rows."""
+    if 0 < len(replica_ids) <= _MAX_LISTED:
+        return f"replica_id IN {format_list(sorted(replica_ids))}"
+    further = list(filter(is_further, replica_ids))
+    if len(further) > _MAX_LISTED:
+        return "true"
+    return (
+        f"(replica_id >= 0 OR {format_replica_filter(further)})" if further else "replica_id >= 0"
+    )
+
+
+def _read_files(spark: SparkSession, scan: Scan) -> DataFrame:
+    search, files = scan.search, scan.files
+    if not files:
+        return create_frame(spark, search.schema.empty_table(), _format_ddl(search))
+    for folder in stored.list_folders(search.table, scan.output):
+        if not store.is_remote(folder) and all(_is_plain(file, folder) for file in files):
+            # Without the scheme, a Hadoop cluster would look in its default file system.
+            source = spark.read.schema(_format_ddl(search)).option(
+                "basePath", to_hadoop_address(folder)
+            )
+            rows = source.parquet(
+                *(_escape_glob(to_hadoop_address(file.address)) for file in files)
+            )
+            if sum(file.row_count or _FEW_ROWS for file in files) < _FEW_ROWS:
+                rows = rows.coalesce(1)
+            return _select(rows, search.columns)  # Spark appends the columns of the partitions.
+    return _read_in_tasks(spark, scan)
+
+
+def _read_in_tasks(spark: SparkSession, scan: Scan) -> DataFrame:
+    def split(pieces: Iterator[pa.Table]) -> Batches:
+        return (batch for piece in pieces for batch in piece.to_batches())
+
+    return map_scans(spark, split, scan, ddl=_format_ddl(scan.search))
+
+
+def _format_ddl(search: Search) -> str:
+    physical = parquet.with_run(get_physical_table(search.table))
+    by_name = {column.name: column for column in physical.columns}
+    return physical._replace(columns=tuple(by_name[name] for name in search.columns)).ddl()
+
+
+def _is_plain(file: DataFile, folder: str) -> bool:
+    """Whether all rows of a file count, and the names of its folders tell its partition."""
+    names = [f"{name}={file.partition[name]}" for name in (RUN, KIND) if name in file.partition]
+    return file.live_rows is None and store.parent(file.address) == store.join(folder, *names)
+
+
+def to_hadoop_address(path: str) -> str:
+    """Returns the address under which Spark finds a folder or file."""
+    if store.is_remote(path):
+        return re.sub("^s3:", "s3a:", path)
+    return f"file://{os.path.abspath(path)}"
+
+
+def _escape_glob(path: str) -> str:
+    """Returns a path in which Spark sees no pattern (Hadoop: `GlobPattern`)."""
+    return re.sub(r"([{}\[\]*?\\])", r"\\\1", path)
+
+
+def make_local_frame(spark: SparkSession, rows: Sequence[Sequence[Any]], ddl: str) -> DataFrame:
+    """Makes a local relation, on which Spark evaluates simple steps while it plans, without a job."""
+    return create_frame(spark, to_arrow(rows, parse_ddl(ddl)), ddl)
