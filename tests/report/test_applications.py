@@ -236,7 +236,8 @@ def test_the_first_line_names_unproven_findings(tmp_path, capsys):
     assert parse_metrics(read_file(output, "metrics.prom"))["application_state a unproven"] == 1
     assert re.match(r"PASSED: [^\d\n]*\n", run_job(capsys, output, "gate", "--group", "d"))
     assert read_file(output, "summary.md").splitlines()[0].endswith("PASSED")
-    assert "group d" in run_job(capsys, output, "show", "a")
+    assert "group d" not in run_job(capsys, output, "show", "a")
+    assert parse_metrics(read_file(output, "metrics.prom"))["application_state a unproven"] == 1
     assert run_job(capsys, output, "gate", "--certainty", "consistent_with", code=1)[:6] == "FAILED"
     assert json.loads(read_file(output, "summary.json"))["gate"]["unproven"] == 1
 
