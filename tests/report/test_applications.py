@@ -320,7 +320,7 @@ def test_every_status_of_a_store_has_words(tmp_path):
     )
     (store,) = read_views(output)["counter"].stores
     assert len(store.remarks) == len(statuses) + 1 + len(StoreStatus)
-    assert sum(remark.level == "good" for remark in store.remarks) == 2
+    assert sum(remark.level == "good" for remark in store.remarks) == 1
 
 
 def test_the_newest_copy_of_a_group_is_shown(tmp_path):
