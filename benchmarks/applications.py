@@ -19,8 +19,10 @@ import pyarrow.compute as pc
 
 from benchmarks import fleet, services
 from pipeline.model.installation import ROOT
+from pipeline.model.query import Span
 from pipeline.stages.applications import STAGE
-from pipeline.storage import stored
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import applications
 
 _MASTER = "local[2]"
@@ -56,7 +58,8 @@ def list_mistakes(output: Path, run_id: str) -> list[str]:
     ]
     columns = ("outcome", "first_commit_count", "is_exact", "input_records", "output_records")
     balanced = wrong = 0
-    for piece in stored.read_pieces(applications.TRANSACTION_LEDGER, str(output), run_id, columns):
+    scan = RunTables(str(output), run_id).scan(applications.TRANSACTION_LEDGER, Span.RUN, columns)
+    for piece in scan.pieces():
         rows = piece.filter(
             (pc.field("outcome") == "committed") & (pc.field("first_commit_count") == 0)
         )

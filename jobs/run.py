@@ -219,7 +219,7 @@ def _lacks_figures(config: Config) -> bool:
     from pipeline.gold.figures import read_figures
     from pipeline.run import rejudge
 
-    return read_figures(config.output, rejudge.load(config.output, config.run_id).run_id) is None
+    return read_figures(rejudge.load(config.output, config.run_id).tables) is None
 
 
 def _has_spark() -> bool:

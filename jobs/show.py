@@ -7,9 +7,9 @@ import json
 import re
 import sys
 from collections.abc import Iterator, Sequence
-from functools import partial
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
 from pathlib import Path
-from typing import NamedTuple
 
 from jobs import self_check
 from pipeline.answers import questions
@@ -40,11 +40,11 @@ from pipeline.report.words import join_some
 from pipeline.run.main_judgement import read_main_findings, restore_summary, select_judged
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, unfinished
-from pipeline.storage.lost_tables import find_lost_tables
-from pipeline.storage.stored import read_completed_runs, refuse_tables
+from pipeline.tables.run_tables import RunTables
+from pipeline.tables.stored import read_completed_runs
 from schemas import bronze, gold
+from schemas.applications import GROUP_TOPIC
 from schemas.codes import OFFSETS_TOPIC
-from schemas.table import Table
 
 MIN_ID_LENGTH = 6
 EVENTS, LANES = 200, 50
@@ -61,7 +61,8 @@ _ID = re.compile(rf"[0-9a-f]{{{MIN_ID_LENGTH},64}}", re.IGNORECASE)
 _NAMES = ("topic", "transactional_id", "group_id", "code", "class")
 
 
-class StoredRun(NamedTuple):
+@dataclass(frozen=True, order=True)
+class StoredRun:
     """A run in an output root. If it has a list of `timelines`, they are added there instead of being printed.
 
     `is_named` says that the user chose this run. The printed commands then name it too.
@@ -71,6 +72,10 @@ class StoredRun(NamedTuple):
     run_id: str
     timelines: list[Timeline] | None = None
     is_named: bool = False
+
+    @cached_property
+    def tables(self) -> RunTables:
+        return RunTables(self.root, self.run_id)
 
     @property
     def named_id(self) -> str | None:
@@ -106,13 +111,9 @@ class StoredRun(NamedTuple):
         If the output has lost `gold.finding`, only the selected findings remain, and the summary names the selection.
         """
         summary = self.read_summary()
-        if (
-            summary is None
-            or not may_have_selection(summary)
-            or gold.FINDING in find_lost_tables(self.root, self.run_id)
-        ):
+        if summary is None or not may_have_selection(summary) or gold.FINDING in self.tables.lost:
             return summary, self.read_findings()
-        summary, findings = restore_summary(summary), read_main_findings(self.root, summary)
+        summary, findings = restore_summary(summary), read_main_findings(self.tables, summary)
         if is_for_list:
             return summary, select_judged(findings, summary)
         return {**summary, "selection": {}}, findings
@@ -134,7 +135,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     Raises:
         UsageError: Nothing matches, or several findings have that prefix.
     """
-    runs = [only._replace(is_named=True)] if only else _list_runs(output)
+    runs = [replace(only, is_named=True)] if only else _list_runs(output)
     if not runs:
         _print_answers(answer_errors(question), str, is_spaced=True)
         if unfinished.is_marked(output):
@@ -161,21 +162,16 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
             return 0
     rule_text.print_unmet_rules(target, summary, question, ask)
     if question:
-        lost = find_lost_tables(newest.root, newest.run_id)
-        with refuse_tables(lost):
-            copies = open_copies(newest.root, summary, findings)
-        with refuse_tables(_select_needed(lost, copies, question)):
-            is_answered = _show_answer(question, newest, copies, findings, ask, summary=judgement)
-            if not is_answered and question == APPLICATIONS:
-                _show_applications(newest, ask, is_asked=True)
-            elif not is_answered and not _show_pasted(question, copies, ask):
-                if (
-                    bronze.GROUP_METADATA in lost
-                ):  # It may be a group that has committed no offsets.
-                    raise LostTable(lost[bronze.GROUP_METADATA])
-                return _show_text_alone(
-                    question, _explain_no_match(question, summary, copies, findings)
-                )
+        copies = open_copies(_allow_unneeded(newest.tables, summary, question), summary, findings)
+        is_answered = _show_answer(question, newest, copies, findings, ask, summary=judgement)
+        if not is_answered and question == APPLICATIONS:
+            _show_applications(newest, ask, is_asked=True)
+        elif not is_answered and not _show_pasted(question, copies, ask):
+            # It may be a group that has committed no offsets.
+            newest.tables.require(bronze.GROUP_METADATA)
+            return _show_text_alone(
+                question, _explain_no_match(question, summary, copies, findings)
+            )
         if copies and copies[0].has_earlier_nights:
             text = "This answer covers the kept nights since each partition was last read in full."
             screen.print_labelled(target, [("Nights", text)])
@@ -202,8 +198,9 @@ def _list_limits(stored: StoredRun, summary: Summary | None) -> Iterator[str]:
 def _show_applications(stored: StoredRun, ask: rule_text.Ask, *, is_asked: bool) -> None:
     """Unless they are asked for, applications are left out if there are none or their tables are lost."""
     summary, findings = stored.read_results(is_for_list=True)
-    with refuse_tables(find_lost_tables(stored.root, stored.run_id) if is_asked else {}):
-        views, limits = read_applications(stored.root, summary, findings) if summary else ([], [])
+    if is_asked:
+        stored.tables.require(GROUP_TOPIC)
+    views, limits = read_applications(stored.tables, summary, findings) if summary else ([], [])
     target = screen.make_console()
     if views:
         if not is_asked:
@@ -223,16 +220,13 @@ def _print_answers(
             print()
 
 
-def _select_needed(
-    lost: dict[Table, str], copies: Sequence[CopyTables], question: str
-) -> dict[Table, str]:
+def _allow_unneeded(tables: RunTables, summary: PartialSummary, question: str) -> RunTables:
     """Every name is tried as a group, but only the answer about a group needs its rebalances from bronze."""
-    if bronze.GROUP_METADATA not in lost:
-        return lost
+    if not tables.find_loss(bronze.GROUP_METADATA):
+        return tables
     words = {question, *re.findall(r"[\w.-]+", question), *find_mentions(question).list_subjects()}
-    if any(words & copy.groups for copy in copies):
-        return lost
-    return {table: folder for table, folder in lost.items() if table is not bronze.GROUP_METADATA}
+    is_group = any(words & copy.groups for copy in open_copies(tables.allow_lost(), summary, ()))
+    return tables if is_group else tables.allow_lost(bronze.GROUP_METADATA)
 
 
 def _show_text_alone(text: str, reason: str) -> int:
@@ -329,7 +323,9 @@ def _show_answer(
             raise
         answers = [Answer([Fact("UNKNOWN", f"Only the findings can be shown: {error}.")])]
     _print_answers(answers, ask)
-    views = read_applications(stored.root, summary, findings, question).views if summary else []
+    views = read_applications(stored.tables, summary, findings, question).views if summary else []
+    if answers and not views and (folder := stored.tables.find_loss(GROUP_TOPIC)):
+        screen.print_line(target, f"Applications are not shown: the output has lost {folder}.")
     for view in views:
         if answers:
             print()
@@ -411,9 +407,8 @@ def _show_finding(finding: Finding, findings: list[Finding], stored: StoredRun) 
 def _show_timeline(subject: Finding | Coordinates, stored: StoredRun, max_events: int) -> None:
     target = screen.make_console()
     try:
-        with refuse_tables({}):  # The events that remain are still true.
-            (timeline,) = build_timelines(stored.root, stored.run_id, [subject], max_events, LANES)
-        lost = find_lost_tables(stored.root, stored.run_id)
+        (timeline,) = build_timelines(stored.tables, [subject], max_events, LANES)
+        lost = stored.tables.lost
     except (AuditError, OSError) as error:
         text = f"no timeline: the tables of run {stored.run_id} cannot be read: {error}"
         screen.print_line(target, text, prefix="  ")

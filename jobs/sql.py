@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from jobs import self_check
 from pipeline.answers.expired_rows import READ_AGAIN
-from pipeline.model.errors import LostTable, UsageError
+from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
 from pipeline.spark.tuning import override_settings
 from pipeline.spark_compat import PARAMETER_SETTINGS, silence_query_log
-from pipeline.storage import stored, unfinished
-from pipeline.storage.lost_tables import find_lost_tables
-from pipeline.storage.nights import History
+from pipeline.storage import unfinished
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import TABLES
 
 if TYPE_CHECKING:
@@ -53,8 +53,7 @@ def run(
     query, chosen = resolve_question(question), choose_run(output, run_id)
     if chosen.warning:
         print(f"warning: {chosen.warning}", file=sys.stderr)
-    check_views(query, chosen.root, chosen.run_id)
-    if warning := describe_expired(query, chosen.root, chosen.run_id):
+    if warning := check_views(query, RunTables(chosen.root, chosen.run_id)):
         print(f"warning: {warning}", file=sys.stderr)
     from pipeline import catalog
 
@@ -71,22 +70,13 @@ def list_questions() -> list[str]:
     return [f"{number:>2}  {title}" for number, title in titles]
 
 
-def check_views(query: str, output: str, run_id: str) -> None:
-    """Raises `LostTable` if a query names the view of a table that the run has lost."""
+def check_views(query: str, tables: RunTables) -> str:
+    """Returns a warning if a query names a view whose oldest rows have expired. Raises `LostTable` for a lost one."""
     words = set(re.findall(r"\w+", query.lower()))
-    for table, folder in find_lost_tables(output, run_id).items():
-        if table.view_name in words:
-            raise LostTable(folder)
-
-
-def describe_expired(query: str, output: str, run_id: str) -> str:
-    """Returns a warning if a query names a view whose oldest rows have expired with earlier nights."""
-    words, history = set(re.findall(r"\w+", query.lower())), History(output, run_id)
-    names = [
-        table.view_name
-        for table in TABLES
-        if table.view_name in words and history.has_expired(table)
-    ]
+    named = [table for table in TABLES if table.view_name in words]
+    for table in named:
+        tables.require(table)
+    names = [table.view_name for table in named if tables.history.has_expired(table)]
     if not names:
         return ""
     return (

@@ -10,6 +10,7 @@ import tempfile
 import warnings
 from collections.abc import Iterable, Mapping
 from contextlib import redirect_stdout
+from dataclasses import replace
 from functools import cached_property
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
@@ -27,7 +28,7 @@ from kafka_transaction_audit.results import (
     render,
     tabulate_applications,
 )
-from pipeline.model.errors import LostTable, UsageError
+from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.verdict import Verdict
 from pipeline.report import screen, terminal
@@ -37,9 +38,9 @@ from pipeline.report.timeline.build import Timeline
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster
 from pipeline.spark_compat import collect_arrow
-from pipeline.storage import store, stored
+from pipeline.storage import store
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.lost_tables import find_lost_tables
+from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import DOCUMENTED, gold
 
@@ -109,7 +110,9 @@ class Run:
     def _read_applications(self, group_id: str | None = None) -> Applications:
         self._check_is_stored()
         summary, findings = self._stored.read_results(is_for_list=group_id is None)
-        return read_applications(self.output, summary or self.summary, findings, group_id)
+        return read_applications(
+            RunTables(self.output, self.run_id), summary or self.summary, findings, group_id
+        )
 
     @property
     def spark(self) -> SparkSession:
@@ -139,13 +142,10 @@ class Run:
                     f"there is no table {name!r}{hint}. The tables are: {', '.join(DOCUMENTED)}"
                 )
             )
-        self._check_is_stored()
-        if folder := find_lost_tables(self.output, self.run_id).get(DOCUMENTED[name]):
-            raise LostTable(folder)
-        self._warn_of_expired(DOCUMENTED[name].view_name)
+        tables = self._open_tables(DOCUMENTED[name].view_name)
         with sql_job.explain_errors():
             spark = self._spark or sql_job.start_spark()
-            rows = views.view(spark, DOCUMENTED[name], RunTables(self.output, self.run_id))
+            rows = views.view(spark, DOCUMENTED[name], tables)
             for column, value in equal_to.items():
                 rows = rows.filter(rows[column].eqNullSafe(_to_plain(value)))
             return _collect(rows)
@@ -157,9 +157,7 @@ class Run:
         run; bronze and gold views hold all runs of the output.
         """
         text = sql_job.resolve_question(str(query))
-        self._check_is_stored()
-        sql_job.check_views(text, self.output, self.run_id)
-        self._warn_of_expired(text)
+        self._open_tables(text)
         arguments = {name: _to_plain(value) for name, value in values.items()}
         with sql_job.open_query(self.spark, text, {"run_id": self.run_id, **arguments}) as rows:
             return _collect(rows)
@@ -169,7 +167,7 @@ class Run:
         self._check_is_stored()
         timelines: list[Timeline] = []
         with redirect_stdout(io.StringIO()) as text:
-            show_job.run(str(what), self.output, self._stored._replace(timelines=timelines))
+            show_job.run(str(what), self.output, replace(self._stored, timelines=timelines))
         return Answer(text.getvalue(), timelines)
 
     def assert_passed(self) -> None:
@@ -184,9 +182,13 @@ class Run:
             raise AssertionError("\n".join([*lines, f"Report: {sanitise(self.report)}"]))
         raise AssertionError(repr(self).strip())
 
-    def _warn_of_expired(self, query: str) -> None:
-        if warning := sql_job.describe_expired(query, self.output, self.run_id):
+    def _open_tables(self, query: str) -> RunTables:
+        """Checks the views that a query names. The output may have changed since the last query."""
+        self._check_is_stored()
+        tables = RunTables(self.output, self.run_id)
+        if warning := sql_job.check_views(query, tables):
             warnings.warn(warning, stacklevel=3)
+        return tables
 
     def _check_is_stored(self) -> None:
         """Later audits remove old runs (`keep_runs`). Their tables would then read as empty."""

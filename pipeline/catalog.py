@@ -19,8 +19,8 @@ from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.replay.application import application_name
 from pipeline.silver import views
-from pipeline.storage import commits, stored
-from pipeline.storage.lost_tables import find_lost_tables
+from pipeline.storage import commits
+from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.spark_reader import to_hadoop_address
 from schemas import DOCUMENTED, bronze, get_physical_table, gold
@@ -32,6 +32,7 @@ WIDTH = 120
 _last_opened: tuple[SparkSession, str, str | None] | None = None
 
 
+@commits.remember_listings()
 def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> str | None:
     """Registers `bronze_*`, `silver_*` and `gold_*` as temporary views, and the function `application` for SQL.
 
@@ -54,12 +55,16 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
         UsageError: The output or the run does not exist. Empty views would look like a clean result.
     """
     chosen = register_views(spark, output, run_id)
-    if lost := [table for table in find_lost_tables(output, chosen) if table.is_documented]:
+    if lost := _list_lost(RunTables(output, chosen) if chosen else None):
         names = ", ".join(table.view_name for table in lost)
         warnings.warn(
             f"The output has lost tables, so these views do not exist: {names}", stacklevel=2
         )
     return chosen
+
+
+def _list_lost(tables: RunTables | None) -> list[Declaration]:
+    return [table for table in DOCUMENTED.values() if tables and tables.find_loss(table)]
 
 
 def has_views(spark: SparkSession, output: str, run_id: str) -> bool:
@@ -81,8 +86,8 @@ def register_views(spark: SparkSession, output: str, run_id: str | None) -> str 
     if run_id is not None:
         completed_runs(output, run_id)
     chosen = run_id or newest_run(output)
-    lost, _last_opened = find_lost_tables(output, chosen), None
     tables = RunTables(output, chosen) if chosen else None
+    lost, _last_opened = _list_lost(tables), None
 
     def register_view(table: Declaration) -> None:
         if table in lost or (table.layer == "silver" and chosen is None):

@@ -20,8 +20,9 @@ from pipeline.gold.findings import compute_finding_id
 from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary
 from pipeline.model.version import VERSION
-from pipeline.storage import parquet, stored
+from pipeline.storage import parquet
 from pipeline.storage.arrow import build_arrow_schema
+from pipeline.tables import stored
 from schemas import bronze, gold, silver
 from schemas.table import Table
 

@@ -18,16 +18,15 @@ from pipeline.coverage.doubts import (
 from pipeline.detect.common.left_behind import SUBTASK_END, LastCommit, LeftBehind, find_left_behind
 from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
 from pipeline.model.finding import Finding
-from pipeline.model.query import RowT, build_row
+from pipeline.model.query import RowT, Span, build_row
 from pipeline.model.summary import PartialSummary
 from pipeline.replay.application import ApplicationIndex, Committer, find_connect_groups
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.report.row_counts import count_rows
 from pipeline.report.words import Row
-from pipeline.storage import stored
-from pipeline.storage.history_rows import HistoryRows
-from pipeline.storage.nights import TopicPartition
 from pipeline.storage.workers import Result
+from pipeline.tables.history import TopicPartition
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, ControlType
 from schemas.table import Table
@@ -71,12 +70,13 @@ class CopyTables:
 
     def __init__(
         self,
-        output: str,
+        tables: RunTables,
         summary: PartialSummary,
         findings: Sequence[Finding],
         replicas: Sequence[Row],
     ) -> None:
-        self._run = output, summary["run_id"]
+        self._tables = tables
+        self._superseded_ids: dict[str, pa.Array] = {}
         self._application_pattern = summary.get("application_pattern")
         self.is_redacted = "redaction" in summary
         self._has_fetch = "coverage" in summary and "fetched" in summary["coverage"]
@@ -93,22 +93,18 @@ class CopyTables:
         self.log_dir: str = min(row["log_dir"] for row in replicas)
 
     @cached_property
-    def _rows(self) -> HistoryRows:
-        return HistoryRows(*self._run)
-
-    @cached_property
     def expired_partitions(self) -> list[TopicPartition]:
         """The partitions whose oldest rows have expired with earlier runs of an incremental audit."""
-        return self._rows.history.list_expired()
+        return self._tables.history.list_expired()
 
     @property
     def has_earlier_nights(self) -> bool:
         """Whether the run is an incremental audit that continued from an earlier one."""
-        return any(row.previous_run_id for row in self._rows.history.progress.values())
+        return any(row.previous_run_id for row in self._tables.history.progress.values())
 
     def get_kept_offset(self, key: TopicPartition) -> int:
         """Returns the offset below which the rows of a partition have expired, or 0."""
-        history = self._rows.history
+        history = self._tables.history
         return history.get_kept_offset(key) if key in history.progress else 0
 
     def has_expired(self, topic: str) -> bool:
@@ -122,7 +118,7 @@ class CopyTables:
 
     def is_from_earlier_night(self, key: TopicPartition, offset: int) -> bool:
         """Whether an earlier run read an offset, and this one did not."""
-        progress = self._rows.history.progress.get(key)
+        progress = self._tables.history.progress.get(key)
         return progress is not None and offset < progress.start_offset
 
     def may_be_cleaned(self, key: TopicPartition, offset: int) -> bool:
@@ -139,10 +135,27 @@ class CopyTables:
             return
         if "copy" in table.names:
             only["copy"] = [self._copy]
-        if table is bronze.BATCH:
-            yield from self._rows.read_current_batches(_COLUMNS[table], only, where)
-        else:
-            yield from self._rows.read_pieces(table, _COLUMNS[table], only, where)
+        # The checkpoints of earlier nights may list partitions that the last copy lacks.
+        span = Span.NIGHTS if table is bronze.SIDECAR else Span.HISTORY
+        scan = self._tables.scan(table, span, _COLUMNS[table], only, where)
+        if table is not bronze.BATCH:
+            yield from scan.pieces()
+            return
+        for part in scan.parts:
+            superseded_ids = self._list_superseded(part.run_id)
+            for piece in scan.pieces([part.run_id]):
+                if current := piece.filter(
+                    pc.invert(pc.is_in(piece["segment_id"], superseded_ids))
+                ):
+                    yield current
+
+    def _list_superseded(self, run_id: str) -> pa.Array:
+        """Returns the segments that were superseded in the night that stored their batches."""
+        if run_id not in self._superseded_ids:
+            night = self._tables.open_other(run_id)
+            rows = night.read(bronze.SEGMENT, ["segment_id"], {"is_superseded": [True]})
+            self._superseded_ids[run_id] = rows["segment_id"].combine_chunks()
+        return self._superseded_ids[run_id]
 
     def read(
         self, table: Table, where: pc.Expression | None = None, **only: Collection[Any]
@@ -176,17 +189,20 @@ class CopyTables:
         columns: Sequence[str],
         **only: Collection[Any],
     ) -> Iterator[Result]:
-        """Works like `stored.aggregate`, for this copy's rows of a silver table."""
-        return self._rows.aggregate(function, table, columns, only | {"copy": [self._copy]})
+        """Works like `Scan.aggregate`, for this copy's rows of a silver table."""
+        only["copy"] = [self._copy]
+        return self._tables.scan(table, Span.HISTORY, columns, only).aggregate(function)
 
     def count_values(self, table: Table, /, *columns: str, **only: Collection[Any]) -> Counter[Any]:
         """Counts the matching rows of a silver table by their value in a column, or by a tuple for several."""
-        return count_rows(self._rows, table, columns, only=only | {"copy": [self._copy]})
+        return count_rows(self._tables, table, columns, only=only | {"copy": [self._copy]})
 
     def count_records(self, producer_id: int) -> Counter[tuple[str, int]]:
         """Counts the records of a producer by topic and partition."""
         keys, only = ("topic", "partition"), {"producer_id": [producer_id], "copy": [self._copy]}
-        return count_rows(self._rows, silver.PARTITION_TXN, keys, only=only, amount="record_count")
+        return count_rows(
+            self._tables, silver.PARTITION_TXN, keys, only=only, amount="record_count"
+        )
 
     def read_group_records(self, columns: Sequence[str], group_id: str) -> Iterator[Row]:
         """Yields a group's rows of `bronze.group_metadata`."""
@@ -195,9 +211,9 @@ class CopyTables:
         ]
         # Parsing is slow, so rows without the name are dropped before it.
         has_name = pc.match_substring(pc.field("detail"), json.dumps(group_id))
-        for piece in self._rows.read_pieces(
-            bronze.GROUP_METADATA, ["detail"], {"replica_id": logs}, has_name
-        ):
+        only = {"replica_id": logs}
+        scan = self._tables.scan(bronze.GROUP_METADATA, Span.HISTORY, ["detail"], only, has_name)
+        for piece in scan.pieces():
             for row in map(json.loads, piece["detail"].to_pylist()):
                 if row.get("group_id") == group_id:
                     yield {name: row.get(name) for name in columns}
@@ -236,8 +252,7 @@ class CopyTables:
     def _read_unsettled(self, table: Table, **only: Collection[Any]) -> list[Row]:
         """Each night repeats what is still open, so the earlier nights need not be read."""
         only["copy"] = [self._copy]
-        pieces = stored.read_pieces(table, *self._run, _COLUMNS[table], only)
-        return [row for piece in pieces for row in piece.to_pylist()]
+        return list(self._tables.read(table, _COLUMNS[table], only).to_pylist())
 
     @cached_property
     def pending_commits(self) -> list[Row]:
@@ -260,9 +275,7 @@ class CopyTables:
     def _read_typed(
         self, row_type: type[RowT], table: Table, **only: Collection[Any]
     ) -> Iterator[RowT]:
-        for piece in stored.read_pieces(
-            table, *self._run, table.names, only | {"copy": [self._copy]}
-        ):
+        for piece in self._tables.scan(table, only=only | {"copy": [self._copy]}).pieces():
             yield from (build_row(row_type, row) for row in piece.to_pylist())
 
     def _read_last_commits(self, replica_ids: set[int]) -> list[LastCommit]:
@@ -358,11 +371,11 @@ class CopyTables:
 
 
 def open_copies(
-    output: str, summary: PartialSummary, findings: Sequence[Finding]
+    tables: RunTables, summary: PartialSummary, findings: Sequence[Finding]
 ) -> list[CopyTables]:
     """Opens each copy of the cluster that a run read, the newest first."""
     replicas = defaultdict(list)
-    for row in stored.read_rows(silver.REPLICA, output, summary["run_id"]).to_pylist():
+    for row in tables.read(silver.REPLICA).to_pylist():
         replicas[row["copy"]].append(row)
-    copies = [CopyTables(output, summary, findings, rows) for rows in replicas.values()]
+    copies = [CopyTables(tables, summary, findings, rows) for rows in replicas.values()]
     return sorted(copies, key=lambda copy: (copy.end_ms, copy.log_dir), reverse=True)

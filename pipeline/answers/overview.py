@@ -16,6 +16,7 @@ from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_count
 from pipeline.report.words import Row, name_partition
+from pipeline.tables.run_tables import RunTables
 from schemas.codes import INTERNAL_TOPICS
 
 _OF_APPLICATIONS = (DoubtKind.UNCOUNTED_APPLICATION, DoubtKind.STORE_NOT_CHECKED)
@@ -26,13 +27,13 @@ NONE_OPEN_IN_READ_PART = (
 
 
 def build_overview(
-    output: str, summary: Summary, findings: Sequence[Finding], is_selected: IsSelected
+    tables: RunTables, summary: Summary, findings: Sequence[Finding], is_selected: IsSelected
 ) -> dict[str, str]:
     """Returns `overview` of `summary.json`: `waiting`, and `timeouts` where there were any.
 
     `is_selected` says whether the user's selection includes a transaction.
     """
-    copies = open_copies(output, summary, findings)
+    copies = open_copies(tables, summary, findings)
     if not copies:
         return {}
     copy = copies[0]

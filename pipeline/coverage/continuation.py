@@ -13,7 +13,7 @@ from pipeline.coverage.coordinator_activity import CoordinatorActivity, measure_
 from pipeline.coverage.night import FullRead
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment
-from pipeline.storage.nights import Progress, TopicPartition
+from pipeline.tables.history import Progress, TopicPartition
 from schemas.codes import TXN_TOPIC
 
 Activities = dict[int, CoordinatorActivity]

@@ -19,7 +19,7 @@ from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, plural
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.settings.patterns import fits
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS
 
@@ -99,8 +99,10 @@ def _describe_lost_brokers(facts: ReadLogs, earlier: Sequence[dict[str, Any]]) -
         for broker in sorted(earlier_brokers - brokers):
             brokers.add(broker)
             columns, only = ("topic", "partition"), {"broker_id": [broker]}
-            replicas = stored.read_rows(
-                silver.REPLICA, facts.config.output, before["run_id"], columns, only
+            replicas = (
+                RunTables(facts.config.output, before["run_id"])
+                .allow_lost()
+                .read(silver.REPLICA, columns, only)
             )
             partitions = set(map(itemgetter(*columns), replicas.to_pylist()))
             missing = [

@@ -58,7 +58,7 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.model.group_tool import GroupTool
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.model.text import (
     format_value,
     plural,
@@ -195,7 +195,7 @@ _DELETED_AT_JOIN = Query(
     WHERE deleted.record_offset = at_join.previous_record_offset
         AND try_subtract(at_join.append_ms, deleted.commit_timestamp_ms) >= {_RETENTION_MS}""",
     needs=("committed_offset", "group_metadata"),
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 """The tombstones of old offsets between an empty generation of a classic group and its next one.
 

@@ -37,7 +37,7 @@ from pipeline.model.finding import (
     Finding,
     FindingClass,
 )
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.model.text import (
     format_offsets,
     is_one_offset,
@@ -85,7 +85,7 @@ _ABORTED_BATCHES = Query(
     WHERE marker_type = {CONTROL_ABORT:d} AND `offset` BETWEEN first_offset AND marker_offset""",
     needs=("batches",),
     inputs={"batches": "replica_id bigint, producer_id bigint, offset bigint"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

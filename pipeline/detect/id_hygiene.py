@@ -37,7 +37,7 @@ from pipeline.model.finding import (
     FindingClass,
     Place,
 )
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.model.text import (
     format_count,
     format_span,
@@ -179,7 +179,7 @@ _OVERLAPS = Query(
     ) WHERE last_offset > newer_first_offset""",
     needs=("owners", "partition_txn"),
     inputs={"owners": "copy int, transactional_id string, producer_id bigint, rank int"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

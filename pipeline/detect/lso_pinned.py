@@ -42,7 +42,7 @@ from pipeline.model.finding import (
     Finding,
     FindingClass,
 )
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.model.text import (
     format_count,
     format_span,
@@ -113,7 +113,7 @@ _WAITING = Query(
 )
 
 
-_WAITING_SINCE_EARLIER_NIGHTS = replace(_WAITING, spans_nights=True)
+_WAITING_SINCE_EARLIER_NIGHTS = replace(_WAITING, span=Span.NIGHTS)
 
 
 class Backlog(NamedTuple):

@@ -60,7 +60,7 @@ from pipeline.model.finding import (
     FindingClass,
     Place,
 )
-from pipeline.model.query import Query, format_list
+from pipeline.model.query import Query, Span, format_list
 from pipeline.model.text import (
     format_count,
     format_value,
@@ -259,7 +259,7 @@ _RIGHT_ELSEWHERE = Query(
     inputs={
         "wrong": "copy int, coordinator_partition int, transactional_id string, transaction_offset bigint"
     },
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 _get_transaction = attrgetter(*_Transaction._fields)
 

@@ -39,7 +39,7 @@ from pipeline.model.finding import (
     Finding,
     FindingClass,
 )
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
 
 CODE = "sequence_gap"
@@ -122,7 +122,7 @@ _EXPIRIES = Query(
     SELECT * FROM spanned LEFT ANTI JOIN entry USING (replica_id, end_offset, producer_id)""",
     needs=("gaps", "sidecar"),
     inputs={"gaps": "replica_id bigint, producer_id bigint, previous_offset bigint, offset bigint"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 """The gaps that span a snapshot which does not list their producer."""
 

@@ -55,7 +55,7 @@ from pipeline.model.finding import (
     FindingClass,
     Place,
 )
-from pipeline.model.query import Query, Select
+from pipeline.model.query import Query, Select, Span
 from pipeline.model.text import (
     format_count,
 )
@@ -177,7 +177,7 @@ _COVERED = Query(
     inputs={
         "entries": "replica_id bigint, producer_id bigint, marker_offset bigint, listed_offset bigint"
     },
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 """It has no row for an entry whose producer is not in the log."""
 

@@ -43,7 +43,7 @@ def judge(run: Judged, gate: Gate) -> list[Checked]:
     """Judges a run whose tables and findings are written."""
     suites = build_suites(gate)
     try:
-        profile = build_profile(run.output, run.run_id)
+        profile = build_profile(run.tables.allow_lost())
         source = _create_source()
     except Exception as error:
         return [_make_unknown(expected, describe_crash(error)) for expected in suites]
@@ -91,7 +91,7 @@ def _check(
 ) -> Checked:
     if expected.expectation is None:
         return Checked(expected.name, expected.promise, "not_asked")
-    if any(table.layer in expected.layers for table in run.lost_tables):
+    if any(table.layer in expected.layers for table in run.tables.lost):
         return _recall(expected, run)
     try:
         rows = list(expected.tabulate(profile, run))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple
 
@@ -14,9 +14,9 @@ from pipeline.model.summary import Check
 from pipeline.model.text import format_span
 from pipeline.settings.sections import Gate
 from pipeline.storage.arrow import build_arrow_schema
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from schemas.table import Table
 
 _PARTLY_STORED = (TXN_TOPIC, OFFSETS_TOPIC)
 """`bronze.batch` does not hold all batches of these topics. The ingest checks their offsets while it reads them."""
@@ -33,12 +33,10 @@ class Judged(NamedTuple):
         name_finding: Returns the class and place of a finding, as the reports write them.
         duplicate_keys: What `keys.count_duplicate_keys` gave in the audit.
         records: The measurements for `gate.records`, if the audit had such rules.
-        lost_tables: The tables that the run wrote and the output no longer holds.
         earlier_checks: The results of the last judgement, which stay valid for the lost tables.
     """
 
-    output: str
-    run_id: str
+    tables: RunTables
     findings: list[Finding]
     shown: list[Finding]
     doubts: list[str]
@@ -47,7 +45,6 @@ class Judged(NamedTuple):
     name_finding: Callable[[Finding], str]
     duplicate_keys: Mapping[str, int]
     records: Mapping[str, Any] | None = None
-    lost_tables: Collection[Table] = ()
     earlier_checks: Sequence[Check] = ()
 
 

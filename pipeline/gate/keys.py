@@ -19,7 +19,8 @@ from numpy.typing import NDArray
 from pipeline.gate.profile import ENTRIES, TABLES, map_shares, to_numbers
 from pipeline.model.query import Query, Select
 from pipeline.storage.commits import DataFile
-from pipeline.storage.search import Search
+from pipeline.tables.run_tables import RunTables
+from pipeline.tables.search import Search
 from schemas import silver
 from schemas.table import Table
 
@@ -40,11 +41,11 @@ class _Repeats(NamedTuple):
     repeat_count: int
 
 
-def count_duplicate_keys(select: Select, output: str, run_id: str) -> dict[str, int]:
+def count_duplicate_keys(select: Select, tables: RunTables) -> dict[str, int]:
     """Returns for each checked table, by `layer.name`, how many of its rows repeat the key of another."""
     checked = [table for table in TABLES if not table.why_key_unchecked]
     shares = defaultdict(list)
-    for table, share in map_shares(_check_share, checked, output, run_id):
+    for table, share in map_shares(_check_share, checked, tables):
         shares[table].append(share)
     return {
         table.full_name: sum(

@@ -18,12 +18,15 @@ import pyarrow.parquet as pq
 from numpy.typing import NDArray
 
 import schemas
-from pipeline.storage import parquet, stored, workers
+from pipeline.ingest.entry import RowOrigin, parse_details
+from pipeline.storage import parquet, workers
+from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
-from pipeline.storage.nights import read_progress
-from pipeline.storage.search import Search
 from pipeline.storage.workers import Result
+from pipeline.tables.run_tables import RunTables
+from pipeline.tables.search import Search
 from schemas import bronze, silver
+from schemas.nights import PROGRESS
 from schemas.table import Table
 
 ENTRIES = (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT)
@@ -89,16 +92,13 @@ class Profile(NamedTuple):
 
 
 def map_shares(
-    function: Callable[[Table, list[DataFile]], Result],
-    tables: Sequence[Table],
-    output: str,
-    run_id: str,
+    function: Callable[[Table, list[DataFile]], Result], checked: Sequence[Table], tables: RunTables
 ) -> Iterator[tuple[Table, Result]]:
     """Calls a function for each share of the files of some tables. In an audit with a large table, Spark tasks do."""
     shares = [
-        (table, files)
-        for table in tables
-        for files in stored.divide_files(stored.list_files(table, output, run_id))
+        (table, [source.file for source in share])
+        for table in checked
+        for share in tables.scan(table).divide()
     ]
     decoded = [table for table, _ in shares if not table.why_key_unchecked]
     has_large_table = len(decoded) > len(set(decoded))
@@ -107,28 +107,33 @@ def map_shares(
     return zip((table for table, _ in shares), results, strict=True)
 
 
-def build_profile(output: str, run_id: str) -> Profile:
+def build_profile(tables: RunTables) -> Profile:
     """Counts the tables of a run."""
     totals = {table: TableCounts() for table in TABLES}
-    for table, counts in map_shares(_count_share, TABLES, output, run_id):
+    for table, counts in map_shares(_count_share, TABLES, tables):
         totals[table].add(counts)
-    stored_types = {
-        table: {
-            name: format_type(kind)
-            for name, kind in stored.read_types(table, output, run_id).items()
-        }
-        for table in TABLES
-    }
+    stored_types = {table: _read_types(table, tables.scan(table).files) for table in TABLES}
     columns = ("replica_id", "topic", "is_replayed")
-    replicas = stored.read_rows(silver.REPLICA, output, run_id, columns)
+    replicas = tables.read(silver.REPLICA, columns)
     replica_by_id = {row["replica_id"]: row for row in replicas.to_pylist()}
     segments = [
         replica_by_id.get(row["replica_id"], dict.fromkeys(columns)) | row
-        for row in stored.read_rows(bronze.SEGMENT, output, run_id).to_pylist()
+        for row in tables.read(bronze.SEGMENT).to_pylist()
     ]
-    damage = stored.read_details(bronze.UNREADABLE, output, run_id)
-    is_continued = any(row.previous_run_id for row in read_progress(output, run_id).values())
+    damage = parse_details(tables.read(bronze.UNREADABLE, [*RowOrigin._fields, "detail"]))
+    is_continued = any(tables.read(PROGRESS, ["previous_run_id"])[0].to_pylist())
     return Profile(totals, stored_types, segments, damage, is_continued)
+
+
+def _read_types(table: Table, files: Sequence[DataFile]) -> dict[str, str]:
+    """Returns the stored type of each declared column. Only a required column can be missing."""
+    types = {member.name: member.type for member in build_arrow_schema(table)}
+    if files:
+        types = {column.name: types[column.name] for column in table.columns if column.nullable}
+        types |= dict.fromkeys(files[0].partition, pa.string())
+        with parquet.open_file(files[0].address) as file:
+            types |= {member.name: member.type for member in file.schema_arrow}
+    return {name: format_type(types[name]) for name in table.names if name in types}
 
 
 def format_type(kind: pa.DataType) -> str:

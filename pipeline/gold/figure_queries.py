@@ -12,7 +12,7 @@ from pipeline.gold.partition_figures import Replica
 from pipeline.model.query import Select
 from pipeline.silver.run import Run
 from pipeline.silver.totals import PARTITION_TOTALS
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import silver
 
 Measure = Callable[[], Any]
@@ -21,17 +21,13 @@ MapMeasures = Callable[[Callable[[Measure], Any], Iterable[Measure]], Iterable[A
 
 def write_figures(run: Run, map_measures: MapMeasures = map) -> None:
     """Replaces the run's rows of `gold.figure`."""
-    figures = compute_figures(run.select, run.output, run.run_id, map_measures)
+    figures = compute_figures(run.select, run.tables, map_measures)
     store_figures(figures, run.output, run.run_id)
 
 
-def compute_figures(
-    select: Select, output: str, run_id: str, map_measures: MapMeasures = map
-) -> Figures:
+def compute_figures(select: Select, tables: RunTables, map_measures: MapMeasures = map) -> Figures:
     """`select` answers for the same run. With the `map` of a thread pool, Spark works on several figures at once."""
-    rows = stored.read_rows(
-        silver.REPLICA, output, run_id, Replica._fields, {"is_replayed": [True]}
-    )
+    rows = tables.read(silver.REPLICA, Replica._fields, {"is_replayed": [True]})
     logs = [Replica(**row) for row in rows.to_pylist()]
     measures: dict[str, Measure] = {
         "transactions": lambda: transaction_figures.measure_transactions(select),

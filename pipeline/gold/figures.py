@@ -14,7 +14,8 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from pipeline.model.query import build_row
-from pipeline.storage import stored
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import gold
 
 MAX_LINES = 8
@@ -167,9 +168,9 @@ def store_figures(figures: Figures, output: str, run_id: str) -> None:
     stored.replace_rows(rows, gold.FIGURE, output, run_id)
 
 
-def read_figures(output: str, run_id: str) -> Figures | None:
+def read_figures(tables: RunTables) -> Figures | None:
     """Returns None if the run has no figures, or not all of them."""
-    rows = stored.read_rows(gold.FIGURE, output, run_id).to_pylist()
+    rows = tables.read(gold.FIGURE).to_pylist()
     try:
         return build_row(Figures, {row["name"]: json.loads(row["detail"]) for row in rows})
     except (KeyError, ValueError):

@@ -18,7 +18,7 @@ from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.elections import Elections, find_unclean_elections
 from pipeline.model.advice import Advice
 from pipeline.model.finding import Coordinates, Evidence, Finding, Place
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.model.text import sanitise
 from pipeline.replay import known_defects
 from pipeline.settings.patterns import fits
@@ -71,7 +71,7 @@ _ENTRIES = Query(
 )
 
 
-_ENTRIES_OF_EARLIER_NIGHTS = replace(_ENTRIES, spans_nights=True)
+_ENTRIES_OF_EARLIER_NIGHTS = replace(_ENTRIES, span=Span.NIGHTS)
 
 
 def compute_finding_id(finding: Finding) -> str:

@@ -28,7 +28,7 @@ class Replica(NamedTuple):
     log_end_offset: int
 
 
-class Span(NamedTuple):
+class LagSpan(NamedTuple):
     """A transaction in the partition of one line."""
 
     line: int
@@ -38,7 +38,7 @@ class Span(NamedTuple):
 
 
 _SPANS = Query(
-    Span,
+    LagSpan,
     f"""
     -- The oldest open transaction, and the longest one in each stretch of offsets. The fraction breaks ties.
     SELECT line, max_by(first_offset, weight) AS first_offset, max_by(marker_offset, weight) AS marker_offset,
@@ -82,7 +82,7 @@ def measure_lag(
         (line, totals.copy, totals.topic, totals.partition, _choose_width(totals))
         for line, (*_, totals) in shown.items()
     ]
-    spans: dict[int, list[Span]] = {line: [] for line in shown}
+    spans: dict[int, list[LagSpan]] = {line: [] for line in shown}
     for span in select(_SPANS, shown=widths):
         spans[span.line].append(span)
     highest = max(behind, key=lambda row: (row.peak, row.name))
@@ -103,7 +103,7 @@ def _choose_width(row: PartitionTotals) -> int:
     return 1 + ((row.last_marker_offset or 0) - (row.first_marker_offset or 0)) // _MAX_TRANSACTIONS
 
 
-def trace_lag(spans: Sequence[Span]) -> list[Point]:
+def trace_lag(spans: Sequence[LagSpan]) -> list[Point]:
     """Returns the time of each marker of a partition twice, with the lag before and after it."""
     points, lso = [], _NO_OFFSET
     for span in sorted(spans, key=lambda span: span.marker_offset or _NO_OFFSET, reverse=True):

@@ -11,8 +11,8 @@ from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.ingest.entry import WHOLE_LOG_DIR, parse_details
 from pipeline.ingest.segment_stats import Row, find_disjointed, merge_parts, resolve_overlaps
 from pipeline.inputs.inventory import Plan
-from pipeline.storage import stored
 from pipeline.storage.parquet import KIND, open_file
+from pipeline.tables import stored
 from schemas import bronze
 
 

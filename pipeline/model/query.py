@@ -41,8 +41,7 @@ class Query(Generic[RowT]):
         needs: Tables and inputs without whose rows there is no result, so that Spark need not be asked.
         inputs: The columns, in DDL, of each small table that the caller passes as tuples.
         keep: A condition in Python, which tasks apply before the rows are fetched.
-        spans_nights: In an incremental audit, the tables also have the rows of the earlier nights. Reading those
-            costs time, so this is for queries that a healthy cluster does not need.
+        span: Whose rows the tables have. Earlier nights cost time, so a healthy cluster should not need them.
     """
 
     row_type: type[RowT]
@@ -50,7 +49,7 @@ class Query(Generic[RowT]):
     needs: tuple[str, ...]
     inputs: Mapping[str, str] = field(default_factory=dict)
     keep: Callable[[RowT], bool] | None = None
-    spans_nights: bool = False
+    span: Span = Span.RUN
 
     @property
     def columns(self) -> list[str]:

@@ -13,7 +13,7 @@ from pipeline.coverage.missing_pieces import find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts, has_stood_still, is_unlisted
 from pipeline.detect.common.rows import UNUSUAL_TXNS
 from pipeline.inputs.inventory import LOG
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.settings.patterns import fits, suggest
 from pipeline.settings.record_rules import Flow
 from pipeline.silver.run import Run
@@ -31,7 +31,7 @@ _NOT_COPIED = Query(
     _Partition,
     "SELECT DISTINCT topic, partition FROM {transaction_partition} WHERE status = 'not_copied'",
     needs=("transaction_partition",),
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

@@ -26,6 +26,7 @@ from pipeline.report.timeline.build import build_timelines
 from pipeline.report.timeline.plot import plot
 from pipeline.report.trend import build_trend
 from pipeline.settings.config import Config
+from pipeline.tables.run_tables import RunTables
 from schemas.gold import CURRENT
 
 TEMPLATES = Path(__file__).with_name("templates")
@@ -39,7 +40,7 @@ MAX_OPEN_RUNS = 10
 
 
 def render_page_files(
-    output: str,
+    run_tables: RunTables,
     summary: Summary,
     findings: list[Finding],
     config: Config,
@@ -55,13 +56,13 @@ def render_page_files(
     }
     is_inline = config.report.html_assets == "inline"
     continued_from = summary["night"]["continued_from"] if "night" in summary else None
-    tables = ReportTables(output, summary["run_id"], is_continued=bool(continued_from))
+    tables = ReportTables(run_tables.allow_lost(), is_continued=bool(continued_from))
     shown, left_out = examples.pick_examples(findings, config.max_examples)
     current = [finding for finding in shown if finding.status in CURRENT]
-    timelines = build_timelines(output, summary["run_id"], current[:MAX_TIMELINES])
+    timelines = build_timelines(run_tables, current[:MAX_TIMELINES])
     page = load_template("page.html.j2").render(
         summary=summary,
-        output=advice.hide_output(summary, output),
+        output=advice.hide_output(summary, run_tables.output),
         assets={name: Markup(text) for name, text in assets.items() if is_inline},
         loss=describe_loss(summary["lost_tables"]) if "lost_tables" in summary else None,
         continued_from=continued_from,
@@ -70,7 +71,7 @@ def render_page_files(
         ranks={finding.finding_id: rank for rank, finding in enumerate(shown)},
         timelines={finding.finding_id: timeline for finding, timeline in zip(current, timelines)},
         first_causes=_pick_first_causes(current, summary["gate"]),
-        applications=read_applications(output, summary, findings),
+        applications=read_applications(run_tables, summary, findings),
         pictures=draw_pictures(
             tables, config.report, summary["coverage"]["last_broker_ms"], config.clock_skew_ms
         ),

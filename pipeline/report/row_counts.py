@@ -9,24 +9,26 @@ from typing import Any
 
 import pyarrow as pa
 
-from pipeline.storage.history_rows import HistoryRows
+from pipeline.model.query import Span
+from pipeline.tables.run_tables import RunTables
 from schemas.table import Table
 
 
 def count_rows(
-    rows: HistoryRows,
+    tables: RunTables,
     table: Table,
     keys: Sequence[str],
     *,
     only: Mapping[str, Collection[Any]],
     amount: str | None = None,
+    nights: Collection[str] | None = None,
 ) -> Counter[Any]:
     """Counts by key: a value for one column, and a tuple for several. A row counts as its column `amount`, or as 1."""
     counts: Counter[Any] = Counter()
     if all(only.values()):
         columns = [*keys, *filter(None, [amount])]
         count = partial(_count_pieces, keys, amount)
-        for share in rows.aggregate(count, table, columns, only):
+        for share in tables.scan(table, Span.HISTORY, columns, only).aggregate(count, nights):
             counts.update(share)
     return counts
 

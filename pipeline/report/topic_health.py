@@ -10,7 +10,6 @@ from pipeline.coverage.fetched_state import NO_OFFSET
 from pipeline.model.advice import ACL_WARNING
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.words import Row, format_utc, join_some
-from pipeline.storage import stored
 from pipeline.wire.internal_topics.metadata_records import MIN_ISR, UNCLEAN_ELECTION
 from schemas import cluster
 from schemas.codes import METADATA_TOPIC
@@ -22,7 +21,7 @@ class TopicHealth:
     """The topics as the newest copy has them at the end of its metadata log, or when it was fetched."""
 
     def __init__(self, tables: ReportTables) -> None:
-        rows = stored.read_rows(cluster.TOPIC, tables.output, tables.run_id).to_pylist()
+        rows = tables.read(cluster.TOPIC).to_pylist()
         self._until_ms = max((row["read_until_ms"] for row in rows), default=None)
         self.topics: dict[str, Row] = {
             row["topic"]: row

@@ -19,7 +19,7 @@ from pipeline.run.handover import Origin
 from pipeline.run.second_read import list_lost_logs
 from pipeline.silver.run import Run
 from pipeline.silver.sequence_events import count_irregular_txns
-from pipeline.storage.nights import count_rows
+from pipeline.tables.history import count_rows
 
 
 def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -> RunFacts:

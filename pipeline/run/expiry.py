@@ -13,8 +13,9 @@ from pipeline.model.errors import OutputConflict
 from pipeline.run import handover
 from pipeline.run.latest import withdraw_latest
 from pipeline.settings.config import Config
-from pipeline.storage import commits, store, stored
+from pipeline.storage import commits, store
 from pipeline.storage.parquet import RUN
+from pipeline.tables import stored
 from schemas import gold
 
 

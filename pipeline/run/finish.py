@@ -15,7 +15,7 @@ from pipeline.model.summary import Policy, Summary, count_findings
 from pipeline.model.verdict import Verdict
 from pipeline.run import expiry
 from pipeline.run.describe import describe_run
-from pipeline.run.handover import TABLES, StepRecord, name_table
+from pipeline.run.handover import TABLES, StepRecord
 from pipeline.run.latest import update_latest
 from pipeline.run.publish import AuditResult, write_files, write_result, write_summary
 from pipeline.run.second_read import describe_needs
@@ -37,7 +37,9 @@ def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
     }
     keep_runs = expiry.count_kept_runs(run.config)
     retained_ids = expiry.list_retained_runs(run.output, run.run_id, keep_runs)
-    write_files(result, run.config, [row for row in other_runs if row["run_id"] in retained_ids])
+    write_files(
+        run.tables, result, run.config, [row for row in other_runs if row["run_id"] in retained_ids]
+    )
     write_result(result, run.output, sequence=other_runs[-1]["sequence"] + 1 if other_runs else 1)
     update_latest(run.output, run.run_id)
     unfinished.clear(run.output)
@@ -64,7 +66,7 @@ def stop_early(run: Run, record: StepRecord, step: Step) -> StepResult:
         "suppressions": [],
         "timing": step.summarise_timing(),
     }
-    names = map(name_table, TABLES[run.config.stage])
+    names = (table.full_name for table in TABLES[run.config.stage])
     result = StepResult(
         run_id=run.run_id,
         verdict=Verdict.UNKNOWN,

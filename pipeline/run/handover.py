@@ -21,7 +21,8 @@ from pipeline.model.version import VERSION
 from pipeline.run import step_settings
 from pipeline.run.run_state import RunState, decode_state, encode_state, list_fields
 from pipeline.settings.config import Config
-from pipeline.storage import store, stored, unfinished
+from pipeline.storage import store, unfinished
+from pipeline.tables import stored
 from schemas import bronze, silver
 from schemas.table import Table
 
@@ -109,7 +110,7 @@ def write_ingest(origin: Origin, config: Config, state: RunState) -> StepRecord:
 def write_record(step: str, record: StepRecord, output: str) -> StepRecord:
     """Stores that a step is complete. Returns its record, to which the rows of its tables are added."""
     run_id = record.origin.run_id
-    rows = {name_table(table): _count_rows(table, output, run_id) for table in TABLES[step]}
+    rows = {table.full_name: _count_rows(table, output, run_id) for table in TABLES[step]}
     record = replace(record, rows=record.rows | rows)
     values = _describe_format() | {"step": step} | asdict(record)
     text = json.dumps(values | {"checksum": _compute_checksum(json.dumps(values).encode())})
@@ -190,11 +191,6 @@ def take_over(own: Config, options: Collection[str] | None = None) -> Handover:
     return Handover(config, record, changed)
 
 
-def name_table(table: Table) -> str:
-    """Returns a name such as `bronze.batch`."""
-    return f"{table.layer}.{table.name}"
-
-
 def _describe_format() -> dict[str, Any]:
     return {"format": FORMAT, "version": VERSION, "state_fields": list_fields()}
 
@@ -271,10 +267,10 @@ def _check_rows(record: StepRecord, output: str) -> None:
     run_id = record.origin.run_id
     for step, tables in TABLES.items():
         for table in tables:
-            count = record.rows.get(name_table(table))
+            count = record.rows.get(table.full_name)
             if count is not None and count != (stored_count := _count_rows(table, output, run_id)):
                 raise OutputChanged(
-                    f"{name_table(table)} has {stored_count:,} rows of run {run_id}, "
+                    f"{table.full_name} has {stored_count:,} rows of run {run_id}, "
                     f"but {step} wrote {count:,}. Restore the table, or repeat {step}."
                 )
 

@@ -10,8 +10,9 @@ from html import escape
 from urllib.parse import quote
 
 from pipeline.run import open_metrics
-from pipeline.storage import store, stored
+from pipeline.storage import store
 from pipeline.storage.latest_run import FOLDER, read_latest
+from pipeline.tables import stored
 
 _FORWARD = """\
 <!doctype html>

@@ -15,7 +15,7 @@ from pipeline.model.finding import Finding
 from pipeline.model.summary import MainJudgement, Summary
 from pipeline.report.causes import find_consequences
 from pipeline.settings.sections import Selection
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import gold
 
 _JUDGED_KEYS = (
@@ -23,9 +23,9 @@ _JUDGED_KEYS = (
 )  # fmt: skip
 
 
-def read_findings(output: str, run_id: str) -> list[Finding]:
+def read_findings(tables: RunTables) -> list[Finding]:
     """Returns a run's rows of `gold.finding`."""
-    return list(map(Finding.from_row, stored.read_rows(gold.FINDING, output, run_id).to_pylist()))
+    return list(map(Finding.from_row, tables.read(gold.FINDING).to_pylist()))
 
 
 def select_findings(findings: list[Finding], selection: Selection) -> list[Finding]:
@@ -87,9 +87,9 @@ def restore_summary(summary: Summary) -> Summary:
     return cast(Summary, {**summary, **summary["main_judgement"]["summary"]})
 
 
-def read_main_findings(output: str, summary: Summary) -> list[Finding]:
+def read_main_findings(tables: RunTables, summary: Summary) -> list[Finding]:
     """Returns all findings of a run with their statuses of the main judgement, the most severe first."""
-    findings = read_findings(output, summary["run_id"])
+    findings = read_findings(tables)
     return finding_rows.sort_by_severity(_restore_statuses(findings, summary))
 
 

@@ -18,7 +18,7 @@ from pipeline.model.replica_ids import drop_sign
 from pipeline.model.summary import parse_summary
 from pipeline.run.previous_night import PreviousNight, find_previous_night, hash_state_settings
 from pipeline.settings.config import Config
-from pipeline.storage.nights import Progress, TopicPartition
+from pipeline.tables.history import Progress, TopicPartition
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 OVERLAP_RECORDS, MIN_OVERLAP_MS = 4_000, 60_000

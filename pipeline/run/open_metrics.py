@@ -15,6 +15,7 @@ from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
 from pipeline.report.applications.read import read_applications
 from pipeline.report.applications.view import ApplicationView, State
+from pipeline.tables.run_tables import RunTables
 from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import CURRENT, SEVERITIES
 
@@ -31,10 +32,10 @@ class _Gauge(NamedTuple):
     labels: tuple[str, ...] = ()
 
 
-def format_metrics(output: str, summary: Summary, findings: Sequence[Finding] = ()) -> str:
-    """Returns the text of the file, from the run's summary, its judged findings and its tables in an output root."""
+def format_metrics(tables: RunTables, summary: Summary, findings: Sequence[Finding] = ()) -> str:
+    """Returns the text of the file, from the run's summary, its judged findings and its tables."""
     lines = []
-    for gauge in _list_gauges(output, summary, findings):
+    for gauge in _list_gauges(tables, summary, findings):
         name = f"kafka_transaction_audit_{gauge.name}"
         lines += [f"# HELP {name} {gauge.meaning}", f"# TYPE {name} gauge"]
         values = gauge.value.items() if isinstance(gauge.value, Mapping) else [((), gauge.value)]
@@ -52,7 +53,9 @@ def _format_labels(names: Sequence[str], values: Sequence[str]) -> str:
     return ",".join(f'{name}="{value}"' for name, value in zip(names, escaped, strict=True))
 
 
-def _list_gauges(output: str, summary: Summary, findings: Sequence[Finding]) -> Iterator[_Gauge]:
+def _list_gauges(
+    tables: RunTables, summary: Summary, findings: Sequence[Finding]
+) -> Iterator[_Gauge]:
     verdicts: _Samples = {
         (verdict.value,): int(verdict == summary["verdict"]) for verdict in Verdict
     }
@@ -80,10 +83,10 @@ def _list_gauges(output: str, summary: Summary, findings: Sequence[Finding]) -> 
         summary["gate"].get("unproven"),
     )
     # Like the verdict, the gauges do not follow what `report` was asked to show.
-    views = read_applications(output, {**summary, "shown": {}}, findings).views
+    views = read_applications(tables, {**summary, "shown": {}}, findings).views
     yield from _list_application_gauges(views) if views else ()
     try:
-        for newest in open_copies(output, summary, ())[:1]:
+        for newest in open_copies(tables, summary, ())[:1]:
             yield from _list_blocking_gauges(newest)
     except LostTable:
         return  # What is unknown has no sample. The command names the lost table.

@@ -13,8 +13,10 @@ from pipeline.model.summary import NightFacts, parse_summary
 from pipeline.model.version import VERSION
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
-from pipeline.storage import parquet, store, stored
-from pipeline.storage.nights import History, TopicPartition, count_rows, is_intact
+from pipeline.storage import parquet, store
+from pipeline.tables import stored
+from pipeline.tables.history import History, TopicPartition, count_rows, is_intact
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, nights
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 
@@ -103,7 +105,10 @@ def _list_partitions_with_flawed_files(output: str, run_id: str) -> set[TopicPar
     statuses = {"status": [*gold.CURRENT, "suppressed"]}
     return {
         (row["topic"], row["partition"])
-        for row in stored.read_rows(gold.FINDING, output, run_id, columns, statuses).to_pylist()
+        for row in RunTables(output, run_id)
+        .allow_lost()
+        .read(gold.FINDING, columns, statuses)
+        .to_pylist()
         if (detector := BY_CODE.get(row["code"])) and row["severity"] != "info"
         # A flawed segment is read again in any case, and a coordinator's full read would make all others full too.
         if detector.compares_brokers or (detector.checks_files and row["topic"] != TXN_TOPIC)

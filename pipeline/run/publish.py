@@ -54,10 +54,10 @@ from pipeline.run.main_judgement import (
 )
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Gate
-from pipeline.storage import store, stored
-from pipeline.storage.lost_tables import find_lost_tables
+from pipeline.storage import store
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import gold, silver
-from schemas.table import Table
 
 
 @dataclass(frozen=True)
@@ -105,6 +105,7 @@ def digest_findings(findings: Iterable[Finding]) -> str:
 
 
 def conclude(
+    tables: RunTables,
     facts: RunFacts,
     config: Config,
     findings: list[Finding],
@@ -124,8 +125,7 @@ def conclude(
         *list_uncounted(config.applications, facts.get("declared_applications", ())),
     ]
     judged = Judged(
-        output=config.output,
-        run_id=facts["run_id"],
+        tables=tables,
         findings=findings,
         shown=shown,
         doubts=list_messages(doubts),
@@ -134,7 +134,6 @@ def conclude(
         name_finding=format_reference,
         duplicate_keys=facts["duplicate_keys"],
         records=facts.get("records"),
-        lost_tables=_find_lost(config.output, facts),
         earlier_checks=earlier_checks,
     )
     # This import takes seconds, so `jobs.run` starts it in the background.
@@ -155,7 +154,7 @@ def conclude(
         "expectations": [check.to_dict() for check in checks],
         "suppressions": suppressions,
     }
-    add_overview(summary, findings, config, facts.get("selection", {}))
+    add_overview(tables, summary, findings, config, facts.get("selection", {}))
     directory = store.join(config.output, "runs", facts["run_id"])
     if config.gate.data_docs or "data_docs" in facts:  # Pages of an earlier verdict must not stay.
         summary["data_docs"] = data_docs.write_data_docs(
@@ -174,8 +173,8 @@ def _summarise_policy(run: Judged, gate: Gate) -> Policy:
     unproven = [
         finding for finding in run.shown if _is_unproven(finding) and not is_failing(finding, gate)
     ]
-    has_topics = silver.REPLICA not in run.lost_tables
-    idle_rules = find_idle_rules(gate, read_topics(run.output, run.run_id)) if has_topics else []
+    has_topics = silver.REPLICA not in run.tables.lost
+    idle_rules = find_idle_rules(gate, read_topics(run.tables)) if has_topics else []
     return {
         **cast(Policy, gate.model_dump(mode="json")),
         "failing": len(failing),
@@ -197,18 +196,17 @@ def _is_unproven(finding: Finding) -> bool:
     )
 
 
-def read_topics(output: str, run_id: str) -> set[str]:
+def read_topics(tables: RunTables) -> set[str]:
     """Returns the topics that a run replayed."""
-    return set(stored.read_rows(silver.REPLICA, output, run_id, ["topic"])["topic"].to_pylist())
-
-
-def _find_lost(output: str, facts: RunFacts) -> dict[Table, str]:
-    """An audit has just written its tables, so only a run that `rejudge.load` has marked can lack one."""
-    return find_lost_tables(output, facts["run_id"]) if "lost_tables" in facts else {}
+    return set(tables.allow_lost().read(silver.REPLICA, ["topic"])["topic"].to_pylist())
 
 
 def add_overview(
-    summary: Summary, findings: list[Finding], config: Config, stored_selection: Mapping[str, Any]
+    tables: RunTables,
+    summary: Summary,
+    findings: list[Finding],
+    config: Config,
+    stored_selection: Mapping[str, Any],
 ) -> None:
     """Adds the lines about timeouts and waiting consumers, as far as the selection shows them.
 
@@ -216,8 +214,7 @@ def add_overview(
     """
     is_selected = partial(finding_rows.is_selected, selection=config.selection)
     try:
-        with stored.refuse_tables(_find_lost(config.output, summary)):
-            summary["overview"] = build_overview(config.output, summary, findings, is_selected)
+        summary["overview"] = build_overview(tables, summary, findings, is_selected)
     except LostTable as error:
         is_same_selection = config.selection.model_dump(exclude_none=True) == stored_selection
         if not is_same_selection or "overview" not in summary:
@@ -227,24 +224,36 @@ def add_overview(
             }
 
 
-def write_files(result: AuditResult, config: Config, earlier_runs: Sequence[Row] = ()) -> None:
+def write_files(
+    tables: RunTables, result: AuditResult, config: Config, earlier_runs: Sequence[Row] = ()
+) -> None:
     """Writes all files of the run except `summary.json`. The page shows the trend over `earlier_runs`."""
     files = {
         "findings.jsonl": format_finding_lines(result.findings, result.run_id),
-        **_render_files(result, config, result.findings, earlier_runs),
+        **_render_files(tables, result, config, result.findings, earlier_runs),
     }
     store.write_files(result.output_dir, files)
 
 
 def render(
-    result: AuditResult, config: Config, judged: list[Finding], earlier_runs: Sequence[Row] = ()
+    tables: RunTables,
+    result: AuditResult,
+    config: Config,
+    judged: list[Finding],
+    earlier_runs: Sequence[Row] = (),
 ) -> None:
     """Writes the reports. `junit.xml` is a verdict, so it holds the judged findings whichever are shown."""
-    store.write_files(result.output_dir, _render_files(result, config, judged, earlier_runs))
+    store.write_files(
+        result.output_dir, _render_files(tables, result, config, judged, earlier_runs)
+    )
 
 
 def _render_files(
-    result: AuditResult, config: Config, judged: list[Finding], earlier_runs: Sequence[Row]
+    tables: RunTables,
+    result: AuditResult,
+    config: Config,
+    judged: list[Finding],
+    earlier_runs: Sequence[Row],
 ) -> dict[str, Iterable[str]]:
     failing = [finding for finding in judged if is_failing(finding, config.gate)]
     texts = {
@@ -252,19 +261,18 @@ def _render_files(
         "summary.md": render_markdown(
             result.summary, result.findings, config.max_examples, config.output
         ),
-        open_metrics.FILE_NAME: _format_main_metrics(config.output, result.summary, judged),
-        **render_page_files(config.output, result.summary, result.findings, config, earlier_runs),
+        open_metrics.FILE_NAME: _format_main_metrics(tables, result.summary, judged),
+        **render_page_files(tables, result.summary, result.findings, config, earlier_runs),
     }
     return {name: [text] for name, text in texts.items()}
 
 
-def _format_main_metrics(output: str, summary: Summary, judged: list[Finding]) -> str:
+def _format_main_metrics(tables: RunTables, summary: Summary, judged: list[Finding]) -> str:
     """Operators alert on the metrics, so the verdict that one team has asked for does not change them."""
     if "main_judgement" in summary:
         summary = restore_summary(summary)
-        judged = select_judged(read_main_findings(output, summary), summary)
-    with stored.refuse_tables(_find_lost(output, summary)):
-        return open_metrics.format_metrics(output, summary, judged)
+        judged = select_judged(read_main_findings(tables, summary), summary)
+    return open_metrics.format_metrics(tables, summary, judged)
 
 
 def write_summary(result: AuditResult) -> None:

@@ -39,12 +39,11 @@ from pipeline.run.selection import check, check_read_topics, check_topics
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.sections import Gate, Selection
-from pipeline.storage import commits, store, stored, unfinished
+from pipeline.storage import commits, store, unfinished
 from pipeline.storage.latest_run import read_latest
-from pipeline.storage.lost_tables import find_lost_tables
+from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
-from schemas import gold
-from schemas.table import Table
+from schemas import bronze, gold
 
 _VARYING_KEYS = ("timing", "judged_by", "has_unfinished_audit", "lost_tables")
 
@@ -56,7 +55,7 @@ class CompletedRun(NamedTuple):
     sequence: int
     summary: Summary
     findings: list[Finding]
-    lost_tables: dict[Table, str]
+    tables: RunTables
 
 
 def load(output: str, run_id: str | None) -> CompletedRun:
@@ -70,10 +69,8 @@ def load(output: str, run_id: str | None) -> CompletedRun:
             or f"{output} holds {what}: audit something first"
         )
     row = chosen[-1]
-    lost = find_lost_tables(output, row["run_id"])
-    if gold.FINDING in lost:
-        raise LostTable(lost[gold.FINDING])
-    findings = read_findings(output, row["run_id"])
+    tables = RunTables(output, row["run_id"])
+    findings = read_findings(tables)
     if not all(map(_can_be_shown, findings)):
         raise _describe_changed_findings(output, row["run_id"])
     summary = parse_summary(row["summary"])
@@ -83,10 +80,10 @@ def load(output: str, run_id: str | None) -> CompletedRun:
     if unfinished.is_marked(output):
         summary["has_unfinished_audit"] = True
     summary.pop("lost_tables", None)
-    if lost:
+    if lost := tables.lost:
         summary["lost_tables"] = sorted(set(lost.values()))
     return CompletedRun(
-        row["run_id"], row["sequence"], summary, finding_rows.sort_by_severity(findings), lost
+        row["run_id"], row["sequence"], summary, finding_rows.sort_by_severity(findings), tables
     )
 
 
@@ -103,14 +100,16 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     if not summary["shown"]:
         config = config.model_copy(update={"selection": judged_selection})
     shown = select_findings(run.findings, config.selection)
-    publish.add_overview(summary, run.findings, config, summary.get("selection", {}))
+    publish.add_overview(run.tables, summary, run.findings, config, summary.get("selection", {}))
     result = AuditResult(run.run_id, verdict, summary["exit_code"], summary, shown, directory)
     gate = {key: value for key, value in run.summary["gate"].items() if key in Gate.model_fields}
     judged_with = Gate.model_validate(gate)
     judged = select_findings(run.findings, judged_selection)
     _add_missing_figures(config.output, run, spark_options)
     earlier_runs = _read_earlier_runs(config.output, run)
-    publish.render(result, config.model_copy(update={"gate": judged_with}), judged, earlier_runs)
+    publish.render(
+        run.tables, result, config.model_copy(update={"gate": judged_with}), judged, earlier_runs
+    )
     return result
 
 
@@ -126,7 +125,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, summary), summary)
     _check_selection(config, run)
     earlier_runs = _read_earlier_runs(config.output, run)
-    earlier_ids = _read_earlier_ids(config.output, earlier_runs)
+    earlier_ids = _read_earlier_ids(run.tables, earlier_runs)
     findings = [
         replace(finding, status="open" if finding.finding_id in earlier_ids else "new")
         if finding.status == "suppressed"
@@ -148,13 +147,15 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
         doubts.insert(0, UNFINISHED_AUDIT)
     facts = {**facts, **store_doubts(doubts)}
     # The table still holds the statuses of the last judgement, and the same number of rows.
-    result = publish.conclude(facts, config, findings, suppressions, summary["expectations"])
+    result = publish.conclude(
+        run.tables, facts, config, findings, suppressions, summary["expectations"]
+    )
     result.summary["judged_by"] = {
         "command_line": sanitise_command_line(arguments, is_private=is_private),
         "configuration": config.fingerprint(),
     }
     _add_missing_figures(config.output, run, spark_options)
-    publish.write_files(result, config, earlier_runs)
+    publish.write_files(run.tables, result, config, earlier_runs)
     has_other_statuses = findings != run.findings
     if has_other_statuses:
         rows = finding_rows.to_stored_rows(findings, run.run_id)
@@ -169,15 +170,12 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
 
 def _add_missing_figures(output: str, run: CompletedRun, spark_options: Sequence[str]) -> None:
     """No verdict rests on figures. So after any failure the page goes without them, and `figures.log` says why."""
-    if read_figures(output, run.run_id) is not None:
+    if read_figures(run.tables) is not None:
         return
-    # Without bronze, only the count of records by kind is missing, and the page then says that it cannot tell.
-    needed = {table: folder for table, folder in run.lost_tables.items() if table.layer != "bronze"}
     with tempfile.TemporaryDirectory() as folder:
         log = Path(folder, "figures.log")
         try:
-            with stored.refuse_tables(needed):
-                _compute_figures(output, run, spark_options, log)
+            _compute_figures(output, run, spark_options, log)
         except Exception:
             with log.open("a", encoding="utf-8", errors="backslashreplace") as sink:
                 traceback.print_exc(file=sink)
@@ -194,8 +192,10 @@ def _compute_figures(
 
     size_bytes = run.summary["coverage"]["bytes"]
     spark = session.build(options=spark_options, log=log, input_bytes=size_bytes, with_delta=False)
-    with closing(RunQueries(spark, RunTables(output, run.run_id))) as queries:
-        store_figures(compute_figures(queries.select, output, run.run_id), output, run.run_id)
+    # Without bronze, only the count of records by kind is missing, and the page then says that it cannot tell.
+    tables = run.tables.allow_lost(*bronze.TABLES)
+    with closing(RunQueries(spark, tables)) as queries:
+        store_figures(compute_figures(queries.select, tables), output, run.run_id)
 
 
 def _check_is_newest(output: str) -> None:
@@ -244,17 +244,16 @@ def _keep_record_rules(config: Config, summary: Summary) -> Config:
 
 def _check_selection(config: Config, run: CompletedRun) -> None:
     """Refuses a selection of something that the run did not read, because it would always pass."""
-    run_id, summary, findings = run.run_id, run.summary, run.findings
-    topics, selection = publish.read_topics(config.output, run_id), config.selection
+    tables, summary, findings = run.tables, run.summary, run.findings
+    topics, selection = publish.read_topics(tables), config.selection
     read_patterns = summary["input"].get("topics")
     try:
-        with stored.refuse_tables(run.lost_tables):
-            check_topics(selection, config.gate, topics)
-            check(selection, config.output, run_id, summary["coverage"], findings)
-            if read_patterns and selection != Selection():
-                check_read_topics(selection, read_patterns, topics)
-                in_read_topics = selection.model_copy(update={"topics": read_patterns})
-                check(in_read_topics, config.output, run_id, summary["coverage"], findings)
+        check_topics(selection, config.gate, topics)
+        check(selection, tables, summary["coverage"], findings)
+        if read_patterns and selection != Selection():
+            check_read_topics(selection, read_patterns, topics)
+            in_read_topics = selection.model_copy(update={"topics": read_patterns})
+            check(in_read_topics, tables, summary["coverage"], findings)
     except UsageError as error:
         if not read_patterns or isinstance(error, LostTable):
             raise
@@ -272,9 +271,9 @@ def _read_earlier_runs(output: str, run: CompletedRun) -> list[Row]:
     return [row for row in stored.read_completed_runs(output) if row["sequence"] < run.sequence]
 
 
-def _read_earlier_ids(output: str, earlier: Sequence[Row]) -> set[str]:
+def _read_earlier_ids(tables: RunTables, earlier: Sequence[Row]) -> set[str]:
     """Returns the ids of the findings that were unresolved in the previous completed run."""
     if not earlier:
         return set()
-    rows = stored.read_rows(gold.FINDING, output, earlier[-1]["run_id"], ("finding_id", "status"))
+    rows = tables.open_other(earlier[-1]["run_id"]).read(gold.FINDING, ("finding_id", "status"))
     return {row["finding_id"] for row in rows.to_pylist() if row["status"] != "resolved"}

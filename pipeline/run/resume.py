@@ -43,7 +43,7 @@ def resume_run(step: Step, earlier: StepRecord) -> tuple[Run, StepRecord]:
         check_same_cluster(step.history, state.plan.cluster_id)
     if not config.redact:  # A rule may name a topic that has a pseudonym in the plan.
         check_topics(Selection(), config.gate, {replica.topic for replica in state.plan.replicas})
-    tables = RunTables(config.output, origin.run_id)
+    tables = RunTables(config.output, origin.run_id, is_being_written=True)
     run = Run(
         spark=step.spark,
         plan=state.plan,

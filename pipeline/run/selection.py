@@ -15,12 +15,13 @@ import pyarrow as pa
 from pipeline.gold.findings import is_selected
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
+from pipeline.model.query import Span
 from pipeline.model.summary import Coverage
 from pipeline.model.text import sanitise
 from pipeline.report.words import format_utc
 from pipeline.settings.patterns import find_misspelt, find_unmatched, fits, split, suggest
 from pipeline.settings.sections import Gate, Selection
-from pipeline.storage.history_rows import HistoryRows
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 
@@ -121,8 +122,7 @@ def check_read_topics(selection: Selection, read_patterns: str, topics: Collecti
 
 def check(
     selection: Selection,
-    output: str,
-    run_id: str,
+    tables: RunTables,
     coverage: Coverage,
     findings: Collection[Finding] = (),
 ) -> None:
@@ -136,15 +136,14 @@ def check(
     values = selection.model_dump(exclude_none=True)
     search = _NameSearch({option: str(values[option]) for option in _COLUMNS if option in values})
     search.add_rows(finding.coordinates._asdict() for finding in findings)
-    rows = HistoryRows(output, run_id) if search.patterns else None
     for table in _TABLES:
         columns = [
             _COLUMNS[option] for option in search.patterns if _COLUMNS[option] in table.names
         ]
-        if rows and columns and not search.is_finished:
+        if columns and not search.is_finished:
             columns = ["detail"] if table is bronze.GROUP_METADATA else columns
             search_share = partial(_search_share, search.patterns)
-            for result in rows.aggregate(search_share, table, columns):
+            for result in tables.scan(table, Span.HISTORY, columns).aggregate(search_share):
                 search.merge(result)
     for option, patterns in search.patterns.items():
         _check_names(option, patterns, search.names[option])

@@ -17,7 +17,8 @@ from pipeline.records.formats import load_decoder
 from pipeline.run.handover import Origin
 from pipeline.settings.config import Config
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import commits, stored, workers
+from pipeline.storage import commits, workers
+from pipeline.tables import stored
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.inputs.store_folder import CHANGELOG_SUFFIX, StoreFolder
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.replay.application import identify_application
 from pipeline.silver.facts import Facts, group_rows
 from schemas.streams import NOT_CHECKED, StoreStatus
@@ -53,7 +53,7 @@ _MEMBERSHIPS = Query(
     FROM {group_metadata} JOIN {replica} USING (replica_id)
     WHERE size(members) > 0 OR changelog_topics IS NOT NULL""",
     needs=("group_metadata",),
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 """Only the members of Kafka Streams have a process id, and only a streams group has a topology (KIP-1071)."""
 
@@ -73,7 +73,7 @@ _CONSUMPTION = Query(
         collect_set(topic) FILTER (WHERE endswith(topic, '{CHANGELOG_SUFFIX}')) AS topics
     FROM {{committed_offset}} WHERE committed_offset IS NOT NULL GROUP BY copy, group_id""",
     needs=("committed_offset",),
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 """How the members of each group last committed, and which of its inputs are named like changelogs."""
 
@@ -95,7 +95,7 @@ _WRITING_GROUPS = Query(
     WHERE :logs AND is_transactional AND record_count > 0 GROUP BY copy, topic, group_id""",
     needs=("logs", "partition_txn"),
     inputs={"logs": "replica_id bigint"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 """The groups whose offsets the writers of a topic commit. Writers without such commits share a row."""
 
@@ -118,7 +118,7 @@ _PROCESSES = Query(
     ) LEFT SEMI JOIN {{processes}} USING (process_id) GROUP BY process_id""",
     needs=("processes",),
     inputs={"processes": "process_id string"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

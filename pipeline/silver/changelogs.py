@@ -11,7 +11,7 @@ from pipeline.coverage.fetched_state import build_fetched_states
 from pipeline.coverage.replica_facts import ReplicaFacts, has_gap
 from pipeline.inputs.inventory import LOG
 from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.silver.changelog_owners import ChangelogOwner, ChangelogOwners, Evidence
 from pipeline.silver.changelog_settings import (
@@ -88,7 +88,7 @@ _WRITERS = Query(
     WHERE :logs AND is_transactional AND record_count > 0 GROUP BY replica_id""",
     needs=("logs", "partition_txn"),
     inputs={"logs": "replica_id bigint"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 
@@ -111,7 +111,7 @@ _CONTINUED = Query(
         > coalesce(max(append_ms) FILTER (WHERE is_reset), 0)""",
     needs=("deletions", "committed_offset"),
     inputs={"deletions": "copy int, group_id string, changelog string, deleted_ms bigint"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 """The changelogs whose group had consumed input before the deletion, and has not been reset since."""
 
@@ -129,7 +129,7 @@ _BYTES = Query(
     WHERE :starts AND last_offset >= start_offset GROUP BY replica_id, start_offset""",
     needs=("starts",),
     inputs={"starts": "replica_id bigint, start_offset bigint"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

@@ -29,7 +29,7 @@ from pipeline.silver.ledger_logs import LedgerLog
 from pipeline.silver.ledger_packing import PACKED, pack_by_number
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
-from pipeline.storage.search import Search
+from pipeline.tables.search import Search
 from schemas import silver
 from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome, Link
 from schemas.codes import OFFSETS_TOPIC

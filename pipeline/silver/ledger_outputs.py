@@ -27,7 +27,7 @@ from pipeline.silver.ledger_links import (
 from pipeline.silver.ledger_logs import LedgerLog
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
-from pipeline.storage.search import Search
+from pipeline.tables.search import Search
 from schemas import silver
 from schemas.applications import TRANSACTION_OUTPUT, LedgerOutcome, Link, OutputReason
 from schemas.codes import OFFSETS_TOPIC

@@ -16,9 +16,8 @@ from pipeline.inputs.plan import Plan
 from pipeline.model.query import Select, Span
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
-from pipeline.storage import stored
 from pipeline.storage.parquet import Function
-from pipeline.tables import writer
+from pipeline.tables import stored, writer
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.scan import Scan
 from pipeline.tables.spark_reader import MapPieces, plan_scan_tasks, to_frame

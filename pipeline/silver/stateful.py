@@ -26,7 +26,6 @@ from pipeline.silver.record_reader import batch_rows
 from pipeline.silver.run import Run
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import TableRows
-from pipeline.storage.search import Search, may_hold
 from pipeline.tables.log_reader import (
     PLACES,
     READER_COLUMNS,
@@ -34,6 +33,7 @@ from pipeline.tables.log_reader import (
     LogReader,
     find_places,
 )
+from pipeline.tables.search import Search, may_hold
 from pipeline.tables.spark_reader import plan_file_tasks
 from pipeline.tables.writer import TaskRows
 from schemas.table import Table

@@ -13,8 +13,8 @@ from pipeline.model.query import Span
 from pipeline.silver.alignment import build_rows
 from pipeline.silver.producer_state import DERIVED
 from pipeline.silver.stateful import group_sorted
-from pipeline.storage import stored
 from pipeline.storage.parquet import RUN, with_run
+from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables, scan_all_runs
 from pipeline.tables.spark_reader import to_frame
 from schemas import bronze, get_physical_table

@@ -42,8 +42,7 @@ from pipeline.settings.config import Config
 from pipeline.silver.broker_versions import set_abort_scan
 from pipeline.silver.run import Run
 from pipeline.spark.tuning import tune_session
-from pipeline.storage import stored
-from pipeline.storage.nights import Progress
+from pipeline.tables.history import Progress
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.codes import TXN_TOPIC
@@ -59,7 +58,7 @@ def find_coverage(
     step.begin_stage("finding how far each log was read")
     if reader:
         step.cleanup.enter_context(tune_session(step.spark, ingested.count_read_bytes()))
-    tables = RunTables(started.config.output, started.origin.run_id)
+    tables = RunTables(started.config.output, started.origin.run_id, is_being_written=True)
     run = measure_coverage(
         step.spark,
         started.plan,
@@ -105,7 +104,7 @@ def measure_coverage(
     )
     replicas = set_frontiers(replicas, first)
     before = read_stored_ends(
-        lambda run_id: stored.read_rows(silver.REPLICA, config.output, run_id).to_pylist(),
+        lambda run_id: tables.open_other(run_id).read(silver.REPLICA).to_pylist(),
         earlier_runs,
         replicas,
     )

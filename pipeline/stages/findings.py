@@ -51,7 +51,7 @@ def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
         UsageError: The selection matches nothing in the run.
     """
     config, facts = run.config, run.to_facts()
-    selection.check(config.selection, run.output, run.run_id, summarise_coverage(facts))
+    selection.check(config.selection, run.tables, summarise_coverage(facts))
 
     begin_stage("detecting")
     unmet_needs, previous = find_unmet_needs(facts), _read_previous_findings(run)
@@ -82,5 +82,5 @@ def _read_previous_findings(run: Run) -> list[Finding]:
     if not run.earlier_runs:
         return []
     unresolved = ("new", "open", "not_seen", "suppressed")
-    findings = read_findings(run.output, run.earlier_runs[-1]["run_id"])
+    findings = read_findings(run.tables.open_other(run.earlier_runs[-1]["run_id"]))
     return [finding for finding in findings if finding.status in unresolved]

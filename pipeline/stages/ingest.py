@@ -25,8 +25,7 @@ from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.run.night import NightReader
 from pipeline.run.start import StartedRun
 from pipeline.run.step import Step
-from pipeline.storage import stored
-from pipeline.tables import writer
+from pipeline.tables import stored, writer
 from schemas import bronze
 
 

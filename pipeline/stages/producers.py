@@ -26,7 +26,7 @@ from pipeline.silver.partitions import (
 from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
-from pipeline.storage.search import Search
+from pipeline.tables.search import Search
 from pipeline.tables.spark_reader import (
     format_replica_filter,
     make_local_frame,

@@ -33,7 +33,7 @@ from pipeline.settings.config import Config
 from pipeline.silver import views
 from pipeline.silver.run import Run
 from pipeline.stages.findings import Detected
-from pipeline.storage import stored
+from pipeline.tables import stored
 from pipeline.tables.spark_reader import make_local_frame
 from schemas import gold
 from schemas.table import Table
@@ -43,7 +43,7 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
     """Returns the verdict with its summary. Every table except `gold.run` has to be written."""
     config, findings = run.config, detected.findings
     summary = describe_run(run, origin, detected.unmet_needs)
-    summary["duplicate_keys"] = count_duplicate_keys(run.select, run.output, run.run_id)
+    summary["duplicate_keys"] = count_duplicate_keys(run.select, run.tables)
     if config.gate.records.rules:
         summary["records"] = measure_records(hide_payloads(run, origin.lost_for_rules))
     retained_ids = expiry.list_retained_runs(run.output, run.run_id, config.keep_runs)
@@ -55,7 +55,9 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
         facts, findings, comparing_codes=COMPARING_CODES, name_finding=format_reference
     )
     summary["group_gaps"] = count_group_gaps(facts, detected.unmet_needs)
-    judge = partial(conclude, summary, findings=findings, suppressions=detected.suppressions)
+    judge = partial(
+        conclude, run.tables, summary, findings=findings, suppressions=detected.suppressions
+    )
     if config.gate.suites:
         summary["suites"] = _run_own_suites(run, judge)
     return judge(config)

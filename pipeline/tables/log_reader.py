@@ -19,8 +19,8 @@ from pipeline.replay.columns import group_row_numbers
 from pipeline.storage import parquet
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
-from pipeline.storage.search import Search, may_hold
 from pipeline.tables.scan import Scan
+from pipeline.tables.search import Search, may_hold
 
 OFFSET = "base_offset"
 PLACES = "replica_id bigint, first_offset bigint, file_number int, row_group int"

@@ -14,14 +14,13 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import ArrayType, DataType, StructType
 
 import schemas
-from pipeline.model.query import Argument, Query, RowT, Span, build_row
+from pipeline.model.query import Argument, Query, RowT, build_row
 from pipeline.spark_compat import collect_arrow, make_nullable
 from pipeline.storage import store
 from pipeline.storage.arrow import parse_ddl
-from pipeline.storage.search import Search
 from pipeline.tables.run_tables import Memo, RunTables
+from pipeline.tables.search import Search
 from pipeline.tables.spark_reader import format_replica_filter, make_local_frame, to_frame
-from schemas import applications
 from schemas.table import Table
 
 TABLES = {table.name: table for table in schemas.TABLES}
@@ -46,7 +45,7 @@ class RunQueries:
         """See `Select`."""
         frozen = freeze_arguments(query, arguments)
         if lacks_rows(
-            query, frozen, lambda table: bool(self._tables.scan(table, _get_span(query)).files)
+            query, frozen, lambda table: bool(self._tables.scan(table, query.span).files)
         ):
             return iter(())
         key = query, *sorted(frozen.items())
@@ -67,7 +66,7 @@ class RunQueries:
             words = {*re.findall(r"\w+", query.sql), *query.columns}
             columns = tuple(name for name in columns if name in words) or columns[:1]
         replica_ids = _list_replica_ids(query, arguments)
-        scan = self._tables.plan(Search(table, columns), _get_span(query), replica_ids)
+        scan = self._tables.plan(Search(table, columns), query.span, replica_ids)
 
         def register() -> str:
             return self._views.enter_context(register_view(to_frame(self._spark, scan)))
@@ -76,13 +75,6 @@ class RunQueries:
         return (
             self._memo.compute_once((table.name, columns), register) if is_one_run else register()
         )
-
-
-def _get_span(query: Query[Any]) -> Span:
-    if not query.spans_nights:
-        return Span.RUN
-    is_about_ledger = any(TABLES[name] in applications.TABLES for name in query.table_names)
-    return Span.LEDGER if is_about_ledger else Span.NIGHTS
 
 
 def _list_replica_ids(query: Query[Any], arguments: Arguments) -> set[int] | None:

@@ -6,20 +6,23 @@ A table that the run's release did not have is empty, and a column that a file l
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from copy import copy
 from threading import Lock
 from typing import Any, TypeVar, cast
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.model.errors import UsageError
+from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.query import Span
-from pipeline.storage import stored
-from pipeline.storage.nights import History, list_excluding_flags, read_progress
 from pipeline.storage.parquet import RUN
-from pipeline.storage.search import Only, Search
+from pipeline.tables import stored
+from pipeline.tables.history import History, list_excluding_flags, read_progress
+from pipeline.tables.lost_tables import find_lost_tables, read_written_counts
 from pipeline.tables.scan import Part, Repeats, Scan
-from schemas.table import BY_REPLICA, IS_CARRIED, ByLog, Table
+from pipeline.tables.search import Only, Search
+from schemas import get_physical_table
+from schemas.table import BY_REPLICA, IS_CARRIED, ByLog, DerivedFrom, Table
 
 Value = TypeVar("Value")
 
@@ -39,10 +42,57 @@ class Memo:
 
 
 class RunTables:
-    """The tables of one run and of its earlier nights. A command makes this object once, and passes it on."""
+    """The tables of one run and of its earlier nights. A command makes this object once, and passes it on.
 
-    def __init__(self, output: str, run_id: str) -> None:
-        self.output, self.run_id, self._memo = output, run_id, Memo()
+    Args:
+        is_being_written: This process audits the run, so a table that does not exist yet is not lost.
+    """
+
+    def __init__(self, output: str, run_id: str, *, is_being_written: bool = False) -> None:
+        self.output, self.run_id, self._is_being_written = output, run_id, is_being_written
+        self._memo = Memo()
+        self._is_needed: Callable[[Table], bool] = lambda _: True
+
+    @property
+    def lost(self) -> dict[Table, str]:
+        """The tables that the output no longer holds, each with the folder that is missing."""
+        if self._is_being_written:
+            return {}
+        return self._memo.compute_once("lost", lambda: find_lost_tables(self.output, self.run_id))
+
+    def find_loss(self, table: Table) -> str | None:
+        """Looks a table up in `lost`, and also notices if it was created or restored without the rows of this run."""
+        if self._is_being_written or table in self.lost:
+            return self.lost.get(table)
+        if isinstance(table.history, DerivedFrom) and self.history.list_logs(table.history.source):
+            return self.find_loss(table.history.source)
+        if stored.list_files(table, self.output, self.run_id):
+            return None
+        counts = self._memo.compute_once(
+            "counts", lambda: read_written_counts(self.output, self.run_id)
+        )
+        return (
+            f"{table.layer}/{get_physical_table(table).name}"
+            if counts.get(table.full_name)
+            else None
+        )
+
+    def require(self, table: Table) -> None:
+        """Raises `LostTable` if `find_loss` finds one. Every scan calls this."""
+        if self._is_needed(table) and (folder := self.find_loss(table)):
+            raise LostTable(folder)
+
+    def allow_lost(self, *tables: Table) -> RunTables:
+        """Returns the tables for a caller that can do without some, by default without any. It gets what is left."""
+        tolerant = copy(self)
+        tolerant._is_needed = lambda table: (
+            bool(tables) and table not in tables and self._is_needed(table)
+        )
+        return tolerant
+
+    def open_other(self, run_id: str) -> RunTables:
+        """Returns the tables of any run of the output. What another run has lost does not stop this one."""
+        return self if run_id == self.run_id else RunTables(self.output, run_id).allow_lost()
 
     @property
     def history(self) -> History:
@@ -75,6 +125,7 @@ class RunTables:
     ) -> Scan:
         """Does what `scan` does. With `replica_ids`, earlier nights may leave out the rows of other replicas."""
         table, by_log = search.table, search.table.history
+        self.require(table)
         if span is Span.PREVIOUS:
             return Scan(self.output, search, self._plan_previous(table))
         if span is Span.RUN or not isinstance(by_log, ByLog):

@@ -12,10 +12,10 @@ import pyarrow.compute as pc
 
 from pipeline.storage import workers
 from pipeline.storage.commits import DataFile
-from pipeline.storage.nights import Progress
 from pipeline.storage.parquet import RUN
-from pipeline.storage.search import Search
 from pipeline.storage.workers import Result
+from pipeline.tables.history import Progress
+from pipeline.tables.search import Only, Search
 from schemas.table import Table
 
 SHARE_ROWS = 2_500_000
@@ -102,6 +102,9 @@ class Scan(NamedTuple):
     @property
     def files(self) -> list[DataFile]:
         return [file for part in self.parts for file in part.files]
+
+    def replace_conditions(self, only: Only, where: pc.Expression | None) -> Scan:
+        return self._replace(search=Search(self.search.table, self.search.columns, only, where))
 
     def read(self) -> pa.Table:
         """Returns all rows at once."""

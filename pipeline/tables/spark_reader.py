@@ -16,12 +16,13 @@ from pyspark.sql import functions as F
 from pipeline.model.query import format_list
 from pipeline.model.replica_ids import is_further
 from pipeline.spark_compat import create_frame
-from pipeline.storage import parquet, store, stored
+from pipeline.storage import parquet, store
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN, Function
-from pipeline.storage.search import Search
+from pipeline.tables import stored
 from pipeline.tables.scan import Part, Scan, read_sources
+from pipeline.tables.search import Search
 from schemas import get_physical_table
 
 Batches = Iterator[pa.RecordBatch]

@@ -13,8 +13,9 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 
 from pipeline.spark_compat import collect_arrow
-from pipeline.storage import commits, parquet, stored
+from pipeline.storage import commits, parquet
 from pipeline.storage.parquet import RUN, File, Function, TableRows
+from pipeline.tables import stored
 from schemas.table import Table
 
 

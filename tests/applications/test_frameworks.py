@@ -13,6 +13,7 @@ from pipeline.coverage.doubts import read_doubts
 from pipeline.detect.services.count_proofs import Behaviour
 from pipeline.detect.slow_transaction import FIND_STOP
 from pipeline.settings.config import Config
+from pipeline.tables.run_tables import RunTables
 from tests import harness
 from tests.applications.service_findings import judge
 from tests.texts import find_numbers
@@ -50,7 +51,9 @@ def result(spark, root):
 
 @pytest.fixture(scope="module")
 def show(result, root):
-    copies = open_copies(str(root / "out"), result.summary, result.findings)
+    copies = open_copies(
+        RunTables(str(root / "out"), result.run_id), result.summary, result.findings
+    )
     return lambda name: {fact.label: fact.text for fact in answer(copies, name)[0].facts}
 
 

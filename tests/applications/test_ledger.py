@@ -13,7 +13,8 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.questions import answer
 from pipeline.replay.cluster_history import ClusterHistory, Topic
 from pipeline.stages.applications import write_ledger
-from pipeline.storage import parquet, stored
+from pipeline.storage import parquet
+from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import applications, bronze, silver
 from tests import harness, log_layout, stored_output
@@ -29,6 +30,7 @@ from tests.applications.ledger_history import (
     History,
 )
 from tests.shared_spark import map_together
+from tests.stored_output import RUN_ID
 from tests.texts import has_facts
 
 pytestmark = pytest.mark.spark
@@ -382,7 +384,7 @@ def _open_answers(ledger, root, ledger_tables=applications.TABLES[:2]):
             iter(rows.to_batches()), table, folder, f"run_id={stored_output.RUN_ID}"
         )
         stored.commit_files(files, table, str(root), stored_output.RUN_ID)
-    copies = open_copies(str(root), stored_output.summary(), [])
+    copies = open_copies(RunTables(str(root), RUN_ID), stored_output.summary(), [])
 
     def ask(partition, offset, *labels):
         (result,) = answer(copies, f"{partition[0]}-{partition[1]}@{offset}")

@@ -22,6 +22,7 @@ from pipeline.detect.extents import describe_detectors, find_unmet_needs
 from pipeline.model.detector_state import Extent
 from pipeline.run import selection
 from pipeline.settings.sections import Selection
+from pipeline.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import harness
 from tests.broker.conftest import FAULTS, VERSION_PARAMS
@@ -106,9 +107,9 @@ def test_since_reaches_back_to_open_transactions(lab, tmp_path):
     audit = harness.read(tmp_path)
     assert (_list_hangs(audit.findings), list_doubts(audit)) == (HANGS, [])
     coverage = summarise_coverage(audit)
-    selection.check(Selection(since_ms=since_ms), "", "", coverage)
+    selection.check(Selection(since_ms=since_ms), RunTables("", ""), coverage)
     with pytest.raises(kta.UsageError, match="--since "):
-        selection.check(Selection(since_ms=since_ms + 3_600_000), "", "", coverage)
+        selection.check(Selection(since_ms=since_ms + 3_600_000), RunTables("", ""), coverage)
 
 
 def test_deleted_and_recreated_topics_are_noticed(lab, tmp_path):

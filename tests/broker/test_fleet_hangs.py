@@ -16,6 +16,7 @@ from pyspark.sql import SparkSession
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.partitions import answer_partition
 from pipeline.settings.config import Config
+from pipeline.tables.run_tables import RunTables
 from tests import harness
 from tests.broker.conftest import VERSION_PARAMS
 from tests.doubts import list_doubts
@@ -92,7 +93,7 @@ def test_the_advice_of_two_plain_copies_frees_every_consumer(
 ) -> None:
     first = run_audit(spark, fleet.cluster.folder / "cp" / "1", tmp_path)
     assert first.exit_code != 0
-    (copy,) = open_copies(str(tmp_path), first.summary, first.findings)
+    (copy,) = open_copies(RunTables(str(tmp_path), first.run_id), first.summary, first.findings)
     for topic, partition, _ in list_hangs(fleet):
         assert next(answer_partition(copy, copy.partitions[topic, partition]))[0] == "BLOCKED"
 

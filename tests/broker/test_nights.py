@@ -28,8 +28,8 @@ from pipeline.inputs.fetch_notes import LOG_STATE
 from pipeline.replay.markers.outcome import RecordOutcome
 from pipeline.run import night
 from pipeline.settings.config import Config
-from pipeline.storage import stored
-from pipeline.storage.nights import TopicPartition, read_progress
+from pipeline.tables.history import TopicPartition, read_progress
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from schemas.codes import TXN_TOPIC
 from tests import harness
@@ -108,7 +108,7 @@ class Nights:
                 continue
             assert self._list_offsets(key, row.replica_id) == [*range(starts[key], ends[key])], key
         if not is_compacted:
-            sizes = stored.read_rows(bronze.SEGMENT, self.output, self.run_id)["size_bytes"]
+            sizes = RunTables(self.output, self.run_id).read(bronze.SEGMENT)["size_bytes"]
             read_bytes = sum(sizes.to_pylist()) - summary["timing"]["kept_bytes"]
             assert read_bytes == sum(fetched.values())
         for key, row in progress.items():
@@ -120,12 +120,12 @@ class Nights:
 
     def read_brokers(self) -> dict[TopicPartition, int]:
         """Returns the broker in whose folder the last night found each partition."""
-        rows = stored.read_rows(silver.REPLICA, self.output, self.run_id).to_pylist()
+        rows = RunTables(self.output, self.run_id).read(silver.REPLICA).to_pylist()
         return {(row["topic"], row["partition"]): row["broker_id"] for row in rows}
 
     def _read(self, table: Any, replica_id: int) -> list[dict[str, Any]]:
         only = {"replica_id": [replica_id]}
-        return list(stored.read_rows(table, self.output, self.run_id, only=only).to_pylist())
+        return list(RunTables(self.output, self.run_id).read(table, only=only).to_pylist())
 
     def _list_offsets(self, key: TopicPartition, replica_id: int) -> list[int]:
         if key[0] == TXN_TOPIC:

@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from kafka_transaction_audit import audit
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from pipeline.wire.log_dir import partition_for
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
@@ -92,7 +92,7 @@ def predict_alarms(running, faults):
 
 
 def read_owners(run):
-    rows = stored.read_rows(silver.COMMITTED_OFFSET, run.output, run.run_id).to_pylist()
+    rows = RunTables(run.output, run.run_id).read(silver.COMMITTED_OFFSET).to_pylist()
     return {(row["offsets_partition"], row["record_offset"]): row for row in rows}
 
 

@@ -14,7 +14,7 @@ from confluent_kafka import (
 from jobs import cli
 from pipeline.answers.contents import Content
 from pipeline.detect.common import left_behind
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import gold
 from tests.broker.conftest import VERSION_PARAMS, run_lab
 from tests.broker.test_groups import (
@@ -156,7 +156,7 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
     assert re.search(r"(?m)^Members\D+4\b", answers["classic"])  # Two members came and went.
     assert re.search(r"\b14\D+cut-0", show(table))
 
-    metrics = stored.read_rows(gold.METRIC, str(output), result.summary["run_id"]).to_pylist()
+    metrics = RunTables(str(output), result.summary["run_id"]).read(gold.METRIC).to_pylist()
     lags = {row["application"]: row["value"] for row in metrics if row["name"] == "group_lag"}
     assert lags == {group: int(row[4]) for group, row in rows.items()}
     rebalances = [row for row in metrics if row["name"] == "group_rebalances"]

@@ -13,7 +13,7 @@ from pipeline.gate.profile import build_profile
 from pipeline.gate.result import combine_outcomes
 from pipeline.model.verdict import Verdict
 from pipeline.settings.sections import Gate
-from pipeline.storage import parquet, stored, workers
+from pipeline.storage import parquet, workers
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from tests import stored_output
@@ -30,9 +30,9 @@ def judge(folder, *changes, max_copy_age_ms=None, **fields):
     for change in changes:
         change(tables)
     output = stored_output.write(folder, tables, stored_output.summary())
-    run = Judged(output, RUN_ID, [], [], [], START_MS, START_MS, str, NO_DUPLICATES)._replace(
-        **fields
-    )
+    run = Judged(
+        RunTables(output, RUN_ID), [], [], [], START_MS, START_MS, str, NO_DUPLICATES
+    )._replace(**fields)
     checks = checkpoint.judge(run, Gate(max_copy_age_ms=max_copy_age_ms))
     return {check.name: check for check in checks}
 
@@ -115,7 +115,7 @@ def test_duplicate_keys_are_counted_exactly(spark, tmp_path):
         change(tables)
     output = stored_output.write(tmp_path, tables, stored_output.summary())
     with closing(RunQueries(spark, RunTables(output, RUN_ID))) as queries:
-        counts = count_duplicate_keys(queries.select, output, RUN_ID)
+        counts = count_duplicate_keys(queries.select, RunTables(output, RUN_ID))
     assert {name: count for name, count in counts.items() if count} == {
         "bronze.txn_state": 1,
         "silver.owner": 100_000,
@@ -142,10 +142,10 @@ def test_a_key_that_two_tasks_see_is_a_duplicate(spark, tmp_path, monkeypatch):
         return [file for part in parts for file in write([part], *arguments)]
 
     monkeypatch.setattr(parquet, "write", write_three_rows)
-    monkeypatch.setattr(stored, "SHARE_ROWS", 1)
+    monkeypatch.setattr("pipeline.tables.scan.SHARE_ROWS", 1)
     output = stored_output.write(tmp_path, tables, stored_output.summary())
     with closing(RunQueries(spark, RunTables(output, RUN_ID))) as queries:
-        counts = count_duplicate_keys(queries.select, output, RUN_ID)
+        counts = count_duplicate_keys(queries.select, RunTables(output, RUN_ID))
     assert {name: count for name, count in counts.items() if count} == {"bronze.txn_state": 1}
 
 
@@ -164,10 +164,13 @@ def test_counts_are_the_same_with_one_task_for_each_row(tmp_path, monkeypatch):
         return [file for row in rows for file in write([row], *arguments)]
 
     monkeypatch.setattr(parquet, "write", write_single_rows)
-    monkeypatch.setattr(stored, "SHARE_ROWS", 1)
+    monkeypatch.setattr("pipeline.tables.scan.SHARE_ROWS", 1)
     divided = stored_output.write(tmp_path / "divided", tables, stored_output.summary())
     with mock.patch.object(workers, "run_tasks", wraps=workers.run_tasks) as run_tasks:
-        assert build_profile(divided, RUN_ID).tables == build_profile(whole, RUN_ID).tables
+        assert (
+            build_profile(RunTables(divided, RUN_ID)).tables
+            == build_profile(RunTables(whole, RUN_ID)).tables
+        )
     run_tasks.assert_called_once()
 
 

@@ -12,7 +12,7 @@ import pytest
 from jobs import cli
 from pipeline.report.run_text import describe_verdict
 from pipeline.report.words import mention_rest
-from pipeline.storage import stored
+from pipeline.tables import stored
 from tests.report.rendered import list_numbers
 from tests.stored_output import finding
 from tests.texts import has_facts

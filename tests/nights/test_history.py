@@ -24,6 +24,7 @@ from pipeline.answers.pasted_answers import answer_text
 from pipeline.coverage.night import FullRead
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Coordinates
+from pipeline.model.query import Span
 from pipeline.report.timeline.build import build_timelines
 from pipeline.report.timeline.nearby_rows import Axis, NearbyRows, Window, read_nearby
 from pipeline.run import night, previous_night
@@ -31,9 +32,9 @@ from pipeline.run.expiry import expire_runs
 from pipeline.run.main_judgement import read_findings
 from pipeline.run.previous_night import PreviousNight
 from pipeline.settings.config import Config
-from pipeline.storage import parquet, stored
-from pipeline.storage.history_rows import HistoryRows
-from pipeline.tables.run_tables import scan_all_runs
+from pipeline.storage import parquet
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables, scan_all_runs
 from pipeline.tables.spark_reader import to_frame
 from schemas import applications, bronze, gold, nights, silver
 from tests import cuts
@@ -97,7 +98,11 @@ def expired(request, spark, last_night, tmp_path_factory) -> kta.Run:
 
 
 def open_copy(run: kta.Run) -> CopyTables:
-    (copy,) = open_copies(run.output, run.summary, read_findings(run.output, run.run_id))
+    (copy,) = open_copies(
+        RunTables(run.output, run.run_id),
+        run.summary,
+        read_findings(RunTables(run.output, run.run_id)),
+    )
     return copy
 
 
@@ -111,7 +116,7 @@ def count_rows(rows, names) -> Counter:
 
 
 def count_stored(run: kta.Run, table, names) -> Counter:
-    pieces = HistoryRows(run.output, run.run_id).read_pieces(table, names)
+    pieces = RunTables(run.output, run.run_id).scan(table, Span.HISTORY, names).pieces()
     return count_rows((row for piece in pieces for row in piece.to_pylist()), names)
 
 
@@ -119,7 +124,7 @@ def count_stored(run: kta.Run, table, names) -> Counter:
 def test_the_nights_together_have_the_rows_of_a_full_audit(last_night, full, table):
     whole = count_stored(full, table, table.names)
     assert count_stored(last_night, table, table.names) == whole
-    assert len(stored.read_rows(table, last_night.output, "n3")) < whole.total()
+    assert len(RunTables(last_night.output, "n3").read(table)) < whole.total()
 
 
 @pytest.mark.parametrize(
@@ -142,10 +147,8 @@ def test_the_views_span_the_nights_and_name_the_run_that_stored_a_row(last_night
         "union all select 'progress', previous_run_id from silver_progress"
     )
     by_name = rows.groupby("name")["stored_by"]
-    aborts = stored.read_rows(
-        bronze.SIDECAR, full.output, "n3", None, {"entry_kind": ["aborted_txn"]}
-    )
-    assert by_name.size()["batch"] == len(stored.read_rows(bronze.BATCH, full.output, "n3"))
+    aborts = RunTables(full.output, "n3").read(bronze.SIDECAR, only={"entry_kind": ["aborted_txn"]})
+    assert by_name.size()["batch"] == len(RunTables(full.output, "n3").read(bronze.BATCH))
     assert by_name.size()["abort"] == len(aborts) > 0
     assert set(by_name.get_group("batch")) == {"n1", "n2", "n3"}
     assert "n2" in set(by_name.get_group("progress"))
@@ -198,7 +201,7 @@ def test_every_open_finding_of_a_full_audit_is_open_after_the_last_night(last_ni
     """This includes the notes. The shop's window for KAFKA-17507 lies in an earlier night."""
 
     def list_open(run: kta.Run) -> set[tuple[str, str, str]]:
-        findings = read_findings(run.output, run.run_id)
+        findings = read_findings(RunTables(run.output, run.run_id))
         return {
             (row.code, row.label, row.finding_id) for row in findings if row.status in gold.CURRENT
         }
@@ -208,9 +211,9 @@ def test_every_open_finding_of_a_full_audit_is_open_after_the_last_night(last_ni
 
 
 def test_findings_have_the_timelines_of_a_full_audit(last_night, full):
-    findings = read_findings(full.output, "n3")
-    timelines = list(build_timelines(full.output, "n3", findings))
-    assert list(build_timelines(last_night.output, "n3", findings)) == timelines
+    findings = read_findings(RunTables(full.output, "n3"))
+    timelines = list(build_timelines(RunTables(full.output, "n3"), findings))
+    assert list(build_timelines(RunTables(last_night.output, "n3"), findings)) == timelines
 
 
 @pytest.mark.parametrize(("centre", "run_ids"), [(2**62, ["n3"]), (0, ["n3", "n2", "n1"])])
@@ -219,7 +222,7 @@ def test_a_timeline_reads_only_the_nights_that_it_needs(last_night, full, centre
         window = Window(Axis(("coordinator_partition",), "offset", reach=2), (0,), centre)
         columns = ("coordinator_partition", "offset")
         rows, nights = read_nearby(
-            HistoryRows(run.output, "n3"), silver.COORDINATOR_STEP, columns, [window]
+            RunTables(run.output, "n3"), silver.COORDINATOR_STEP, columns, [window]
         )
         return sorted(row["offset"] for row in rows.list_rows([window])), nights
 
@@ -231,7 +234,9 @@ def test_a_timeline_reads_only_the_nights_that_it_needs(last_night, full, centre
 def test_a_timeline_says_if_it_has_not_counted_all_nights(last_night, full, monkeypatch):
     monkeypatch.setattr(NearbyRows, "needs_earlier_rows", lambda *_: False)
     subject = [Coordinates(transactional_id="checkout-service-1")]
-    (partly,), (whole,) = (build_timelines(run.output, "n3", subject) for run in (last_night, full))
+    (partly,), (whole,) = (
+        build_timelines(RunTables(run.output, "n3"), subject) for run in (last_night, full)
+    )
     assert (partly.is_partly_counted, whole.is_partly_counted) == (True, False)
     assert partly.left_out + len(partly.events) < whole.left_out + len(whole.events)
 
@@ -267,7 +272,9 @@ def test_an_expired_offset_is_unknown(expired):
     kept_offset = copy.get_kept_offset(("orders", 0))
     assert list_facts(copy, f"orders-0@{kept_offset - 1}") == [("UNKNOWN", EXPIRED)]
     assert list_facts(copy, f"orders-0@{kept_offset}")[0] != ("UNKNOWN", EXPIRED)
-    (timeline,) = build_timelines(expired.output, "n3", [Coordinates("orders", 0, first_offset=0)])
+    (timeline,) = build_timelines(
+        RunTables(expired.output, "n3"), [Coordinates("orders", 0, first_offset=0)]
+    )
     assert timeline.is_cut
 
 

@@ -23,7 +23,9 @@ from jobs import cli
 from pipeline.coverage.night import FullRead
 from pipeline.model.installation import ROOT, SAMPLES
 from pipeline.settings import secret
-from pipeline.storage import commits, stored, unfinished
+from pipeline.storage import commits, unfinished
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, nights, silver
 from tests import cuts
 from tests.spark.test_audit_redacted import KEY, read_everything, read_ids
@@ -65,7 +67,7 @@ def read_tables(output: Path) -> dict[tuple[str, str], list[str]]:
     tables = {}
     for table in TABLES:
         for run_id in stored.list_runs(table, str(output)):
-            rows = stored.read_rows(table, str(output), run_id).to_pylist()
+            rows = RunTables(str(output), run_id).read(table).to_pylist()
             for row in rows if table is gold.RUN else ():
                 row["summary"] = json.loads(row["summary"]) | {"timing": None, "command_line": None}
             tables[run_id, table.name] = sorted(map(repr, rows))
@@ -182,7 +184,7 @@ def test_the_next_night_covers_a_killed_one_that_nobody_repeats(
 ) -> None:
     def list_open(output: Path) -> set[str]:
         run_id, current = read_summary(output)["run_id"], {"status": gold.CURRENT}
-        rows = stored.read_rows(gold.FINDING, str(output), run_id, only=current).to_pylist()
+        rows = RunTables(str(output), run_id).read(gold.FINDING, only=current).to_pylist()
         return {row["finding_id"] for row in rows if row["severity"] != "info"}
 
     output = shutil.copytree(outputs / "killed" / "before gold.run", tmp_path / "output")
@@ -242,7 +244,7 @@ def test_redacted_nights(
         """Arrow streams may be compressed, so they are unpacked."""
         texts = [read_everything(output / "silver" / nights.PROGRESS.name)]
         for table in nights.STATE_TABLES:
-            rows = stored.read_rows(table, str(output), read_summary(output)["run_id"])
+            rows = RunTables(str(output), read_summary(output)["run_id"]).read(table)
             streams = filter(None, rows["packed"].to_pylist())
             texts += [str(pa.ipc.open_stream(stream).read_all().to_pydict()) for stream in streams]
             texts += filter(None, rows["state"].to_pylist())

@@ -17,8 +17,9 @@ from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.coverage.night import FullRead
 from pipeline.run import night
 from pipeline.settings.config import Config
-from pipeline.storage import stored
-from pipeline.storage.nights import read_progress
+from pipeline.tables import stored
+from pipeline.tables.history import read_progress
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, nights
 from tests import harness, log_layout
 from tests.nights.series_fates import NIGHT_COUNT, FatedCluster
@@ -81,7 +82,7 @@ def audit_night(copy: Path, output: Path, run_id: str, **settings) -> Run:
         result = audit.run(get_spark(), config)
     progress = read_progress(str(output), run_id).values()
     reasons = {row.topic: row.full_read_reason for row in progress if row.full_read_reason}
-    batches = stored.read_rows(bronze.BATCH, str(output), run_id, ["base_offset"])
+    batches = RunTables(str(output), run_id).read(bronze.BATCH, ["base_offset"])
     return Run(result, reasons, len(batches))
 
 

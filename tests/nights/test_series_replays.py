@@ -21,7 +21,7 @@ from pipeline.replay.markers.txn_judgement import UNLISTED
 from pipeline.run import night
 from pipeline.settings.config import Config
 from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
-from pipeline.storage.nights import list_excluding_flags
+from pipeline.tables.history import list_excluding_flags
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.nights.series_copies import cut_log, write_copy

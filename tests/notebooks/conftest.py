@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.storage import stored
+from pipeline.tables import stored
 from pipeline.tables.run_tables import scan_all_runs
 from pipeline.tables.spark_reader import to_frame
 from schemas import gold

@@ -6,7 +6,8 @@ import json
 import re
 from pathlib import Path
 
-from pipeline.storage import stored
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import applications, bronze, gold, silver, streams
 
 EARLIER, RUN = "earlier", "night"
@@ -21,7 +22,7 @@ _OUTPUT_OPTION = re.compile(rb"--output ('[^']*'|[^\s`<]+)")
 def read_tables(output: Path, run_id: str = RUN) -> dict[str, list[str]]:
     """Returns the rows of a finished run as sorted text by table, without its timing and command line."""
     tables = {
-        table.name: stored.read_rows(table, str(output), run_id).to_pylist()
+        table.name: RunTables(str(output), run_id).read(table).to_pylist()
         for table in (*PHYSICAL, silver.SEQUENCE_EVENT, *applications.TABLES, *streams.TABLES)
     }
     (run,) = tables["run"]

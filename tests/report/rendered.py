@@ -11,6 +11,7 @@ from pipeline.model.finding import Finding
 from pipeline.report import screen, terminal
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
+from pipeline.tables.run_tables import RunTables
 from tests.stored_output import Row, summary
 
 KAFKA_TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
@@ -33,7 +34,9 @@ def render_screen(
 
 
 def render_page(run: Row, findings: list[Finding], output: str) -> str:
-    return render_page_files(output, run, findings, Config(max_examples=1000))["report.html"]
+    return render_page_files(
+        RunTables(output, run["run_id"]), run, findings, Config(max_examples=1000)
+    )["report.html"]
 
 
 def list_numbers(text: str) -> str:

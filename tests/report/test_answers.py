@@ -22,6 +22,7 @@ from pipeline.gold.findings import is_selected
 from pipeline.settings.sections import Selection
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, workers
+from pipeline.tables.run_tables import RunTables
 from tests.recordings import recording
 from tests.report.answered import ask, list_causes, list_codes, list_numbers
 from tests.spark.audits import copy_side_by_side, run_audit
@@ -60,7 +61,11 @@ def _read_first_lines(output: Path, *arguments: str, count: int | None = 10) -> 
 def _open_copies(output: Path) -> list[CopyTables]:
     (file,) = output.glob("runs/*/summary.json")
     findings = show.StoredRun(str(output), file.parent.name).read_findings()
-    return open_copies(str(output), json.loads(file.read_text()), findings)
+    return open_copies(
+        RunTables(str(output), json.loads(file.read_text())["run_id"]),
+        json.loads(file.read_text()),
+        findings,
+    )
 
 
 def _open_copy(output: Path, name: str) -> CopyTables:
@@ -156,7 +161,7 @@ def test_every_report_names_the_timeouts(flink: Path) -> None:
 def test_spark_tasks_count_timeouts_alike(spark, flink, monkeypatch):
     (file,) = flink.glob("runs/*/summary.json")
     summary = json.loads(file.read_text())
-    (copy,) = open_copies(str(flink), summary, [])
+    (copy,) = open_copies(RunTables(str(flink), summary["run_id"]), summary, [])
     monkeypatch.setattr(workers, "is_distributed", bool)
     with workers.use_engine(SparkTasks(spark)):
         timeouts = describe_timeouts(copy, partial(is_selected, selection=Selection()))

@@ -23,6 +23,7 @@ from pipeline.report.applications.view import STATE_TEXTS, Precision, State
 from pipeline.report.run_text import describe_unproven
 from pipeline.report.timeline.build import build_timelines
 from pipeline.run.open_metrics import format_metrics
+from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import GROUP_TOPIC, INPUT_REASONS, InputReason
 from schemas.streams import CHANGELOG, STATE_STORE, STATUS_TEXTS, ChangelogStatus, StoreStatus
@@ -84,7 +85,9 @@ def write_run(folder, findings=(), about=None, **rows):
 
 
 def read_views(output, findings=(), about=None):
-    views, _ = read_applications(output, about or summary(), list(map(Finding.from_row, findings)))
+    views, _ = read_applications(
+        RunTables(output, RUN_ID), about or summary(), list(map(Finding.from_row, findings))
+    )
     return {view.group_id: view for view in views}
 
 
@@ -361,7 +364,7 @@ def test_names_stay_text(tmp_path, capsys):
 
     output, tags = render(tmp_path / "hostile", names)
     assert tags == render(tmp_path / "plain", [f"n{number}" for number in range(len(names))])[1]
-    metrics = parse_metrics(format_metrics(output, summary()))
+    metrics = parse_metrics(format_metrics(RunTables(output, RUN_ID), summary()))
     assert sum(name.startswith("application_lag_records") for name in metrics) == len(names)
     run_job(capsys, output, "gate")
     for name in ("\x1b[2J\x1b[31mred", '"><img src=x onerror=alert(1)>'):
@@ -394,5 +397,5 @@ def test_the_timeline_of_a_finding_marks_the_commit_that_it_cites(tmp_path):
         for place in ({}, {"partition": 1, "first_offset": 5})
     ]
     output = write_run(tmp_path, committed_offset=commits)
-    for timeline in build_timelines(output, RUN_ID, findings):
+    for timeline in build_timelines(RunTables(output, RUN_ID), findings):
         assert [event.offset for event in timeline.events if event.is_subject] == [40]

@@ -67,11 +67,15 @@ def _write_page(
     stored_output.write(root, rows or stored_output.tables(), summary())
     if rows:
         with closing(RunQueries(get_spark(), RunTables(str(root), RUN_ID))) as queries:
-            store_figures(compute_figures(queries.select, str(root), RUN_ID), str(root), RUN_ID)
+            store_figures(
+                compute_figures(queries.select, RunTables(str(root), RUN_ID)), str(root), RUN_ID
+            )
     directory = root / "runs" / RUN_ID
     run = summary(verdict="failed", **changed)
     settings = Config.model_validate({"max_examples": 100_000, "report": {"html_assets": assets}})
-    files = render_page_files(str(root), run, list(map(Finding.from_row, findings)), settings)
+    files = render_page_files(
+        RunTables(str(root), run["run_id"]), run, list(map(Finding.from_row, findings)), settings
+    )
     write_files(directory, {name: [text] for name, text in files.items()})
     return directory / "report.html"
 
@@ -269,7 +273,7 @@ def test_five_thousand_partitions_fit_one_page(browser: Any, tmp_path: Path) -> 
     ]
     doubts = [f"{name}-0: __transaction_state-3 was not copied" for name in names]
     page = _write_page(tmp_path, findings, rows=rows, could_not_judge=doubts)
-    figures = read_figures(str(tmp_path), RUN_ID)
+    figures = read_figures(RunTables(str(tmp_path), RUN_ID))
     assert figures is not None
     assert figures.lag.partitions_behind == 5_000
     assert page.stat().st_size < 10_000_000

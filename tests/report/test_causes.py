@@ -14,6 +14,7 @@ from pipeline.answers.symptoms import SYMPTOMS, find_symptom
 from pipeline.model.finding import Coordinates
 from pipeline.report.screen import make_console
 from pipeline.report.timeline.build import build_timelines
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, silver
 from tests import stored_output
 from tests.report.answered import ask, list_causes, list_codes, list_numbers
@@ -25,7 +26,9 @@ WRITER = "producerId=7, epoch=0, transactionalId=payments-1"
 
 
 def _open(root, rows, findings=()):
-    return open_copies(stored_output.write(root, rows, summary()), summary(), findings)
+    return open_copies(
+        RunTables(stored_output.write(root, rows, summary()), RUN_ID), summary(), findings
+    )
 
 
 def _weigh(*statuses):
@@ -86,7 +89,7 @@ def test_the_timeline_does_not_call_a_fence_a_client_abort(tmp_path):
     rows["coordinator"][1] |= {"state": 3, "cause": "client_abort"}
     output = stored_output.write(tmp_path, rows, summary())
     subject = Coordinates(transactional_id="payments-1", last_timestamp_ms=START_MS)
-    (timeline,) = build_timelines(output, RUN_ID, [subject], 20, 5)
+    (timeline,) = build_timelines(RunTables(output, RUN_ID), [subject], 20, 5)
     assert "fence" in str(timeline)
     assert "client_abort" not in str(timeline)
 

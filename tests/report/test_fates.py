@@ -24,10 +24,11 @@ from pipeline.replay.application import (
     identify_application,
 )
 from pipeline.storage import workers
+from pipeline.tables.run_tables import RunTables
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 from tests import stored_output
 from tests.report.answered import ask, list_codes
-from tests.stored_output import Row, summary
+from tests.stored_output import RUN_ID, Row, summary
 from tests.texts import NamesNumbers, has_facts, has_parts
 
 OPEN = {"is_open": True, "marker_offset": None, "marker_type": None, "judgement": "open"}
@@ -100,7 +101,10 @@ def _write(root: Path, changes: dict[str, Row]) -> str:
 def test_an_answer_claims_only_what_the_copy_shows(
     tmp_path: Path, offset: str, changes: dict[str, Row], label: str, code: str
 ) -> None:
-    result = ask(open_copies(_write(tmp_path, changes), summary(), []), f"orders-0{offset}")
+    result = ask(
+        open_copies(RunTables(_write(tmp_path, changes), RUN_ID), summary(), []),
+        f"orders-0{offset}",
+    )
     assert result.facts[0].label == label
     assert code in list_codes(result)
 
@@ -110,20 +114,26 @@ def test_an_answer_claims_only_what_the_copy_shows(
 )
 def test_a_two_phase_commit_has_no_deadline(tmp_path, timeout_ms, has_deadline):
     changes = {"partition_txn": OPEN, "transaction": ONGOING | {"txn_timeout_ms": timeout_ms}}
-    result = ask(open_copies(_write(tmp_path, changes), summary(), []), "orders-0@0")
+    result = ask(
+        open_copies(RunTables(_write(tmp_path, changes), RUN_ID), summary(), []), "orders-0@0"
+    )
     assert (format_utc(stored_output.START_MS + timeout_ms) in result.facts[0].text) == has_deadline
 
 
 def test_a_question_that_is_not_utf_8_has_no_answer(tmp_path: Path) -> None:
-    assert answer(open_copies(_write(tmp_path, {}), summary(), []), "\udcff") == []
+    assert (
+        answer(open_copies(RunTables(_write(tmp_path, {}), RUN_ID), summary(), []), "\udcff") == []
+    )
 
 
 def test_neither_a_doubt_nor_a_selection_makes_a_copy_look_unblocked(tmp_path: Path) -> None:
     doubtful = summary(could_not_judge=["orders-7 is absent"])
-    overview = build_overview(_write(tmp_path / "a", {}), doubtful, [], lambda row: True)
+    overview = build_overview(
+        RunTables(_write(tmp_path / "a", {}), doubtful["run_id"]), doubtful, [], lambda row: True
+    )
     assert overview["waiting"] == NONE_OPEN_IN_READ_PART
     blocked = _write(tmp_path / "b", {"partition_txn": OPEN})
-    overview = build_overview(blocked, summary(), [], lambda row: False)
+    overview = build_overview(RunTables(blocked, RUN_ID), summary(), [], lambda row: False)
     assert overview == {"waiting": NamesNumbers("1")}
 
 
@@ -150,9 +160,11 @@ def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypa
 
     monkeypatch.setattr(workers, "run_tasks", run_pickled)
     monkeypatch.setattr(timeouts, "_ROUND_TIMEOUTS", 300)
-    text = build_overview(output, summary(), [], lambda row: True)["timeouts"]
+    text = build_overview(RunTables(output, RUN_ID), summary(), [], lambda row: True)["timeouts"]
     assert has_facts(text, "1,000", "payments", "2,000", "orders-0", 10, 1009)
-    text = build_overview(output, summary(), [], lambda txn: txn.first_offset == 12)["timeouts"]
+    text = build_overview(
+        RunTables(output, RUN_ID), summary(), [], lambda txn: txn.first_offset == 12
+    )["timeouts"]
     assert re.match(r"\D*1 .*payments", text)
 
 
@@ -202,7 +214,7 @@ def test_no_copy_is_advised_of_what_was_answered() -> None:
 def test_a_connect_task_is_found_by_its_log_and_its_cluster(tmp_path: Path, text: str) -> None:
     changes = {"partition_txn": OPEN | {"transactional_id": "loaders-lines-1"}}
     changes["owner"] = {"transactional_id": "connect-cluster-loaders"}
-    copies = open_copies(_write(tmp_path, changes), summary(), [])
+    copies = open_copies(RunTables(_write(tmp_path, changes), RUN_ID), summary(), [])
     copies[0].transactional_ids |= {"loaders-lines-1", "other-lines-1"}
     assert list_questions(copies, find_mentions(text)) == ["loaders-lines-1"]
     assert ask(copies, "loaders").facts[0].label == "OPEN"
@@ -256,7 +268,10 @@ def test_connect_tasks_are_recognised_by_their_worker(group: str) -> None:
 )
 def test_the_lost_end_of_a_log_may_hold_the_marker(tmp_path: Path, offset: str, code: str) -> None:
     changes = {"partition_txn": OPEN | {"judgement": "unaccounted", "reason_code": "broken_log"}}
-    result = ask(open_copies(_write(tmp_path, changes), summary(), []), f"orders-0{offset}")
+    result = ask(
+        open_copies(RunTables(_write(tmp_path, changes), RUN_ID), summary(), []),
+        f"orders-0{offset}",
+    )
     assert code in list_codes(result)
 
 
@@ -285,7 +300,9 @@ def test_a_fetched_log_with_gaps_is_complete_unless_it_has_lost_a_file(
     offsets = {"base_offset": next_base, "first_offset": 5, "last_offset": 5}
     rows["segment"].append(rows["segment"][0] | offsets | {"segment_id": 99})
     rows["partition_history"][0]["marker_offset"] = 5
-    copies = open_copies(stored_output.write(tmp_path, rows, run), run, [])
+    copies = open_copies(
+        RunTables(stored_output.write(tmp_path, rows, run), run["run_id"]), run, []
+    )
     assert ask(copies, question).facts[0].label == label
 
 
@@ -296,5 +313,8 @@ def test_one_state_of_a_topic_hides_no_other(tmp_path: Path) -> None:
     rows["replica"].append(rows["replica"][0] | other)
     doubt = {"kind": "damage", "partitions": {"orders": [1]}}
     run = summary() | {"doubts": [doubt | {"message": str(number)} for number in range(20)]}
-    result = ask(open_copies(stored_output.write(tmp_path, rows, run), run, []), "orders")
+    result = ask(
+        open_copies(RunTables(stored_output.write(tmp_path, rows, run), run["run_id"]), run, []),
+        "orders",
+    )
     assert {"open_transaction", "partly_read", "doubt", "not_replicated"} <= set(list_codes(result))

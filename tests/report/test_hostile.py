@@ -26,8 +26,8 @@ from pipeline.report.figures.pictures import BUSIEST_IDS
 from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
-from pipeline.storage import stored
 from pipeline.storage.store import write_files
+from pipeline.tables.run_tables import RunTables
 from schemas import gold
 from tests import stored_output
 from tests.report.hostile import corpus
@@ -123,7 +123,7 @@ def test_tables_of_hostile_ids_make_harmless_plots(tmp_path: Path) -> None:
         for row in rows[name]:
             row["topic"] = evil
     output = stored_output.write(tmp_path, rows, summary())
-    stored_rows = stored.read_rows(gold.FIGURE, output, stored_output.RUN_ID).to_pylist()
+    stored_rows = RunTables(output, stored_output.RUN_ID).read(gold.FIGURE).to_pylist()
     for row in stored_rows:
         row["detail"] = re.sub("payments|orders", lambda _: json.dumps(evil)[1:-1], row["detail"])
     stored_output.write_table(output, gold.FIGURE, stored_rows, stored_output.RUN_ID)

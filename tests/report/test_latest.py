@@ -13,6 +13,7 @@ from prometheus_client.openmetrics import parser as strict_parser
 from jobs import cli
 from pipeline.run.open_metrics import format_metrics
 from pipeline.storage import store, unfinished
+from pipeline.tables.run_tables import RunTables
 from tests import s3_server, stored_output
 from tests.stored_output import START_MS, finding, summary
 
@@ -82,7 +83,9 @@ def test_an_unknown_age_is_not_zero(
     rows["replica"][0]["read_until_ms"] = START_MS + 90_000
     transaction, *_ = [row for row in rows["partition_history"] if row["kind"] == "partition_txn"]
     transaction.update(is_open=is_open, after_ms=after_ms)
-    metrics = parse_metrics(format_metrics(stored_output.write(tmp_path, rows, run), run))
+    metrics = parse_metrics(
+        format_metrics(RunTables(stored_output.write(tmp_path, rows, run), run["run_id"]), run)
+    )
     assert metrics.get("oldest_open_transaction_seconds") == seconds
     assert (metrics["blocked_partitions"], metrics["copy_age_seconds"]) == (is_open, 1.5)
 

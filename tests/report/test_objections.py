@@ -5,6 +5,7 @@ import re
 import pytest
 
 from pipeline.answers.copy_tables import open_copies
+from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 from tests import stored_output
@@ -29,7 +30,12 @@ def build_rows():
 
 def _ask(root, rows, question, findings=(), doubts=()):
     about = summary(could_not_judge=list(doubts))
-    result = ask(open_copies(stored_output.write(root, rows, about), about, findings), question)
+    result = ask(
+        open_copies(
+            RunTables(stored_output.write(root, rows, about), about["run_id"]), about, findings
+        ),
+        question,
+    )
     return result.facts[0].label, result
 
 

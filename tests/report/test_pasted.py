@@ -8,10 +8,11 @@ from pipeline.answers.mentions import find_mentions
 from pipeline.answers.pasted import describe_pasted
 from pipeline.answers.questions import answer, answer_timeouts, list_questions, read_text
 from pipeline.inputs.text_input import read_sections
+from pipeline.tables.run_tables import RunTables
 from pipeline.wire.dump_text.shortened import NO_MARKER
 from tests import stored_output
 from tests.report.answered import list_codes
-from tests.stored_output import summary
+from tests.stored_output import RUN_ID, summary
 from tests.texts import NamesNumbers, has_parts
 
 DESCRIBE = (
@@ -81,7 +82,9 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
     rows["coordinator"].append(rows["coordinator"][3] | later)
     if is_compacted:
         del rows["coordinator"][3]
-    copies = open_copies(stored_output.write(tmp_path, rows, summary()), summary(), [])
+    copies = open_copies(
+        RunTables(stored_output.write(tmp_path, rows, summary()), RUN_ID), summary(), []
+    )
     (subject,) = list_questions(copies, read_text(copies, text))
     answers = answer_timeouts(copies, [subject]) + answer(copies, subject)
     labels = dict.fromkeys(fact.label for each in answers for fact in each.facts)

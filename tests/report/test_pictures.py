@@ -48,7 +48,7 @@ CHARTS = ("lag", "outcomes", "latency", "open", "backlog", "epochs", "ids", "pro
 
 def _store(root: Path, rows: Tables | None = None, figures: Figures = FIGURES) -> ReportTables:
     stored_output.write(root, rows or stored_output.tables(), summary())
-    tables = ReportTables(str(root), RUN_ID)
+    tables = ReportTables(RunTables(str(root), RUN_ID))
     tables.figures = figures
     return tables
 
@@ -61,7 +61,7 @@ def _draw(tables: ReportTables, clock_skew_ms=1000, **limits):
 def _compute(spark, root: Path, rows: Tables) -> ReportTables:
     tables = _store(root, rows)
     with closing(RunQueries(spark, RunTables(str(root), RUN_ID))) as queries:
-        tables.figures = compute_figures(queries.select, str(root), RUN_ID)
+        tables.figures = compute_figures(queries.select, RunTables(str(root), RUN_ID))
     return tables
 
 
@@ -112,7 +112,7 @@ def troubled(spark, tmp_path_factory) -> ReportTables:
 @pytest.mark.spark
 def test_the_figures_of_the_small_run_are_stored_as_computed(spark, tmp_path: Path) -> None:
     computed = _compute(spark, tmp_path, stored_output.tables()).figures
-    assert computed == FIGURES == read_figures(str(tmp_path), RUN_ID)
+    assert computed == FIGURES == read_figures(RunTables(str(tmp_path), RUN_ID))
 
 
 def test_the_small_run(tmp_path: Path) -> None:

@@ -24,6 +24,7 @@ from pipeline.inputs.inventory import Skipped
 from pipeline.inputs.plan import build_plan
 from pipeline.model.summary import parse_summary
 from pipeline.replay.markers.reasons import SENTENCES, Reason
+from pipeline.tables.run_tables import RunTables
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 from tests import stored_output
 from tests.report.answered import ask
@@ -39,7 +40,7 @@ MISLEADING = (
 def _ask(root, doubts, question):
     about = stored_output.summary(**store_doubts(doubts))
     output = stored_output.write(root, stored_output.tables(), about)
-    return ask(open_copies(output, about, []), question).facts
+    return ask(open_copies(RunTables(output, about["run_id"]), about, []), question).facts
 
 
 @pytest.mark.parametrize("message", ["reworded", MISLEADING])

@@ -25,7 +25,9 @@ from pipeline.report.timeline.build import (
 )
 from pipeline.report.timeline.plot import plot
 from pipeline.report.words import format_instant
-from pipeline.storage import stored, workers
+from pipeline.storage import workers
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, cluster, silver
 from tests import stored_output
 from tests.doubts import extract_facts
@@ -83,7 +85,7 @@ def _build_finding(offset: int | None) -> Row:
 
 def _build_timeline(root: Path, subject: Row, rows: Tables | None = None) -> Timeline:
     output = stored_output.write(root, rows or stored_output.tables(), summary())
-    return next(build_timelines(output, RUN_ID, [Finding.from_row(subject)]))
+    return next(build_timelines(RunTables(output, RUN_ID), [Finding.from_row(subject)]))
 
 
 def test_a_timeline_holds_data_markers_and_coordinator_records(tmp_path: Path) -> None:
@@ -107,7 +109,7 @@ def test_elections_near_a_finding_are_on_its_timeline(tmp_path: Path) -> None:
     output = stored_output.write(tmp_path, stored_output.tables(), summary())
     rows = [(copy, *state) for copy in (0, 1) for state in states]
     stored.replace_rows(rows, cluster.PARTITION, output, RUN_ID)
-    events, *_ = next(build_timelines(output, RUN_ID, [Finding.from_row(finding())]))
+    events, *_ = next(build_timelines(RunTables(output, RUN_ID), [Finding.from_row(finding())]))
     (election,) = (event for event in events if event.kind == "election")
     assert has_facts(election.text, 3, "orders-0", "ISR", 1)
 
@@ -173,7 +175,7 @@ def test_tasks_send_only_the_nearest_rows(tmp_path: Path, monkeypatch: pytest.Mo
             yield result
 
     monkeypatch.setattr(workers, "run_tasks", run_tasks)
-    monkeypatch.setattr("pipeline.storage.search.PIECE_ROWS", 500)
+    monkeypatch.setattr("pipeline.tables.search.PIECE_ROWS", 500)
     monkeypatch.setattr(nearby_rows, "_MAX_PENDING_ROWS", 700)
     rows["entry"].reverse()
     assert _build_timeline(tmp_path / "pieces", subject, rows) == expected

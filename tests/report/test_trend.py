@@ -19,7 +19,8 @@ from pipeline.report.trend import INCOMPLETE, MAY_BE_WRONG, UNKNOWN_SELECTION
 from pipeline.run.finish import finish_run
 from pipeline.run.publish import AuditResult, build_run_row
 from pipeline.settings.config import Config
-from pipeline.storage import stored
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import gold
 from tests import stored_output
 from tests.report.hostile import corpus
@@ -46,7 +47,9 @@ def read_trend(output: Path | str, run_id: str) -> str:
 
 def render_trend(output: Path, *nights: Row) -> str:
     rows = [{"summary": json.dumps(night)} for night in nights[:-1]]
-    files = render_page_files(str(output), nights[-1], [], Config(), rows)
+    files = render_page_files(
+        RunTables(str(output), nights[-1]["run_id"]), nights[-1], [], Config(), rows
+    )
     return cut_trend(files["report.html"])
 
 

@@ -9,7 +9,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.ingest import segment_cache
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import applications, bronze, streams
 from tests import builders
 from tests.builders import Rec
@@ -89,7 +89,7 @@ def test_the_next_night_reads_what_is_new(
     for table in ("segment", "replica", "partition_txn", "transaction_partition"):
         assert first[table] == again[table] == whole[table]
     assert len(first["segment"]) == 2
-    assert len(stored.read_rows(bronze.BATCH, str(output), "again")) == len(closed) + 1
+    assert len(RunTables(str(output), "again").read(bronze.BATCH)) == len(closed) + 1
 
 
 def test_the_next_night_finds_what_hangs_in_a_quiet_partition(

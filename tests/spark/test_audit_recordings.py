@@ -15,7 +15,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.settings.config import Config
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from tests import harness
 from tests.recordings import all_recordings, recording
@@ -53,7 +53,7 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     in_memory = harness.read(tree, Config(deep=True))
     assert [row | {"run_id": None} for row in findings] == in_memory.findings
     for table in set(silver.TABLES) - {silver.LSO, silver.PRODUCER_EPOCH}:
-        rows = stored.read_rows(table, str(tmp_path / "out"), result.run_id).to_pylist()
+        rows = RunTables(str(tmp_path / "out"), result.run_id).read(table).to_pylist()
         assert sorted(map(repr, rows)) == sorted(map(repr, in_memory.read_rows(table))), table.name
 
 

@@ -18,7 +18,7 @@ from pipeline.run import rejudge
 from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze
 from tests.plant import plant
 from tests.recordings import recording
@@ -36,7 +36,7 @@ PLANTED = ("storm", "idle_expired", "regressed", "producer_id_shared", "wrong_pa
 
 def read_ids(output: Path, run_id: str) -> set[str]:
     """Returns every transactional id and group of a run."""
-    rows = stored.read_rows(bronze.ENTRY, str(output), run_id, ["transactional_id", "group_id"])
+    rows = RunTables(str(output), run_id).read(bronze.ENTRY, ["transactional_id", "group_id"])
     return {name for column in rows.columns for name in column.to_pylist() if name}
 
 

@@ -7,7 +7,8 @@ import pytest
 from benchmarks import fleet, generate, plan
 from pipeline.model.errors import StorageError
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import stored, workers
+from pipeline.storage import workers
+from pipeline.tables.scan import Scan
 from tests.spark.audits import run_audit
 
 pytestmark = pytest.mark.spark
@@ -20,14 +21,14 @@ def test_the_driver_reads_few_rows_of_a_fleet(spark, tmp_path, monkeypatch):
         TRANSACTIONS, ids=40, data_partitions=80, brokers=3, replicas=2, offsets_partitions=2
     )
     generate.write_cluster(tmp_path / "logs", size, faults=5)
-    rows_read, read_pieces = Counter(), stored.read_pieces
+    rows_read, read_pieces = Counter(), Scan.pieces
 
-    def count_rows(table, output, run_id, columns, *filters, **named_filters):
-        for piece in read_pieces(table, output, run_id, columns, *filters, **named_filters):
-            rows_read[table.name, *columns] += len(piece)
+    def count_rows(scan, nights=None):
+        for piece in read_pieces(scan, nights):
+            rows_read[scan.search.table.name, *scan.search.columns] += len(piece)
             yield piece
 
-    monkeypatch.setattr(stored, "read_pieces", count_rows)
+    monkeypatch.setattr(Scan, "pieces", count_rows)
     monkeypatch.setattr(workers, "is_distributed", bool)
     run_audit(spark, tmp_path / "logs", tmp_path / "output")
     assert fleet.list_wrong_findings(tmp_path / "logs", tmp_path / "output") == []

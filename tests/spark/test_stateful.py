@@ -6,8 +6,8 @@ from pipeline.settings.config import Config
 from pipeline.silver import content_repeats, stateful
 from pipeline.stages import coordinators, offsets, producers
 from pipeline.stages.ingest import ingest_logs
-from pipeline.storage import stored
 from pipeline.storage.workers import balance
+from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.spark_reader import make_local_frame
 from schemas import silver
@@ -51,7 +51,7 @@ def list_texts(*tables, columns=None):
 
 
 def read(run, table):
-    return stored.read_rows(table, run.output, run.run_id)
+    return RunTables(run.output, run.run_id).read(table)
 
 
 def test_many_tasks_give_the_rows_of_one(run, in_memory, monkeypatch):

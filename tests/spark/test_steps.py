@@ -27,8 +27,9 @@ from pipeline.run.expiry import expire_runs
 from pipeline.run.second_read import KEEP_INPUT
 from pipeline.settings import secret
 from pipeline.settings.config import Config
-from pipeline.storage import stored, unfinished
+from pipeline.storage import unfinished
 from pipeline.storage.files import REMOTE, encode_place
+from pipeline.tables import stored
 from schemas import bronze, gold, silver
 from tests import builders, s3_server
 from tests.e2e.processes import run_module

@@ -8,8 +8,8 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.model.errors import OutputConflict
-from pipeline.storage import commits, parquet, stored
-from pipeline.tables import writer
+from pipeline.storage import commits, parquet
+from pipeline.tables import stored, writer
 from pipeline.tables.run_tables import RunTables, scan_all_runs
 from pipeline.tables.spark_reader import make_local_frame, to_frame
 from schemas.table import Column, OneRun, Table
@@ -63,7 +63,7 @@ def test_a_table_grows_columns_and_keeps_their_types(spark: SparkSession, tmp_pa
     write(spark, tmp_path, "one", "a")
     newer = THING._replace(columns=(Column("size", "long", "Size.", True), *THING.columns))
     assert to_frame(spark, scan_all_runs(newer, output)).collect() == [(None, "a")]
-    assert stored.read_rows(newer, output, "one", ["size"]).to_pylist() == [{"size": None}]
+    assert RunTables(output, "one").read(newer, ["size"]).to_pylist() == [{"size": None}]
     stored.replace_rows([(1, "b")], newer, output, "two")
     stored.replace_rows([("c",)], THING, output, "three")
     with commits.open_table(stored.locate(THING, output)) as delta:
@@ -91,7 +91,7 @@ def test_an_output_may_have_any_name(spark: SparkSession, tmp_path: Path, name: 
     with commits.remember_listings():
         for night in range(12):
             stored.replace_rows([(str(night),)], THING, str(output), f"0{night % 2}")
-            assert stored.read_rows(THING, str(output), f"0{night % 2}")["name"][0].as_py() == str(
+            assert RunTables(str(output), f"0{night % 2}").read(THING)["name"][0].as_py() == str(
                 night
             )
     assert list(output.glob("gold/thing/_delta_log/*.checkpoint.parquet"))

@@ -15,7 +15,8 @@ from jobs import lock
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError
 from pipeline.model.installation import ROOT
-from pipeline.storage import commits, store, stored
+from pipeline.storage import commits, store
+from pipeline.tables import stored
 from schemas import cluster
 from tests import s3_server
 from tests.lab.secured import write_stores
@@ -72,7 +73,8 @@ def test_tables_are_written_without_hard_links(tmp_path):
     )
     output = str(tmp_path / "out")
     program = f"""
-from pipeline.storage import commits, stored
+from pipeline.storage import commits
+from pipeline.tables import stored
 from schemas.cluster import PRODUCER_ID_BLOCK as table
 for run_id in "ab" * 6:
     stored.replace_rows([{ROW}], table, {output!r}, run_id)

@@ -11,7 +11,8 @@ import pytest
 from deltalake import DeltaTable, write_deltalake
 
 from pipeline.run.expiry import expire_runs, withdraw_expiring_runs
-from pipeline.storage import commits, store, stored
+from pipeline.storage import commits, store
+from pipeline.tables import stored
 from schemas import gold
 from schemas.table import Column, OneRun, Table
 

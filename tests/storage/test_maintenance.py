@@ -15,7 +15,8 @@ from pipeline.gate.profile import build_profile
 from pipeline.ingest import read_export
 from pipeline.inputs import exports
 from pipeline.model.errors import OutputConflict
-from pipeline.storage import commits, stored
+from pipeline.storage import commits
+from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.spark_reader import to_frame
 from schemas import bronze, gold, silver
@@ -36,7 +37,7 @@ def sort_rows(rows: Any) -> list[str]:
 
 
 def read_rows(table: Table, output: str) -> list[str]:
-    return sort_rows(stored.read_rows(table, output, RUN, table.names))
+    return sort_rows(RunTables(output, RUN).read(table, table.names))
 
 
 def read_with_delta_spark(spark: SparkSession, table: Table, output: str) -> list[str]:
@@ -53,7 +54,7 @@ def test_optimize_and_vacuum_change_nothing(tmp_path: Path, monkeypatch) -> None
     refuse_spark(monkeypatch)
     output = unpack(tmp_path)
     rows = [read_rows(table, output) for table in TABLES]
-    counts, page = build_profile(output, RUN), render(output)
+    counts, page = build_profile(RunTables(output, RUN)), render(output)
     for table in TABLES:
         delta = DeltaTable(stored.locate(table, output))
         delta.optimize.z_order(["sequence" if table is gold.RUN else "producer_id"])
@@ -61,7 +62,7 @@ def test_optimize_and_vacuum_change_nothing(tmp_path: Path, monkeypatch) -> None
         delta.create_checkpoint()
         Path(stored.locate(table, output), "_delta_log", f"{0:020}.json").unlink()
     assert [read_rows(table, output) for table in TABLES] == rows
-    assert build_profile(output, RUN) == counts
+    assert build_profile(RunTables(output, RUN)) == counts
     assert render(output) == page
 
 
@@ -70,7 +71,7 @@ def test_delete_takes_only_the_rows_that_it_names(tmp_path: Path) -> None:
     others = read_rows(silver.TRANSACTION_PARTITION, output)
     delta = DeltaTable(stored.locate(silver.PARTITION_HISTORY, output))
     delta.delete("""kind = 'partition_txn' AND "partition" = 1""")
-    partitions = stored.read_rows(silver.PARTITION_TXN, output, RUN)["partition"].to_pylist()
+    partitions = RunTables(output, RUN).read(silver.PARTITION_TXN)["partition"].to_pylist()
     assert set(partitions) == {0, 2, 3, 4, 5}
     assert read_rows(silver.TRANSACTION_PARTITION, output) == others != []
 
@@ -96,7 +97,7 @@ def test_delta_spark_reads_the_same_rows(spark: SparkSession, tmp_path: Path) ->
 def test_deletion_vectors_of_spark(
     spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pipeline.storage.search.PIECE_ROWS", 7)
+    monkeypatch.setattr("pipeline.tables.search.PIECE_ROWS", 7)
     output, table = unpack(tmp_path), bronze.ENTRY
     name = f"delta.`{stored.locate(table, output)}`"
     stored.replace_rows([], table, output, "monday")
@@ -113,7 +114,7 @@ def test_deletion_vectors_of_spark(
     assert 0 < len(expected) < len(before)
     assert read_rows(table, output) == expected
     assert sort_rows(to_frame(spark, RunTables(output, RUN).scan(table)).toArrow()) == expected
-    assert build_profile(output, RUN).tables[bronze.BATCH].rows == len(
+    assert build_profile(RunTables(output, RUN)).tables[bronze.BATCH].rows == len(
         read_rows(bronze.BATCH, output)
     )
     stored.replace_rows([], table, output, RUN)

@@ -20,8 +20,10 @@ from jobs import cli, lock
 from pipeline.ingest import segment_cache
 from pipeline.model.errors import OutputLocked, StorageError
 from pipeline.run import rejudge
-from pipeline.storage import lease, store, stored
+from pipeline.storage import lease, store
 from pipeline.storage.store import FailureCause
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze
 from schemas.table import Column, OneRun, Table
 from tests import s3_server
@@ -213,7 +215,7 @@ def test_a_connection_that_breaks_once_does_no_harm(
         with lock.hold(output):
             for name in ("old", "new"):
                 stored.replace_rows([(name,)], THING, output, "monday")
-        assert stored.read_rows(THING, output, "monday").to_pylist() == [{"name": "new"}]
+        assert RunTables(output, "monday").read(THING).to_pylist() == [{"name": "new"}]
     assert not breaks
 
 
@@ -234,8 +236,8 @@ def test_a_store_that_goes_away_is_an_error_and_no_empty_table(
             with pytest.raises(StorageError, match=no_answer):
                 stored.replace_rows([("new",)], THING, output, "monday")
             with pytest.raises(StorageError, match=no_answer):
-                stored.read_rows(THING, output, "monday")
-    assert stored.read_rows(THING, output, "monday").to_pylist() == [{"name": "old"}]
+                RunTables(output, "monday").read(THING)
+    assert RunTables(output, "monday").read(THING).to_pylist() == [{"name": "old"}]
 
 
 def test_readings_are_kept_and_forgotten(
@@ -282,9 +284,7 @@ def test_the_next_night_is_killed_after_each_commit(output: str, tmp_path: Path,
     finished = run_audit(output, "--keep-runs", "2")
     assert finished.returncode == 1, finished.stderr
     assert released.read_statuses(output, "thursday") == released.predict_next_night(output)
-    batches = [
-        len(stored.read_rows(bronze.BATCH, output, run)) for run in ("wednesday", "thursday")
-    ]
+    batches = [len(RunTables(output, run).read(bronze.BATCH)) for run in ("wednesday", "thursday")]
     assert batches[0] == batches[1] > 0
     assert stored.list_runs(bronze.ENTRY, output) == {"wednesday", "thursday"}
     assert store.exists(f"{output}/runs/thursday/spark.log")

@@ -1,5 +1,6 @@
 """Every documented table is a Delta table that `deltalake` and `delta-spark` read without this package."""
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -10,7 +11,8 @@ from deltalake import DeltaTable
 
 from pipeline import catalog
 from pipeline.model.errors import UsageError
-from pipeline.storage import stored
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, get_physical_table, gold, silver
 from tests.recordings import recording
 from tests.spark.audits import run_audit
@@ -55,7 +57,7 @@ def sort_rows(rows):
 @pytest.mark.parametrize("table", TABLES, ids=lambda table: table.view_name)
 def test_deltalake_reads_the_documented_columns(output, table):
     rows = read_with_deltalake(output, table)
-    own = stored.read_rows(table, str(output), "night", table.names)
+    own = RunTables(str(output), "night").read(table, table.names)
     assert sort_rows(rows.select(table.names)) == sort_rows(own)
     assert not any(rows[column.name].null_count for column in table.columns if not column.nullable)
     for name in table.coded_names:
@@ -71,9 +73,9 @@ def test_deltalake_reads_the_documented_columns(output, table):
 @pytest.mark.filterwarnings("error::DeprecationWarning")
 def test_the_documented_example_reads_one_run(output, tmp_path):
     root = shutil.copytree(output, tmp_path / "audits")
-    rows = stored.read_rows(
-        silver.TRANSACTION, str(root), "night", silver.TRANSACTION.names
-    ).to_pylist()
+    rows = (
+        RunTables(str(root), "night").read(silver.TRANSACTION, silver.TRANSACTION.names).to_pylist()
+    )
     for run_id in ("night", "unfinished"):
         aborts = [list((row | {"outcome": 0}).values()) for row in rows]
         stored.replace_rows(aborts, silver.TRANSACTION, str(root), run_id)
@@ -85,7 +87,8 @@ def test_the_documented_example_reads_one_run(output, tmp_path):
 
 def test_filters_match_group_ids_and_names_of_codes(output):
     (group_id,) = {
-        row["group_id"] for row in stored.read_details(bronze.GROUP_METADATA, str(output), "night")
+        json.loads(detail.as_py())["group_id"]
+        for detail in RunTables(str(output), "night").read(bronze.GROUP_METADATA, ["detail"])[0]
     }
     assert read_with_deltalake(output, bronze.GROUP_METADATA, ("group_id", "=", group_id))
     rows = read_with_deltalake(output, silver.TRANSACTION, ("state_name", "=", "CompleteCommit"))

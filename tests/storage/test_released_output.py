@@ -22,7 +22,8 @@ from pipeline.report.figures.facts import NO_FIGURES
 from pipeline.run import rejudge
 from pipeline.settings.record_rules import SameKeys
 from pipeline.spark import session
-from pipeline.storage import stored
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from tests.recordings import recording
 from tests.report.rendered import list_numbers
@@ -56,7 +57,7 @@ def test_the_tables_hold_all_findings_and_statuses(output: str) -> None:
 
 def test_its_advice_has_commands_to_copy(output: str) -> None:
     findings = rejudge.load(output, "monday").findings
-    rows = stored.read_rows(gold.FINDING, output, "monday").to_pylist()
+    rows = RunTables(output, "monday").read(gold.FINDING).to_pylist()
     assert sorted(str(finding.advice) for finding in findings) == sorted(
         row["advice"] for row in rows
     )
@@ -163,7 +164,7 @@ def test_a_lost_table_of_findings_is_not_an_empty_one(
 
 @pytest.mark.slow
 def test_stored_tables_need_no_pyspark() -> None:
-    code = "import sys, pipeline.storage.stored; sys.exit('pyspark' in sys.modules)"
+    code = "import sys, pipeline.tables.stored; sys.exit('pyspark' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 

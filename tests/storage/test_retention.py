@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from pipeline.run.expiry import expire_runs
-from pipeline.storage import commits, stored
+from pipeline.storage import commits
+from pipeline.tables import stored
 from tests.storage.test_expiry import THING, write_run
 
 FILES, VERSIONS = "delta.deletedFileRetentionDuration", "delta.logRetentionDuration"

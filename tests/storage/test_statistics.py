@@ -4,7 +4,7 @@ import pyarrow.compute as pc
 import pytest
 from deltalake import DeltaTable
 
-from pipeline.storage import stored
+from pipeline.tables import stored
 from tests import stored_output
 from tests.storage.test_expiry import THING
 

@@ -9,18 +9,19 @@ import pytest
 
 import schemas
 from jobs import cli
-from pipeline.model.errors import UsageError
+from pipeline.gold.figures import read_figures
+from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.query import Span
-from pipeline.run import handover
+from pipeline.run import handover, rejudge
 from pipeline.spark_compat import collect_arrow
-from pipeline.storage import stored
-from pipeline.storage.lost_tables import find_lost_tables
-from pipeline.storage.nights import History, read_progress
 from pipeline.storage.parquet import with_run
+from pipeline.tables import stored
+from pipeline.tables.history import History, read_progress
+from pipeline.tables.lost_tables import find_lost_tables
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.spark_reader import to_frame
-from schemas import bronze, nights, silver
-from schemas.applications import TRANSACTION_INPUT, TRANSACTION_OUTPUT
+from schemas import bronze, get_physical_table, gold, nights, silver
+from schemas.applications import GROUP_TOPIC, TRANSACTION_INPUT, TRANSACTION_OUTPUT
 from schemas.table import ByLog, Column
 from tests.storage.released import RELEASES, RUNS, SERIES, unpack
 from tests.stored_output import write_table
@@ -176,6 +177,38 @@ def test_a_night_is_not_replayed_without_the_state_before_it(series):
 @pytest.mark.parametrize("release", [*RELEASES, SERIES])
 def test_a_released_output_has_lost_nothing(release, tmp_path):
     assert find_lost_tables(unpack(tmp_path, release), NEWEST) == {}
+
+
+@for_each(schemas.TABLES)
+def test_a_removed_folder_is_noticed(series, remove, table):
+    remove(table)
+    tables = RunTables(series, NEWEST)
+    if table is gold.RUN:
+        with pytest.raises(UsageError):
+            rejudge.load(series, NEWEST)
+    elif table is gold.FIGURE:
+        assert read_figures(tables) is None  # So `gate` and `report` compute them again.
+    else:
+        with pytest.raises(LostTable, match=get_physical_table(table).name):
+            tables.scan(table, Span.HISTORY)
+    assert not len(tables.allow_lost(table).read(table))
+
+
+def test_a_table_that_a_later_audit_created_again_is_still_lost(series, remove):
+    remove(TRANSACTION_OUTPUT)
+    stored.replace_rows([], TRANSACTION_OUTPUT, series, "thursday")
+    with pytest.raises(LostTable, match="silver/transaction_output"):
+        RunTables(series, NEWEST).read(TRANSACTION_OUTPUT)
+
+
+@pytest.mark.parametrize("question", ["applications", "invoicing"])
+def test_lost_applications_are_named(series, remove, capsys, question):
+    remove(GROUP_TOPIC)
+    exit_code, text = ask(series, capsys, "show", question)
+    assert (exit_code, "silver/group_topic" in text) == (
+        2 if question == "applications" else 0,
+        True,
+    )
 
 
 def test_one_more_table_costs_no_night(series, monkeypatch):

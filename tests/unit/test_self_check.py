@@ -12,7 +12,7 @@ from jobs import run, self_check, sql
 from pipeline.inputs.plan import build_plan
 from pipeline.model.installation import SAMPLES
 from pipeline.report.expectation import find_mismatches
-from pipeline.storage import stored
+from pipeline.tables import stored
 from tests import harness
 from tests.storage import released
 

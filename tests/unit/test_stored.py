@@ -8,10 +8,11 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import pytest
 
-from pipeline.storage import commits, stored
+from pipeline.storage import commits
 from pipeline.storage.commits import DataFile
-from pipeline.storage.nights import Progress, read_progress
-from pipeline.storage.search import PIECE_ROWS, Search
+from pipeline.tables import stored
+from pipeline.tables.history import Progress, read_progress
+from pipeline.tables.search import PIECE_ROWS, Search
 from schemas import nights
 from schemas.table import Column
 

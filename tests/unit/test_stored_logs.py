@@ -10,9 +10,9 @@ from pipeline.silver import expected_markers
 from pipeline.silver.stateful import divide_replicas, group_sorted
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
-from pipeline.storage.search import Search
 from pipeline.tables import log_reader
 from pipeline.tables.log_reader import BronzeFile, LogReader
+from pipeline.tables.search import Search
 from schemas import bronze, silver
 
 ROWS = [

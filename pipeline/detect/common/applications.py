@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple, Protocol
 
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.replay.application import (
     COMMITTER_AGGREGATES,
     Application,
@@ -38,7 +38,7 @@ _COMMITTERS = Query(
     WHERE is_transactional GROUP BY copy, group_id, wanted_id""",
     needs=("ids", "transaction_ledger"),
     inputs=IDS,
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 """The wanted ids, and one other id of each group."""
 

@@ -18,7 +18,7 @@ from pipeline.detect.common.rows import (
 )
 from pipeline.model.advice import Advice, Step, make_command
 from pipeline.model.escaping import quote_words
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.replay.application import FLINK_SINK_ID, Application
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -84,7 +84,7 @@ _LAST_COMMITS = Query(
     WHERE marker_type = {CONTROL_COMMIT:d} AND is_transactional GROUP BY ALL""",
     needs=("logs",),
     inputs={"logs": "replica_id bigint"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

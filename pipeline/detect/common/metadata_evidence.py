@@ -8,7 +8,7 @@ from typing import NamedTuple
 from pipeline.model.finding import (
     Place,
 )
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
 from schemas.codes import (
     METADATA_TOPIC,
@@ -27,7 +27,7 @@ _BATCHES_OF_RECORDS = Query(
     WHERE :records AND base_offset < `offset` AND `offset` <= last_offset""",
     needs=("records",),
     inputs={"records": "copy int, replica_id bigint, offset bigint"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
 from schemas.codes import ControlType
 
@@ -36,7 +36,7 @@ _SPANS = Query(
     WHERE first_offset IS NOT NULL GROUP BY replica_id, producer_id""",
     needs=("producers", "partition_txn"),
     inputs={"producers": "replica_id bigint, producer_id bigint"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

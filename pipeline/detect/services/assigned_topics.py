@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
 from schemas.codes import GroupRecordType as Type
 
@@ -55,7 +55,7 @@ _ASSIGNMENTS = Query(
     HAVING bool_or(is_named) OR max(record_type) <> {Type.STREAMS_TOPOLOGY:d}""",
     needs=("topics", "group_metadata"),
     inputs={"topics": "copy int, group_id string, topic string, topic_id string"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

@@ -9,7 +9,7 @@ from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_p
 from pipeline.detect.services.steps import STEPS
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import MAJOR, MINOR, Finding
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
 
@@ -92,7 +92,7 @@ _DELAYS = Query(
     FROM compared GROUP BY copy, group_id""",
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 
 
@@ -129,7 +129,7 @@ _STARTS = Query(
     GROUP BY copy, group_id""",
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 
 

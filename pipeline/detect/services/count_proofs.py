@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect.services.declared_counts import Count, Tally, count_applications
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
 
 _DELIVERY_MS = 120_000
@@ -92,7 +92,7 @@ _OTHER_OUTPUT = Query(
     inputs={
         "logs": "copy int, number int, topic string, partition int, replica_id bigint, since_ms bigint, until_ms bigint"
     },
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 
 

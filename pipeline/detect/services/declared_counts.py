@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pipeline.detect.services.profiles import GROUPS, Profile, read_profiles
 from pipeline.detect.services.steps import STEPS
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.settings.applications import Application
 from pipeline.silver.facts import Facts, group_rows
 from schemas.applications import InputReason, OutputReason
@@ -191,7 +191,7 @@ _TALLIES = Query(
         "declared": "copy int, group_id string, number int, min_outputs bigint, max_outputs bigint",
         "outputs": "copy int, number int, topic string",
     },
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 
 

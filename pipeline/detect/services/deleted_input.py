@@ -26,7 +26,7 @@ from pipeline.model.finding import (
     SUSPICION,
     Finding,
 )
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts, group_rows
 from schemas.codes import OFFSETS_TOPIC
@@ -127,7 +127,7 @@ _JUMPS = Query(
     GROUP BY copy, group_id, topic""",
     needs=("groups", "transaction_ledger"),
     inputs={"groups": GROUPS["groups"] + ", outputs_per_input bigint"},
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 
 
@@ -152,7 +152,7 @@ _TRANSACTIONS = Query(
     GROUP BY copy, topic""",
     needs=("topics",),
     inputs={"topics": "copy int, topic string"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import INFO, MAJOR, MINOR, Finding
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts, group_rows
 from schemas.codes import OFFSETS_TOPIC
@@ -149,7 +149,7 @@ _PAIRS = Query(
         >= {_MATCHING_SHARE} * (count(consumed) - 1)""",
     needs=("groups", "transaction_output"),
     inputs=GROUPS,
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 
 

@@ -7,7 +7,7 @@ from typing import NamedTuple, Unpack
 
 from pipeline.model.finding import Finding, Place, Statement
 from pipeline.model.group_tool import GroupTool
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.replay.application import COMMITTER_AGGREGATES, ApplicationIndex, Committer
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC
@@ -167,7 +167,7 @@ PROFILES = Query(
         coalesce(jumps, 0) AS jump_count
     FROM commits LEFT JOIN transactions USING (copy, group_id)""",
     needs=("transaction_input",),
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 Profiles = dict[tuple[int, str], Profile]
 

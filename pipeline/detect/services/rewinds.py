@@ -11,7 +11,7 @@ from pipeline.detect.services.steps import GROUP_CHANGES
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
 from pipeline.model.group_tool import GroupTool
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts, group_rows
 
 _MIN_REWINDS, _PLACES_CITED = 3, 5
@@ -38,7 +38,7 @@ _REPLAYS = Query(
     WHERE committed_offset < previous_committed_offset AND next > committed_offset""",
     needs=("partitions", "group_metadata"),
     inputs={"partitions": "copy int, group_id string, topic string, partition int"},
-    spans_nights=True,
+    span=Span.NIGHTS,
 )
 
 

@@ -14,7 +14,7 @@ from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_p
 from pipeline.detect.services.steps import GROUP_CHANGES, STEPS
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import Finding
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts, group_rows
 
@@ -111,7 +111,7 @@ _VISITS = Query(
     SELECT * FROM visit JOIN harm USING (copy, group_id, first_record_offset)""",
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 
 
@@ -147,7 +147,7 @@ _REREADS = Query(
     WHERE surplus > 0 AND surplus = held_records GROUP BY copy, group_id""",
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
-    spans_nights=True,
+    span=Span.LEDGER,
 )
 
 

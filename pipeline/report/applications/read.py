@@ -19,8 +19,7 @@ from pipeline.report.applications.view import ApplicationView, Flow, Precision
 from pipeline.report.examples import sort_findings
 from pipeline.report.words import MAX_NAMED, Row, group_rows, join_some, shorten
 from pipeline.settings.patterns import fits
-from pipeline.storage import stored
-from pipeline.storage.nights import History
+from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import (
     GROUP_TOPIC,
@@ -67,25 +66,25 @@ class Applications(NamedTuple):
 
 
 def read_applications(
-    output: str, summary: Summary, findings: Sequence[Finding], group_id: str | None = None
+    tables: RunTables, summary: Summary, findings: Sequence[Finding], group_id: str | None = None
 ) -> Applications:
     """Returns the view of one group, or of all that the run's selection includes.
 
     Args:
         findings: The findings that the selection of the summary includes.
     """
+    tables = tables.allow_lost()  # The limits name a lost table.
     only = {"group_id": [group_id]} if group_id and are_plain(group_id) else None
 
     def read_by_group(table: Table, columns: Sequence[str]) -> dict[str, list[Row]]:
-        with stored.refuse_tables({}):  # `limits` names a lost table.
-            rows = stored.read_rows(table, output, summary["run_id"], columns, only).to_pylist()
+        rows = tables.read(table, columns, only).to_pylist()
         named = (row for row in rows if row["group_id"] is not None)
         return group_rows(named, lambda row: sanitise(row["group_id"]))
 
     topics = read_by_group(GROUP_TOPIC, GROUP_TOPIC.names)
     changelogs = read_by_group(CHANGELOG, stores.CHANGELOG_COLUMNS)
     local_stores = read_by_group(STATE_STORE, stores.STORE_COLUMNS)
-    context = _Context(output, summary, findings)
+    context = _Context(tables, summary, findings)
     names = {*topics, *changelogs, *local_stores, *context.accused_groups, *context.declared_groups}
     if group_id is not None:
         names &= {sanitise(group_id)}
@@ -104,8 +103,8 @@ def read_applications(
 class _Context:
     """What a run says besides the rows of one group, indexed so that thousands of groups can look it up."""
 
-    def __init__(self, output: str, summary: Summary, findings: Sequence[Finding]) -> None:
-        self.limits = list(_list_limits(output, summary))
+    def __init__(self, tables: RunTables, summary: Summary, findings: Sequence[Finding]) -> None:
+        self.limits = list(_list_limits(tables, summary))
         self._gaps = summary.get("group_gaps", {})
         self._declared = group_rows(
             map(dict, summary.get("declared_applications", [])),
@@ -113,8 +112,8 @@ class _Context:
         )
         self.declared_groups = set(self._declared)
         self._own_doubts: dict[str | None, list[str]] = defaultdict(list)
-        self._end_ms = _read_copy_ends(output, summary["run_id"])
-        self._is_recent = _lacks_nights(output, summary)
+        self._end_ms = _read_copy_ends(tables)
+        self._is_recent = "night" in summary and bool(tables.ledger_history.list_expired())
         self._findings: dict[str, list[Finding]] = defaultdict(list)
         self._topic_findings: dict[str, list[Finding]] = defaultdict(list)
         self._doubts: dict[str, list[str]] = defaultdict(list)
@@ -216,22 +215,13 @@ class _Context:
         return shorten(list(messages), MAX_NAMED, "summary.json")
 
 
-def _read_copy_ends(output: str, run_id: str) -> dict[int, int]:
-    """The ends only choose between copies, so the views are also made if the output has lost them."""
-    with stored.refuse_tables({}):
-        rows = stored.read_rows(silver.REPLICA, output, run_id, ["copy", "read_until_ms"])
+def _read_copy_ends(tables: RunTables) -> dict[int, int]:
+    rows = tables.read(silver.REPLICA, ["copy", "read_until_ms"])
     ends = rows.group_by("copy").aggregate([("read_until_ms", "max")]).to_pylist()
     return {row["copy"]: row["read_until_ms_max"] or 0 for row in ends}
 
 
-def _lacks_nights(output: str, summary: Summary) -> bool:
-    if "night" not in summary:
-        return False
-    with stored.refuse_tables({}):
-        return bool(History(output, summary["run_id"]).limit_for_ledger().list_expired())
-
-
-def _list_limits(output: str, summary: Summary) -> Iterator[str]:
+def _list_limits(tables: RunTables, summary: Summary) -> Iterator[str]:
     """Yields what holds for every application."""
     state = read_detector_states(summary).get(application_offsets.CODE)
     if state is None:
@@ -240,8 +230,8 @@ def _list_limits(output: str, summary: Summary) -> Iterator[str]:
     if state.extent in (Extent.NOT_ATTEMPTED, Extent.PART):
         yield f"The detector {application_offsets.CODE} could not check the commits ({state.text})."
     for table in (GROUP_TOPIC, CHANGELOG, STATE_STORE):
-        if not stored.exists(table, output):
-            yield f"The output has lost its table {table.layer}/{table.name}. Restore it, or run the audit again."
+        if folder := tables.find_loss(table):
+            yield f"The output has lost its table {folder}. Restore it, or run the audit again."
     key: Literal["shown", "selection"] = "shown" if summary.get("shown") else "selection"
     if selection := run_text.describe_selection(summary, key):
         yield f"Only the findings of {selection} are shown."

@@ -8,7 +8,7 @@ from markupsafe import Markup
 
 from pipeline.gold.figures import read_figures
 from pipeline.model.query import build_row
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import silver
 
 NO_FIGURES = "This run has no stored numbers for this. To compute them, run the command report where Spark can start."
@@ -38,8 +38,8 @@ class ReportTables:
     `is_continued` says that the run continued an incremental audit, so its figures cover only one night.
     """
 
-    def __init__(self, output: str, run_id: str, *, is_continued: bool = False) -> None:
-        self.output, self.run_id, self.is_continued = output, run_id, is_continued
-        rows = stored.read_rows(silver.REPLICA, output, run_id, Replica._fields).to_pylist()
+    def __init__(self, tables: RunTables, *, is_continued: bool = False) -> None:
+        self.read, self.is_continued = tables.read, is_continued
+        rows = tables.read(silver.REPLICA, Replica._fields).to_pylist()
         self.replicas = [build_row(Replica, row) for row in rows]
-        self.figures = read_figures(output, run_id)
+        self.figures = read_figures(tables)

@@ -19,6 +19,7 @@ from pipeline.report.timeline.elections import Elections
 from pipeline.report.timeline.events import Event
 from pipeline.report.timeline.subjects import NEIGHBOURS, Subject, TimelineRows
 from pipeline.report.words import Row, name_partition
+from pipeline.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC
 
 CONTEXT = 12
@@ -55,8 +56,7 @@ class Timeline(NamedTuple):
 
 
 def build_timelines(
-    output: str,
-    run_id: str,
+    tables: RunTables,
     findings: Sequence[Finding | Coordinates],
     max_events: int = MAX_EVENTS,
     max_lanes: int = MAX_LANES,
@@ -64,9 +64,10 @@ def build_timelines(
     """Yields a timeline for each finding. One that names no producer, id or group gets the batches around it."""
     if not findings:
         return
-    rows = TimelineRows(output, run_id, findings)
+    tables = tables.allow_lost()  # The events that remain are still true.
+    rows = TimelineRows(tables, findings)
     generations = rows.read_generations()
-    elections = Elections(output, run_id, rows.subjects)
+    elections = Elections(tables, rows.subjects)
 
     def complete(subject: Subject, chosen: Iterable[Event], left_out: int = 0) -> Timeline:
         timed = _sort_by_time(chosen)

@@ -9,7 +9,7 @@ from pipeline.replay.cluster_history import CLEAN, ELIGIBLE, LAST_LEADER, UNCLEA
 from pipeline.report.timeline.events import Event
 from pipeline.report.timeline.subjects import Subject
 from pipeline.report.words import Row, name_partition
-from pipeline.storage import stored
+from pipeline.tables.run_tables import RunTables
 from schemas import cluster
 from schemas.codes import TXN_TOPIC
 
@@ -27,13 +27,13 @@ _ORIGINS = {
 class Elections:
     """The elections in the partitions of some findings, of their transactions and of their coordinators."""
 
-    def __init__(self, output: str, run_id: str, subjects: Sequence[Subject]) -> None:
+    def __init__(self, tables: RunTables, subjects: Sequence[Subject]) -> None:
         # Several copies hold the same elections, so these are sets.
         self._events: dict[tuple[str, int], set[tuple[bool, Event]]] = defaultdict(set)
         if partitions := {key for subject in subjects for key in _list_partitions(subject)}:
             topics, numbers = map(set, zip(*partitions))
             only = {"topic": topics, "partition": numbers, "election": set(_ORIGINS)}
-            for row in stored.read_rows(cluster.PARTITION, output, run_id, only=only).to_pylist():
+            for row in tables.read(cluster.PARTITION, only=only).to_pylist():
                 self._events[row["topic"], row["partition"]].add(
                     (row["election"] == UNCLEAN, _describe(row))
                 )

@@ -12,8 +12,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.model.query import Span
 from pipeline.report.words import Row
-from pipeline.storage.history_rows import HistoryRows
+from pipeline.tables.run_tables import RunTables
 from schemas.table import Table
 
 Key = tuple[Any, ...]
@@ -89,7 +90,7 @@ class NearbyRows:
 
 
 def read_nearby(
-    rows: HistoryRows,
+    tables: RunTables,
     table: Table,
     columns: Sequence[str],
     windows: Iterable[Window],
@@ -103,11 +104,12 @@ def read_nearby(
     distinct = wanted = set(windows)
     pieces: list[pa.Table] = []
     nearby, run_ids = NearbyRows(pieces), []
-    for run_id in rows.history.list_nights():
+    scan = tables.scan(table, Span.HISTORY, columns)
+    for run_id in tables.history.list_nights():
         if not wanted:
             break
-        shares = rows.select_nights([run_id]).aggregate(
-            partial(_keep_nearest, wanted), table, columns, _build_filter(wanted), where
+        shares = scan.replace_conditions(_build_filter(wanted), where).aggregate(
+            partial(_keep_nearest, wanted), [run_id]
         )
         pieces = _keep_nearest(distinct, chain(chain.from_iterable(shares), pieces))
         nearby = NearbyRows(pieces)

@@ -19,12 +19,12 @@ import pyarrow.compute as pc
 
 from pipeline.detect import application_offsets, declared_application, get_detector
 from pipeline.model.finding import Coordinates, Evidence, Finding
+from pipeline.model.query import Span
 from pipeline.report.examples import get_offset_topic
 from pipeline.report.row_counts import count_rows
 from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
 from pipeline.report.words import Row
-from pipeline.storage import stored
-from pipeline.storage.history_rows import HistoryRows
+from pipeline.tables.run_tables import RunTables
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, METADATA_TOPIC, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
 from schemas.table import Table
@@ -131,11 +131,11 @@ class Subject:
 class TimelineRows:
     """The subjects of some findings. Each `list_*` attribute returns the rows of one table for a subject."""
 
-    def __init__(self, output: str, run_id: str, findings: Sequence[Finding | Coordinates]) -> None:
-        self._rows = HistoryRows(output, run_id)
-        self._read_nights: dict[Table, set[str]] = defaultdict(lambda: {run_id})
+    def __init__(self, tables: RunTables, findings: Sequence[Finding | Coordinates]) -> None:
+        self._tables = tables
+        self._read_nights: dict[Table, set[str]] = defaultdict(lambda: {tables.run_id})
         columns = ("replica_id", "topic", "partition", "broker_id", "is_replayed")
-        replicas = stored.read_rows(silver.REPLICA, output, run_id, columns).to_pylist()
+        replicas = tables.read(silver.REPLICA, columns).to_pylist()
         self.replicas = {row["replica_id"]: row for row in replicas}
         self.subjects = list(self._read_subjects(findings))
         list_txns = self._read(silver.PARTITION_TXN, _locate_partition_txns)
@@ -181,7 +181,7 @@ class TimelineRows:
         """
 
         def count(table: Table, /, *keys: str, **only: Any) -> Counter[Any]:
-            return count_rows(self._select_read_nights(table), table, keys, only=only)
+            return count_rows(self._tables, table, keys, only=only, nights=self._read_nights[table])
 
         producer_ids = {id_ for subject in self.subjects for id_ in subject.producer_ids}
         ids = {id_ for subject in self.subjects for id_ in subject.transactional_ids}
@@ -189,12 +189,9 @@ class TimelineRows:
         by_producer = count_commits("producer_id", producer_id=producer_ids)
         if producer_ids:
             columns = ("producer_id", "topic", "batch_count", "marker_ms")
-            for counts in self._select_read_nights(silver.PARTITION_TXN).aggregate(
-                _count_partition_events,
-                silver.PARTITION_TXN,
-                columns,
-                {"producer_id": producer_ids},
-            ):
+            table, only = silver.PARTITION_TXN, {"producer_id": producer_ids}
+            scan = self._tables.scan(table, Span.HISTORY, columns, only)
+            for counts in scan.aggregate(_count_partition_events, self._read_nights[table]):
                 by_producer.update(counts)
         by_id = count(silver.COORDINATOR_STEP, "transactional_id", transactional_id=ids)
         by_group = count_commits(*_GROUP_PARTITION, group_id=self._group_ids)
@@ -211,15 +208,12 @@ class TimelineRows:
 
     def has_unread_nights(self) -> bool:
         """Whether `count_events` leaves out some older nights."""
-        history = self._rows.history
+        history = self._tables.history
         return any(history.list_logs(table).keys() - self._read_nights[table] for table in _COUNTED)
-
-    def _select_read_nights(self, table: Table) -> HistoryRows:
-        return self._rows.select_nights(self._read_nights[table])
 
     def may_lack_events(self, subject: Subject, times_ms: Iterable[int]) -> bool:
         """Whether expired runs may have stored events near a subject, or near the times of its other events."""
-        history, focus = self._rows.history, subject.focus
+        history, focus = self._tables.history, subject.focus
         offset = subject.lone_offset or focus.first_offset
         is_below = any(
             offset is not None and offset < history.get_kept_offset(key)
@@ -232,7 +226,7 @@ class TimelineRows:
 
     def _count(self, table: Table, /, *keys: str, **only: Any) -> Counter[Any]:
         """Counts the matching rows by key: a value for one column, and a tuple for several."""
-        return count_rows(self._rows, table, keys, only=only)
+        return count_rows(self._tables, table, keys, only=only)
 
     def read_generations(self) -> dict[str | None, list[Row]]:
         """Returns the generations (in newer protocols, the epochs) of the findings' groups, in log order."""
@@ -240,7 +234,8 @@ class TimelineRows:
         if self._group_ids:
             only = {"replica_id": [id_ for id_, row in self.replicas.items() if row["is_replayed"]]}
             parse = partial(_parse_generations, self._group_ids)
-            for rows in self._rows.aggregate(parse, bronze.GROUP_METADATA, ["detail"], only):
+            scan = self._tables.scan(bronze.GROUP_METADATA, Span.HISTORY, ["detail"], only)
+            for rows in scan.aggregate(parse):
                 records |= {(row["group_id"], row["base_offset"]): row for row in rows}
         by_group: dict[str | None, list[Row]] = defaultdict(list)
         for (group, _), row in sorted(records.items()):
@@ -307,7 +302,7 @@ class TimelineRows:
         where: pc.Expression | None = None,
     ) -> Callable[[Subject], list[Row]]:
         windows = (window for subject in self.subjects for window in locate(subject))
-        rows, run_ids = read_nearby(self._rows, table, _COLUMNS[table], windows, where)
+        rows, run_ids = read_nearby(self._tables, table, _COLUMNS[table], windows, where)
         self._read_nights[table].update(run_ids)
         return lambda subject: rows.list_rows(locate(subject))
 

@@ -1,26 +1,38 @@
 """Finds the tables that a completed run wrote and that the output no longer holds.
 
-Their rows would be read as none, which looks like nothing open or written. So an answer that needs one is refused
-(`stored.refuse_tables`), and all other answers are given.
+Their rows would be read as none, which looks like nothing open or written. So `RunTables` refuses to read them.
 """
 
 from __future__ import annotations
 
+import json
+
 import schemas
 from pipeline.model.earlier_formats import MADE_TOGETHER, UNSTORED_TABLES
 from pipeline.model.summary import Summary, parse_summary
-from pipeline.storage import commits, store, stored
+from pipeline.storage import commits, store
 from pipeline.storage.parquet import RUN
+from pipeline.storage.unfinished import STEPS
+from pipeline.tables import stored
 from schemas import bronze, get_physical_table, gold, nights, silver
 from schemas.table import OneRun, Table
 
 
-def find_lost_tables(output: str, run_id: str | None) -> dict[Table, str]:
+def find_lost_tables(output: str, run_id: str) -> dict[Table, str]:
     """Returns each table that a completed run has lost, with its folder, such as `bronze/entry`."""
     for run in stored.read_completed_runs(output):
         if run["run_id"] == run_id:
             return _compare_with_summary(output, run["run_id"], parse_summary(run["summary"]))
     return {}
+
+
+def read_written_counts(output: str, run_id: str) -> dict[str, int]:
+    """Returns how many rows the steps of a run wrote, by `Table.full_name`. Without their record, nothing is known."""
+    try:
+        content = store.read_bytes(store.join(output, STEPS, run_id, "replay.json"))
+        return dict(json.loads(content)["rows"])
+    except (FileNotFoundError, ValueError, KeyError, TypeError):
+        return {}
 
 
 def _compare_with_summary(output: str, run_id: str, summary: Summary) -> dict[Table, str]:

@@ -57,7 +57,9 @@ class Search:
         self._tested = [name for name in self._needed if name in self._only or name in condition]
 
     def may_match(self, file: DataFile) -> bool:
-        """Whether Delta's log allows that a file has rows of the wanted replicas."""
+        """Whether a file can have matching rows, as far as Delta's log shows."""
+        if not all(map(len, self._only.values())):
+            return False
         return not self._replica_ids or may_hold(self._replica_ids, *file.replica_bounds)
 
     def read(self, files: Iterable[DataFile]) -> Iterator[pa.Table]:

@@ -1,4 +1,4 @@
-"""Reads the rows that a series of incremental audits has stored, as if one audit had stored them.
+"""Finds the earlier nights of an incremental audit.
 
 Each run names in `silver.progress` the run from which it continued each partition. The history of a partition is the
 rows of the newest run, and the final rows of the runs in that chain. The chain ends at a run that read the partition
@@ -14,8 +14,9 @@ from typing import Any, NamedTuple
 
 import schemas
 from pipeline.model.summary import parse_summary
-from pipeline.storage import commits, stored
+from pipeline.storage import commits
 from pipeline.storage.parquet import RUN
+from pipeline.tables import stored
 from schemas import applications, get_physical_table, nights
 from schemas.table import IS_CARRIED, IS_PROVISIONAL, ByLog, DerivedFrom, OneRun, Table
 
@@ -172,11 +173,6 @@ class History:
                 by_run[log.run_id].append(log)
         return {run_id: logs for run_id, logs in by_run.items() if logs}
 
-    def has_rows(self, table: Table) -> bool:
-        """Whether the run or one of its earlier nights has files in a table."""
-        runs = (self.run_id, *self.list_logs(table))
-        return any(stored.list_files(table, self.output, run_id) for run_id in runs)
-
 
 def list_excluding_flags(table: Table, *, is_earlier: bool) -> list[str]:
     """Names the columns that mark the rows of a run which another run holds too."""
@@ -188,13 +184,3 @@ def list_excluding_flags(table: Table, *, is_earlier: bool) -> list[str]:
         and (is_earlier or not by_log.reset_in_earlier_runs)
     )
     return [*flags, IS_CARRIED.name] if is_repeating else flags
-
-
-_SPREAD = {table: table.history for table in schemas.TABLES if isinstance(table.history, ByLog)}
-LOG_COLUMNS = {table: (log.topic, ("copy", *log.columns)[-1]) for table, log in _SPREAD.items()}
-REPEATING = [table for table, log in _SPREAD.items() if log.has_repeats]
-OF_NEWEST_RUN = {
-    table: dict(log.reset_in_earlier_runs)
-    for table, log in _SPREAD.items()
-    if log.reset_in_earlier_runs
-}

@@ -1,0 +1,82 @@
+"""The folders, files and runs of the tables of an output, and the writing of small tables. None of this needs Spark."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import pyarrow as pa
+
+from pipeline.model.earlier_formats import MADE_TOGETHER
+from pipeline.storage import commits, parquet, store
+from pipeline.storage.arrow import build_arrow_schema, to_arrow
+from pipeline.storage.commits import DataFile
+from pipeline.storage.parquet import KIND, RUN
+from pipeline.tables.search import Search
+from schemas import get_physical_table, gold
+from schemas.table import Table
+
+
+def locate(table: Table, output: str) -> str:
+    """Returns the folder of the Delta table that holds a table's rows."""
+    return store.join(output, table.layer, get_physical_table(table).name)
+
+
+def list_folders(table: Table, output: str) -> list[str]:
+    """Returns the folders that may hold a table's rows: today's, and that of an earlier output format."""
+    return [locate(place, output) for place in (table, MADE_TOGETHER.get(table)) if place]
+
+
+def exists(table: Table, output: str) -> bool:
+    """Whether the table was ever committed."""
+    return any(commits.list_files(folder) is not None for folder in list_folders(table, output))
+
+
+def list_files(table: Table, output: str, run_id: str | None = None) -> list[DataFile]:
+    """Lists the files of a logical or physical table, of one run or of all."""
+    is_whole = bool(table.parts)  # It has every kind of row in its folder.
+    return [
+        file
+        for folder in list_folders(table, output)
+        for file in commits.list_files(folder) or ()
+        if run_id in (None, file.partition[RUN])
+        and (is_whole or file.partition.get(KIND, table.name) == table.name)
+    ]
+
+
+def list_runs(table: Table, output: str) -> set[str]:
+    """Returns the runs that have files in a table."""
+    return {file.partition[RUN] for file in list_files(table, output)}
+
+
+def read_completed_runs(output: str) -> list[dict[str, Any]]:
+    """Rows of `gold.run` of completed runs, oldest first."""
+    runs = [row for row in read_small_table(gold.RUN, output) if row["is_completed"]]
+    return sorted(runs, key=lambda row: int(row["sequence"]))
+
+
+def read_small_table(table: Table, output: str, run_id: str | None = None) -> list[dict[str, Any]]:
+    """Returns the rows of one run or of all, for a table that a command needs many times."""
+
+    def read(files: Sequence[DataFile]) -> list[pa.Table]:
+        return list(Search(table).read(files))
+
+    pieces = commits.remember_content(list_files(table, output, run_id), read)
+    return [row for piece in pieces for row in piece.to_pylist()]
+
+
+def replace_rows(rows: Sequence[Sequence[Any]], table: Table, output: str, run_id: str) -> None:
+    """Replaces one run's rows of a table in one commit."""
+    commits.call_hook("before", table)
+    folder = locate(table, output)
+    batches = to_arrow(rows, build_arrow_schema(table)).to_batches()
+    with store.reach(folder):
+        written = parquet.write(iter(batches), table, folder, f"{RUN}={run_id}")
+    commit_files(written, table, output, run_id)
+
+
+def commit_files(files: Sequence[parquet.File], table: Table, output: str, run_id: str) -> None:
+    """Makes written files the rows of a run in their table."""
+    if union := MADE_TOGETHER.get(table):  # An earlier version may have used the id.
+        commits.remove_runs(locate(union, output), [run_id])
+    commits.commit(table, locate(table, output), run_id, files)
