@@ -9,15 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from schemas.codes import OFFSETS_TOPIC
-from schemas.table import (
-    COSTLY_KEY,
-    IS_CARRIED,
-    IS_PROVISIONAL,
-    ByLog,
-    Column,
-    OneRun,
-    Table,
-)
+from schemas.table import COSTLY_KEY, IS_CARRIED, IS_PROVISIONAL, ByLog, Column, OneRun, Table
 
 
 class LedgerOutcome(StrEnum):

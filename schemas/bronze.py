@@ -3,13 +3,7 @@
 from __future__ import annotations
 
 from schemas.codes import STATE_CODES
-from schemas.table import (
-    BY_REPLICA,
-    ByLog,
-    Column,
-    OneRun,
-    Table,
-)
+from schemas.table import BY_REPLICA, ByLog, Column, OneRun, Table
 
 PLACE = (
     Column(

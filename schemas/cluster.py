@@ -5,12 +5,7 @@ A fetched copy lacks that log, and has the topics, partitions and settings of th
 
 from __future__ import annotations
 
-from schemas.table import (
-    KEY_OF_INPUT,
-    Column,
-    OneRun,
-    Table,
-)
+from schemas.table import KEY_OF_INPUT, Column, OneRun, Table
 
 _RECORD = (
     Column(

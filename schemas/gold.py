@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from schemas.table import (
-    Column,
-    OneRun,
-    Table,
-)
+from schemas.table import Column, OneRun, Table
 
 SEVERITIES = ("critical", "major", "minor", "info")
 CERTAINTIES = ("proven", "proven_if_complete", "consistent_with", "suspicion")

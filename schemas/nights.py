@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from schemas.table import (
-    Column,
-    OneRun,
-    Table,
-)
+from schemas.table import Column, OneRun, Table
 
 PROGRESS = Table(
     "silver",

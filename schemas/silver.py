@@ -16,7 +16,6 @@ from schemas.table import (
     DerivedFrom,
     OneRun,
     Table,
-    union,
 )
 
 PARTITION = (
@@ -362,14 +361,6 @@ OWNER = Table(
     ("copy", "producer_id", "transactional_id"),
     since=(1, 0),
     history=OneRun.INDEPENDENT,
-)
-
-COORDINATOR = union(
-    "coordinator",
-    "What the replay of the coordinators makes: `coordinator_step`, `transaction` and `owner`.",
-    COORDINATOR_STEP,
-    TRANSACTION,
-    OWNER,
 )
 
 _IS_COUNTED_AGAIN = Column(
@@ -725,13 +716,6 @@ SEQUENCE_EVENT = Table(
     ("replica_id", "producer_id", "offset"),
     since=(1, 1),
     history=OneRun.CONTINUED,
-)
-
-PARTITION_HISTORY = union(
-    "partition_history",
-    "What the replay of the partitions makes: `partition_txn` and `transaction_partition`.",
-    PARTITION_TXN,
-    TRANSACTION_PARTITION,
 )
 
 LSO = Table(

@@ -4,12 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from schemas.table import (
-    KEY_OF_INPUT,
-    Column,
-    OneRun,
-    Table,
-)
+from schemas.table import KEY_OF_INPUT, Column, OneRun, Table
 
 
 class StoreKind(StrEnum):

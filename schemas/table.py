@@ -6,14 +6,12 @@ without Spark.
 
 from __future__ import annotations
 
-import re
 from enum import Enum, auto
 from typing import NamedTuple
 
 from schemas.codes import NAMES_BY_COLUMN
 
 NAME_SUFFIX = "_name"
-_IDENTIFIER = re.compile(r"[a-z][a-z0-9_]*\Z")
 
 
 class Column(NamedTuple):
@@ -109,7 +107,6 @@ class Table(NamedTuple):
         is_documented: Users can rely on its columns, and it has a view.
         parts: Where rows of several kinds are stored together: kind -> columns that its rows use. Such a table has a
             column `kind`.
-        members: For a `union`, the tables that now store those kinds.
     """
 
     layer: str
@@ -124,7 +121,6 @@ class Table(NamedTuple):
     why_key_unchecked: str | None = None
     is_documented: bool = True
     parts: tuple[tuple[str, tuple[str, ...]], ...] = ()
-    members: tuple[Table, ...] = ()
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -174,41 +170,3 @@ class Table(NamedTuple):
             null = "yes" if column.nullable else ""
             lines.append(f"| `{column.name}` | `{column.type}` | {null} | {column.doc} |")
         return "\n".join(lines) + "\n"
-
-
-def check(table: Table) -> None:
-    """Asserts that a declaration is sound: unique snake-case names, a key of known non-null columns.
-
-    Raises:
-        ValueError: With the table's name and what is wrong.
-    """
-    names = table.names
-    where = table.full_name
-    if len(set(names)) != len(names):
-        raise ValueError(f"{where}: a column is declared twice")
-    for name in names:
-        if not _IDENTIFIER.match(name):
-            raise ValueError(f"{where}: {name!r} is not snake case")
-    missing = [name for name in table.key if name not in names]
-    if missing:
-        raise ValueError(f"{where}: key columns {missing} are not declared")
-
-
-def union(name: str, doc: str, *tables: Table) -> Table:
-    """One table for the rows of several, told apart by `kind`, as output formats 1 and 2 store them.
-
-    Raises:
-        ValueError: Two of them declare one name with different types.
-    """
-    columns = {
-        "kind": Column("kind", "string", "Name of the logical table that the row belongs to.")
-    }
-    for table in tables:
-        for column in table.columns:
-            existing = columns.setdefault(column.name, column._replace(nullable=True))
-            if existing.type != column.type:
-                raise ValueError(f"{name}: {column.name} is {existing.type} and {column.type}")
-    parts = tuple((table.name, table.names) for table in tables)
-    key = ("kind", *tables[0].key)
-    declared = tables[0].layer, name, doc, tuple(columns.values()), key
-    return Table(*declared, (1, 0), OneRun.INDEPENDENT, parts=parts, members=tables)

@@ -17,26 +17,45 @@ import pyarrow as pa
 from pipeline.detect import DETECTORS
 from pipeline.gold import figures
 from pipeline.gold.findings import compute_finding_id
+from pipeline.model.earlier_formats import SHARED_FOLDERS
 from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary
 from pipeline.model.version import VERSION
 from pipeline.storage import parquet
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.tables import stored
-from schemas import bronze, gold, silver
-from schemas.table import Table
+from schemas import DOCUMENTED, bronze, gold, silver
+from schemas.table import Column, Table
 
 RUN_ID = "20261126T020000Z-0123abcd"
 START_MS = 1_795_658_400_000
 REPLICAS = {1: ("orders", 0), 2: ("orders", 1), 3: ("__transaction_state", 0)}
 Row = dict[str, Any]
 Tables = dict[str, list[Row]]
+
+
+def _declare_union(name: str) -> Table:
+    """One table for the rows of several, as output formats 1 and 2 store them."""
+    members = [
+        table for table in silver.TABLES if SHARED_FOLDERS.get(table.name) == f"silver/{name}"
+    ]
+    columns = {
+        column.name: column._replace(nullable=True) for table in members for column in table.columns
+    }
+    return members[0]._replace(
+        name=name,
+        columns=(Column("kind", "string", "The table of the row."), *columns.values()),
+        parts=tuple((table.name, table.names) for table in members),
+    )
+
+
+COORDINATOR, PARTITION_HISTORY = map(_declare_union, ("coordinator", "partition_history"))
 _PHYSICAL = (
     bronze.ENTRY,
     bronze.SEGMENT,
-    silver.COORDINATOR,
-    silver.PARTITION_HISTORY,
-    *(table for table in silver.TABLES if table not in stored.MADE_TOGETHER),
+    COORDINATOR,
+    PARTITION_HISTORY,
+    *(table for table in silver.TABLES if table.name not in SHARED_FOLDERS),
     gold.FINDING,
     gold.METRIC,
     gold.RUN,
@@ -117,14 +136,14 @@ def tables(findings: list[Row] | None = None) -> Tables:
     for number, state in enumerate((1, 2, 4)):
         rows["coordinator"].append(
             row(
-                silver.COORDINATOR, kind="coordinator_step", copy=0, coordinator_partition=0,
+                COORDINATOR, kind="coordinator_step", copy=0, coordinator_partition=0,
                 offset=number, transactional_id="payments-1", append_ms=START_MS + 1000 * number,
                 state=state, producer_id=7, producer_epoch=0, cause="init", transaction_version=2,
             )
         )  # fmt: skip
     rows["coordinator"].append(
         row(
-            silver.COORDINATOR, kind="transaction", copy=0, coordinator_partition=0,
+            COORDINATOR, kind="transaction", copy=0, coordinator_partition=0,
             transactional_id="payments-1", first_step_offset=0, producer_id=7, producer_epoch=0,
             state=4, outcome=1, cause="client_commit", transaction_version=2, txn_timeout_ms=60000,
             start_ms=START_MS, ongoing_ms=START_MS, prepare_ms=START_MS + 1000,
@@ -134,7 +153,7 @@ def tables(findings: list[Row] | None = None) -> Tables:
     )  # fmt: skip
     rows["coordinator"].append(
         row(
-            silver.COORDINATOR, kind="owner", copy=0, producer_id=7, transactional_id="payments-1",
+            COORDINATOR, kind="owner", copy=0, producer_id=7, transactional_id="payments-1",
             coordinator_partition=0, is_current=True, state=4, producer_epoch=0,
             transaction_version=2, append_ms=START_MS + 2000, listed_partitions=[],
         )
@@ -193,8 +212,8 @@ def write(
 
 def write_table(root: Path | str, table: Table, rows: list[Row], run_id: str) -> None:
     """Replaces a run's rows of a physical table in one commit. The rows of a union go to its members."""
-    if table.members:
-        for member in table.members:
+    if table in (COORDINATOR, PARTITION_HISTORY):
+        for member in (DOCUMENTED[f"silver.{name}"] for name, _ in table.parts):
             write_table(root, member, [row for row in rows if row["kind"] == member.name], run_id)
         return
     folder = stored.locate(table, str(root))
@@ -204,7 +223,9 @@ def write_table(root: Path | str, table: Table, rows: list[Row], run_id: str) ->
     batches = (
         pa.RecordBatch.from_pylist(part, build_arrow_schema(table)) for part in by_kind.values()
     )
-    files = parquet.write(batches, table, folder, f"run_id={run_id}")
+    files = parquet.write(
+        ((table, batch) for batch in batches), {table.name: folder}, f"run_id={run_id}"
+    )
     stored.commit_files(files, table, str(root), run_id)
 
 
@@ -225,14 +246,14 @@ def _build_entry(replica: int, offset: int, is_coordinator: bool, is_marker: boo
 def _build_history(partition: int) -> list[Row]:
     place = {"copy": 0, "topic": "orders", "partition": partition, "producer_id": 7}
     partition_txn = row(
-        silver.PARTITION_HISTORY, kind="partition_txn", replica_id=partition + 1, run_number=0,
+        PARTITION_HISTORY, kind="partition_txn", replica_id=partition + 1, run_number=0,
         is_transactional=True, is_open=False, first_offset=0, last_offset=0, batch_count=1,
         record_count=1, size_bytes=100, min_epoch=0, max_epoch=0, irregular_count=0,
         marker_offset=1, marker_type=1, marker_epoch=0, marker_ms=START_MS + 1500,
         transactional_id="payments-1", alignment="exact", **place,
     )  # fmt: skip
     expected_marker = row(
-        silver.PARTITION_HISTORY, kind="transaction_partition", coordinator_partition=0,
+        PARTITION_HISTORY, kind="transaction_partition", coordinator_partition=0,
         transactional_id="payments-1", transaction_offset=0, producer_epoch=0, state=4, outcome=1,
         transaction_version=2, marker_count=1, status="present", **place,
     )  # fmt: skip

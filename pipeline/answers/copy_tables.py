@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise
 from typing import Any
@@ -22,11 +22,10 @@ from pipeline.model.query import RowT, Span, build_row
 from pipeline.model.summary import PartialSummary
 from pipeline.replay.application import ApplicationIndex, Committer, find_connect_groups
 from pipeline.replay.coordinator.transaction_state import ONGOING
-from pipeline.report.row_counts import count_rows
 from pipeline.report.words import Row
-from pipeline.storage.workers import Result
 from pipeline.tables.history import TopicPartition
 from pipeline.tables.run_tables import RunTables
+from pipeline.tables.scan import Scan
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, ControlType
 from schemas.table import Table
@@ -137,7 +136,7 @@ class CopyTables:
             only["copy"] = [self._copy]
         # The checkpoints of earlier nights may list partitions that the last copy lacks.
         span = Span.NIGHTS if table is bronze.SIDECAR else Span.HISTORY
-        scan = self._tables.scan(table, span, _COLUMNS[table], only, where)
+        scan = self._tables.scan(table, span, _COLUMNS.get(table, ()), only, where)
         if table is not bronze.BATCH:
             yield from scan.pieces()
             return
@@ -182,27 +181,19 @@ class CopyTables:
         firsts = (piece.sort_by(column).slice(0, 1).to_pylist()[0] for piece in pieces)
         return min(firsts, key=lambda row: row[column], default=None)
 
-    def aggregate(
-        self,
-        function: Callable[[Iterator[pa.Table]], Result],
-        table: Table,
-        columns: Sequence[str],
-        **only: Collection[Any],
-    ) -> Iterator[Result]:
-        """Works like `Scan.aggregate`, for this copy's rows of a silver table."""
-        only["copy"] = [self._copy]
-        return self._tables.scan(table, Span.HISTORY, columns, only).aggregate(function)
+    def plan(self, table: Table, columns: Sequence[str], **only: Collection[Any]) -> Scan:
+        """Plans to read this copy's rows of a silver table."""
+        return self._tables.scan(table, Span.HISTORY, columns, only | {"copy": [self._copy]})
 
     def count_values(self, table: Table, /, *columns: str, **only: Collection[Any]) -> Counter[Any]:
         """Counts the matching rows of a silver table by their value in a column, or by a tuple for several."""
-        return count_rows(self._tables, table, columns, only=only | {"copy": [self._copy]})
+        return self.plan(table, columns, **only).count_values() if all(only.values()) else Counter()
 
     def count_records(self, producer_id: int) -> Counter[tuple[str, int]]:
         """Counts the records of a producer by topic and partition."""
-        keys, only = ("topic", "partition"), {"producer_id": [producer_id], "copy": [self._copy]}
-        return count_rows(
-            self._tables, silver.PARTITION_TXN, keys, only=only, amount="record_count"
-        )
+        columns = "topic", "partition", "record_count"
+        scan = self.plan(silver.PARTITION_TXN, columns, producer_id=[producer_id])
+        return scan.count_values("record_count")
 
     def read_group_records(self, columns: Sequence[str], group_id: str) -> Iterator[Row]:
         """Yields a group's rows of `bronze.group_metadata`."""

@@ -6,12 +6,10 @@ A run without a ledger has no rows in its tables, so nothing is said about it.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
-from itertools import chain
+from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Any
 
-import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.answers.answer import Fact
@@ -46,20 +44,10 @@ _WITHOUT_EFFECT = {
 }
 
 
-def _read(
-    copy: CopyTables, table: Table, where: pc.Expression | None = None, **only: Collection[Any]
-) -> list[Row]:
-    def select(pieces: Iterator[pa.Table]) -> list[Row]:
-        matching = (piece if where is None else piece.filter(where) for piece in pieces)
-        return [row for piece in matching for row in piece.to_pylist()]
-
-    return list(chain.from_iterable(copy.aggregate(select, table, table.names, **only)))
-
-
 def _read_transaction(copy: CopyTables, table: Table, row: Row) -> list[Row]:
     """Returns a table's rows of the transaction that a row belongs to."""
     key = {name: [row[name]] for name in ("producer_id", "transaction_key")}
-    rows = (row for row in _read(copy, table, None, **key) if not row.get("is_carried"))
+    rows = (row for row in copy.read(table, None, **key) if not row.get("is_carried"))
     return sorted(rows, key=itemgetter("topic", "partition"))
 
 
@@ -79,12 +67,9 @@ def describe_inputs(copy: CopyTables, partition_txn: Row) -> Iterator[Fact]:
     if partition_txn["marker_offset"] is None:
         return
     names = ("topic", "partition", "producer_id", "marker_offset")
-    outputs = _read(
-        copy, TRANSACTION_OUTPUT, None, **{name: [partition_txn[name]] for name in names}
-    )
-    if not outputs:
+    only = {name: [partition_txn[name]] for name in names}
+    if not (output := next(copy.read(TRANSACTION_OUTPUT, None, **only), None)):
         return
-    output = outputs[0]
     is_linked = output["transaction_key"] is not None
     commits = _read_transaction(copy, TRANSACTION_INPUT, output) if is_linked else []
     if not commits and not copy.count_values(
@@ -150,8 +135,7 @@ def describe_consumers(copy: CopyTables, replica: Row, offset: int) -> Iterator[
     """Says for each group of a partition which commit passed an offset, and which output was committed with it."""
     first, end = pc.field("first_offset"), pc.field("committed_offset")
     may_pass = (end > offset) & (first.is_null() | (first <= offset))
-    commits = _read(
-        copy,
+    commits = copy.read(
         TRANSACTION_INPUT,
         may_pass | pc.field("is_latest"),
         topic=[replica["topic"]],

@@ -112,13 +112,15 @@ def _count_timeouts(copy: CopyTables, is_selected: IsSelected) -> _Totals:
         )
         for row in islice(timeouts, _ROUND_TIMEOUTS)
     }:
-        for share_totals, keys in copy.aggregate(
-            partial(_total_aborts, copy.applications.find, is_selected, set(is_counted)),
+        scan = copy.plan(
             silver.PARTITION_TXN,
             _ABORT,
             marker_type=[ControlType.ABORT],
             is_transactional=[True],
             transaction_offset={offset for _, offset in is_counted},
+        )
+        for share_totals, keys in scan.aggregate(
+            partial(_total_aborts, copy.applications.find, is_selected, set(is_counted))
         ):
             totals.merge(share_totals)
             is_counted |= dict.fromkeys(keys, True)

@@ -99,11 +99,8 @@ def _describe_lost_brokers(facts: ReadLogs, earlier: Sequence[dict[str, Any]]) -
         for broker in sorted(earlier_brokers - brokers):
             brokers.add(broker)
             columns, only = ("topic", "partition"), {"broker_id": [broker]}
-            replicas = (
-                RunTables(facts.config.output, before["run_id"])
-                .allow_lost()
-                .read(silver.REPLICA, columns, only)
-            )
+            tables = RunTables(facts.config.output, before["run_id"]).allow_lost()
+            replicas = tables.read(silver.REPLICA, columns, only)
             partitions = set(map(itemgetter(*columns), replicas.to_pylist()))
             missing = [
                 (topic, partition)

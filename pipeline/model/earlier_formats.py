@@ -12,17 +12,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from pipeline.model.advice import ANY_CLUSTER, Advice, Paragraph, Role, are_plain
-from schemas import silver
 
-MADE_TOGETHER = {
-    member: union
-    for union in (silver.COORDINATOR, silver.PARTITION_HISTORY)
-    for member in union.members
+SHARED_FOLDERS = {
+    **dict.fromkeys(("coordinator_step", "transaction", "owner"), "silver/coordinator"),
+    **dict.fromkeys(("partition_txn", "transaction_partition"), "silver/partition_history"),
 }
-"""Output formats 1 and 2 store these tables together, in a Delta table with the name of their union."""
-
-UNSTORED_TABLES = dict.fromkeys((silver.LSO, silver.PRODUCER_EPOCH), silver.PARTITION_HISTORY)
-"""Output formats 1 and 2 do not store these tables, but only the union from whose rows they are computed."""
+"""Output formats 1 and 2 store these tables together, told apart by `kind`. They do not store derived tables."""
 
 INDEXED_COLUMNS = "delta.dataSkippingNumIndexedCols"
 """The property of a Delta table that says for how many columns its log has statistics."""

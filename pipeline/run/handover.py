@@ -277,10 +277,7 @@ def _check_rows(record: StepRecord, output: str) -> None:
 
 def _count_rows(table: Table, output: str, run_id: str) -> int:
     """Counts from Delta's log. `OPTIMIZE` and `VACUUM` do not change the result."""
-    return sum(
-        file.row_count - (0 if file.live_rows is None else file.live_rows.false_count)
-        for file in stored.list_files(table, output, run_id)
-    )
+    return sum(file.live_count for file in stored.list_files(table, output, run_id))
 
 
 def _describe_damage(address: str, step: str = "ingest") -> OutputChanged:

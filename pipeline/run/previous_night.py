@@ -103,12 +103,10 @@ def _list_partitions_with_flawed_files(output: str, run_id: str) -> set[TopicPar
     """A file can be repaired, and only a full read shows whether it was."""
     columns = ("code", "severity", "topic", "partition")
     statuses = {"status": [*gold.CURRENT, "suppressed"]}
+    findings = RunTables(output, run_id).allow_lost().read(gold.FINDING, columns, statuses)
     return {
         (row["topic"], row["partition"])
-        for row in RunTables(output, run_id)
-        .allow_lost()
-        .read(gold.FINDING, columns, statuses)
-        .to_pylist()
+        for row in findings.to_pylist()
         if (detector := BY_CODE.get(row["code"])) and row["severity"] != "info"
         # A flawed segment is read again in any case, and a coordinator's full read would make all others full too.
         if detector.compares_brokers or (detector.checks_files and row["topic"] != TXN_TOPIC)

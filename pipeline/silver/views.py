@@ -8,12 +8,11 @@ import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from pipeline.model.earlier_formats import UNSTORED_TABLES
 from pipeline.model.query import Span
 from pipeline.silver.alignment import build_rows
 from pipeline.silver.producer_state import DERIVED
 from pipeline.silver.stateful import group_sorted
-from pipeline.storage.parquet import RUN, with_run
+from pipeline.storage.parquet import KIND, RUN, with_run
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables, scan_all_runs
 from pipeline.tables.spark_reader import to_frame
@@ -32,7 +31,8 @@ def view(
     is_night = span is Span.HISTORY and bool(tables.history.progress)
     if isinstance(table.history, DerivedFrom):
         source = table.history.source
-        is_unstored = table in UNSTORED_TABLES and tables.scan(UNSTORED_TABLES[table]).files
+        # Only output formats 1 and 2 store the source with other kinds of rows.
+        is_unstored = any(KIND in file.partition for file in tables.allow_lost().scan(source).files)
         if is_unstored or (is_night and tables.history.list_logs(source)):
             return _derive(table, view(spark, source, tables, span).drop(STORED_BY))
     rows = to_frame(spark, tables.scan(table, span, with_run(get_physical_table(table)).names))

@@ -11,7 +11,7 @@ import re
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -59,6 +59,10 @@ class DataFile(NamedTuple):
     row_count: int
     replica_bounds: tuple[int | None, ...] = (None, None)
 
+    @property
+    def live_count(self) -> int:
+        return self.row_count - (0 if self.live_rows is None else int(self.live_rows.false_count))
+
 
 _lock = threading.RLock()
 _listings: dict[str, list[DataFile] | None] | None = None
@@ -81,8 +85,8 @@ def remember_listings() -> Iterator[None]:
 
 
 def remember_content(
-    files: Sequence[DataFile], read: Callable[[Sequence[DataFile]], list[pa.Table]]
-) -> list[pa.Table]:
+    files: Sequence[DataFile], read: Callable[[Sequence[DataFile]], Iterable[pa.Table]]
+) -> Iterable[pa.Table]:
     """Inside `remember_listings`, the same files are read only once.
 
     Their rows stay in memory, and every caller must ask for the same columns.
@@ -90,7 +94,7 @@ def remember_content(
     if _listings is None or not files:
         return read(files)
     if (key := tuple(file.address for file in files)) not in _contents:
-        _contents[key] = read(files)
+        _contents[key] = list(read(files))
     return _contents[key]
 
 

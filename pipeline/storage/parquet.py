@@ -55,7 +55,7 @@ class File(NamedTuple):
 
     Attributes:
         path: Below the folder of its table.
-        kind: Logical table of its rows; empty where a table holds one.
+        kind: Logical table of its rows.
         size_bytes: Size.
         statistics: Delta's statistics of the file, as JSON.
     """
@@ -110,38 +110,12 @@ def is_readable(address: str) -> bool:
         return False
 
 
-def make_writer(table: Table, folder: str, partition: str, function: Function | None) -> Function:
-    """The function for `mapInArrow` that writes what `function` yields, and yields `WRITTEN` rows.
-
-    Args:
-        table: Declaration. Where it has parts, each batch holds rows of one kind.
-        folder: The table's folder, reachable by every task.
-        partition: Folder of the run below it, `run_id=...`.
-        function: Makes the rows, in the columns of the table; by default they come as they are.
-    """
-
-    def run(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        with _pause_garbage_collection():
-            rows = batches if function is None else function(batches)
-            files = write(rows, table, folder, partition)
-        yield from to_arrow(files, parse_ddl(WRITTEN)).to_batches()
-
-    return run
-
-
-def write_tables(
+def write_in_task(
     rows: Iterable[TableRows], folders: Mapping[str, str], partition: str
 ) -> Iterator[pa.RecordBatch]:
-    """Writes rows of several tables, whose folders are given by name. The `WRITTEN` rows have it as `kind`."""
-    open_parts: dict[str, _Part] = {}
+    """Does what `write` does, and reports the files as `WRITTEN` rows."""
     with _pause_garbage_collection():
-        for table, batch in rows:
-            if not batch.num_rows:
-                continue
-            if table.name not in open_parts:
-                open_parts[table.name] = _Part(table, folders[table.name], partition, table.name)
-            open_parts[table.name].add(batch)
-        files = [file for part in open_parts.values() for file in part.end()]
+        files = write(rows, folders, partition)
     yield from to_arrow(files, parse_ddl(WRITTEN)).to_batches()
 
 
@@ -157,44 +131,39 @@ def _pause_garbage_collection() -> Iterator[None]:
             gc.enable()
 
 
-def write(
-    batches: Iterator[pa.RecordBatch], table: Table, folder: str, partition: str
-) -> list[File]:
-    """Writes rows into files of one kind each. In bronze, further replicas have files of their own."""
+def write(rows: Iterable[TableRows], folders: Mapping[str, str], partition: str) -> list[File]:
+    """Writes rows into files of one kind each. In bronze, further replicas have files of their own.
+
+    Args:
+        rows: Where a table has parts, each batch holds rows of one kind.
+        folders: The folder of each table, by its name.
+        partition: The folder of the run below it, `run_id=...`.
+    """
     open_parts: dict[tuple[str, bool], _Part] = {}
-    for batch in batches:
+    for table, batch in rows:
         if not batch.num_rows:
             continue
-        kind = batch.column(KIND)[0].as_py() if table.parts else ""
-        key = (
-            kind,
-            table.name == bronze.ENTRY.name and is_further(batch.column("replica_id")[0].as_py()),
-        )
+        kind = batch[KIND][0].as_py() if table.parts else table.name
+        key = kind, table.name == bronze.ENTRY.name and is_further(batch["replica_id"][0].as_py())
         if key not in open_parts:
-            open_parts[key] = _open_part(table, kind, folder, partition)
+            open_parts[key] = _Part(table, folders[table.name], partition, kind)
         open_parts[key].add(batch)
     return [file for part in open_parts.values() for file in part.end()]
 
 
-def _open_part(table: Table, kind: str, folder: str, partition: str) -> _Part:
-    if table.parts:
-        partition = os.path.join(partition, f"{KIND}={kind}")
-    names = dict(table.parts).get(kind, table.names)
-    columns = tuple(column for column in table.columns if column.name in set(names) - {RUN})
-    return _Part(
-        table._replace(columns=columns), folder, partition, kind, table.add_code_names().names
-    )
-
-
 class _Part:
-    """The files of one kind that one task writes. `all_names` are the columns of all kinds of their table."""
+    """The files of one kind that one task writes."""
 
-    def __init__(
-        self, table: Table, folder: str, below: str, kind: str, all_names: Iterable[str] = ()
-    ) -> None:
-        self.names = list(table.names)
-        self.schema = build_arrow_schema(table.add_code_names())
-        self.absent_names = sorted(set(all_names) - {RUN, KIND, *self.schema.names})
+    def __init__(self, table: Table, folder: str, partition: str, kind: str) -> None:
+        below = os.path.join(partition, f"{KIND}={kind}") if table.parts else partition
+        names = set(dict(table.parts).get(kind, table.names)) - {RUN}
+        own = table._replace(
+            columns=tuple(column for column in table.columns if column.name in names)
+        )
+        self.names, self.schema = list(own.names), build_arrow_schema(own.add_code_names())
+        self.absent_names = sorted(
+            {*table.add_code_names().names} - {RUN, KIND, *self.schema.names}
+        )
         self.null_counts: Counter[str] = Counter()
         self.footers: list[pq.FileMetaData] = []
         self.system, self.folder = store.locate(folder)

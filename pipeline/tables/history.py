@@ -66,8 +66,7 @@ def count_rows(output: str) -> defaultdict[str, dict[str, int]]:
     counts: defaultdict[str, dict[str, int]] = defaultdict(lambda: dict.fromkeys(names, 0))
     for name, folder in names.items():
         for file in commits.list_files(folder) or ():
-            live = file.row_count if file.live_rows is None else file.live_rows.true_count
-            counts[file.partition[RUN]][name] += live
+            counts[file.partition[RUN]][name] += file.live_count
     return counts
 
 

@@ -21,8 +21,7 @@ from pipeline.tables.history import History, list_excluding_flags, read_progress
 from pipeline.tables.lost_tables import find_lost_tables, read_written_counts
 from pipeline.tables.scan import Part, Repeats, Scan
 from pipeline.tables.search import Only, Search
-from schemas import get_physical_table
-from schemas.table import BY_REPLICA, IS_CARRIED, ByLog, DerivedFrom, Table
+from schemas.table import BY_REPLICA, IS_CARRIED, ByLog, Table
 
 Value = TypeVar("Value")
 
@@ -64,18 +63,12 @@ class RunTables:
         """Looks a table up in `lost`, and also notices if it was created or restored without the rows of this run."""
         if self._is_being_written or table in self.lost:
             return self.lost.get(table)
-        if isinstance(table.history, DerivedFrom) and self.history.list_logs(table.history.source):
-            return self.find_loss(table.history.source)
         if stored.list_files(table, self.output, self.run_id):
             return None
         counts = self._memo.compute_once(
             "counts", lambda: read_written_counts(self.output, self.run_id)
         )
-        return (
-            f"{table.layer}/{get_physical_table(table).name}"
-            if counts.get(table.full_name)
-            else None
-        )
+        return stored.name_folder(table) if counts.get(table.full_name) else None
 
     def require(self, table: Table) -> None:
         """Raises `LostTable` if `find_loss` finds one. Every scan calls this."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -135,6 +136,16 @@ class Scan(NamedTuple):
         """
         return workers.run_tasks(lambda share: function(read_sources(share)), self.divide(nights))
 
+    def count_values(
+        self, amount: str | None = None, nights: Collection[str] | None = None
+    ) -> Counter[Any]:
+        """Counts rows by their value, which is a tuple for several columns. A row counts as its `amount`, or as 1."""
+        keys = [name for name in self.search.columns if name != amount]
+        counts: Counter[Any] = Counter()
+        for share in self.aggregate(partial(_count_pieces, keys, amount), nights):
+            counts.update(share)
+        return counts
+
     def divide(self, nights: Collection[str] | None = None) -> list[list[Source]]:
         """Divides the files that may have matching rows into shares, one for each task."""
         shares: list[list[Source]] = []
@@ -148,7 +159,7 @@ class Scan(NamedTuple):
         return shares
 
     def list_sources(self, nights: Collection[str] | None = None) -> Iterator[Source]:
-        for part in self.parts:
+        for part in self.parts if all(self.search.only.values()) else ():
             if nights is None or part.run_id in nights:
                 reader = _PartReader(self.search, part, self.repeats)
                 yield from (Source(file, reader.read) for file in part.files if reader.needs(file))
@@ -217,6 +228,18 @@ class _PartReader:
                 values = pc.coalesce(updates[name].take(positions), rows[name])
                 rows = _set_column(rows, name, values)
         return self._wanted.apply(rows) if self._changed else rows.select(self._wanted.columns)
+
+
+def _count_pieces(
+    keys: Sequence[str], amount: str | None, pieces: Iterator[pa.Table]
+) -> Counter[Any]:
+    counts: Counter[Any] = Counter()
+    for piece in pieces:
+        total = (amount, "sum") if amount else ([], "count_all")
+        groups = piece.group_by(keys, use_threads=False).aggregate([total])
+        *values, totals = groups.to_pydict().values()
+        counts.update(dict(zip(zip(*values) if values[1:] else values[0], totals)))
+    return counts
 
 
 def _set_column(rows: pa.Table, name: str, values: Any) -> pa.Table:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import repeat
 from typing import Any
 
-import pyarrow as pa
-
-from pipeline.model.earlier_formats import MADE_TOGETHER
+from pipeline.model.earlier_formats import SHARED_FOLDERS
 from pipeline.storage import commits, parquet, store
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.commits import DataFile
@@ -17,14 +16,19 @@ from schemas import get_physical_table, gold
 from schemas.table import Table
 
 
+def name_folder(table: Table) -> str:
+    """Returns the folder of the Delta table that holds a table's rows, such as `bronze/entry`."""
+    return f"{table.layer}/{get_physical_table(table).name}"
+
+
 def locate(table: Table, output: str) -> str:
-    """Returns the folder of the Delta table that holds a table's rows."""
-    return store.join(output, table.layer, get_physical_table(table).name)
+    return store.join(output, name_folder(table))
 
 
 def list_folders(table: Table, output: str) -> list[str]:
     """Returns the folders that may hold a table's rows: today's, and that of an earlier output format."""
-    return [locate(place, output) for place in (table, MADE_TOGETHER.get(table)) if place]
+    shared = SHARED_FOLDERS.get(table.name)
+    return [locate(table, output), *([store.join(output, shared)] if shared else [])]
 
 
 def exists(table: Table, output: str) -> bool:
@@ -57,11 +61,7 @@ def read_completed_runs(output: str) -> list[dict[str, Any]]:
 
 def read_small_table(table: Table, output: str, run_id: str | None = None) -> list[dict[str, Any]]:
     """Returns the rows of one run or of all, for a table that a command needs many times."""
-
-    def read(files: Sequence[DataFile]) -> list[pa.Table]:
-        return list(Search(table).read(files))
-
-    pieces = commits.remember_content(list_files(table, output, run_id), read)
+    pieces = commits.remember_content(list_files(table, output, run_id), Search(table).read)
     return [row for piece in pieces for row in piece.to_pylist()]
 
 
@@ -71,12 +71,14 @@ def replace_rows(rows: Sequence[Sequence[Any]], table: Table, output: str, run_i
     folder = locate(table, output)
     batches = to_arrow(rows, build_arrow_schema(table)).to_batches()
     with store.reach(folder):
-        written = parquet.write(iter(batches), table, folder, f"{RUN}={run_id}")
+        written = parquet.write(
+            zip(repeat(table), batches), {table.name: folder}, f"{RUN}={run_id}"
+        )
     commit_files(written, table, output, run_id)
 
 
 def commit_files(files: Sequence[parquet.File], table: Table, output: str, run_id: str) -> None:
     """Makes written files the rows of a run in their table."""
-    if union := MADE_TOGETHER.get(table):  # An earlier version may have used the id.
-        commits.remove_runs(locate(union, output), [run_id])
+    if shared := SHARED_FOLDERS.get(table.name):  # An earlier version may have used the id.
+        commits.remove_runs(store.join(output, shared), [run_id])
     commits.commit(table, locate(table, output), run_id, files)

@@ -7,6 +7,7 @@ in the same tables. Tasks write the Parquet files (`parquet`), and `commits` add
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import repeat
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -20,33 +21,14 @@ from schemas.table import Table
 
 
 def replace(
-    rows: DataFrame,
-    table: Table,
-    output: str,
-    run_id: str,
-    function: Function | None = None,
-) -> list[File]:
-    """Replaces one run's rows of a table in one commit; the tasks write the files.
-
-    Args:
-        rows: The table's columns by name, `run_id` excepted; or the input of `function`.
-        table: Declaration.
-        output: Output root.
-        run_id: Run whose rows are replaced.
-        function: Makes the rows from `rows` in Arrow, as for `mapInArrow`.
-
-    Returns:
-        The files that hold the rows.
-    """
-    commits.call_hook("before", table)
-    if function is None:
-        rows = rows.select(*(name for name in table.names if name != RUN))
-    folder = stored.locate(table, output)
-    write = parquet.make_writer(table, folder, f"{RUN}={run_id}", function)
-    written = collect_arrow(rows.mapInArrow(write, parquet.WRITTEN)).to_pylist()
-    files = [File(**row) for row in written]
-    stored.commit_files(files, table, output, run_id)
-    return files
+    rows: DataFrame, table: Table, output: str, run_id: str, function: Function | None = None
+) -> None:
+    """Replaces one run's rows of a table in one commit. A function makes them from `rows`, as in `mapInArrow`."""
+    source = rows if function else rows.select(*(name for name in table.names if name != RUN))
+    made = TaskRows(
+        source, lambda batches: zip(repeat(table), function(batches) if function else batches)
+    )
+    replace_all(made, [table], output, run_id)
 
 
 class TaskRows(NamedTuple):
@@ -66,12 +48,12 @@ def replace_all(rows: TaskRows, written: Sequence[Table], output: str, run_id: s
     files = []
     if rows.source is not None:
         reports = rows.source.mapInArrow(
-            lambda batches: parquet.write_tables(make(batches), folders, f"{RUN}={run_id}"),
+            lambda batches: parquet.write_in_task(make(batches), folders, f"{RUN}={run_id}"),
             parquet.WRITTEN,
         )
         files = [File(**row) for row in collect_arrow(reports).to_pylist()]
     for table in written:
         if table is not written[0]:
             commits.call_hook("before", table)
-        own = [file for file in files if file.kind == table.name]
+        own = [file for file in files if file.kind in (table.name, *dict(table.parts))]
         stored.commit_files(own, table, output, run_id)

@@ -381,7 +381,9 @@ def _open_answers(ledger, root, ledger_tables=applications.TABLES[:2]):
         if table is bronze.ENTRY:
             rows = rows.filter(pc.equal(rows["kind"], "batch"))
         files = parquet.write(
-            iter(rows.to_batches()), table, folder, f"run_id={stored_output.RUN_ID}"
+            ((table, batch) for batch in rows.to_batches()),
+            {table.name: folder},
+            f"run_id={stored_output.RUN_ID}",
         )
         stored.commit_files(files, table, str(root), stored_output.RUN_ID)
     copies = open_copies(RunTables(str(root), RUN_ID), stored_output.summary(), [])

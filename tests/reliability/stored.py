@@ -12,7 +12,8 @@ from schemas import applications, bronze, gold, silver, streams
 
 EARLIER, RUN = "earlier", "night"
 PHYSICAL = (
-    bronze.ENTRY, bronze.SEGMENT, silver.REPLICA, *stored.MADE_TOGETHER, silver.LSO, silver.PRODUCER_EPOCH,
+    bronze.ENTRY, bronze.SEGMENT, silver.REPLICA, silver.COORDINATOR_STEP, silver.TRANSACTION, silver.OWNER,
+    silver.PARTITION_TXN, silver.TRANSACTION_PARTITION, silver.LSO, silver.PRODUCER_EPOCH,
     silver.COMMITTED_OFFSET, applications.TRANSACTION_INPUT, applications.GROUP_TOPIC,
     gold.FINDING, gold.METRIC, gold.FIGURE, gold.RUN,
 )  # fmt: skip

@@ -31,7 +31,17 @@ from pipeline.tables.run_tables import RunTables
 from schemas import bronze, cluster, silver
 from tests import stored_output
 from tests.doubts import extract_facts
-from tests.stored_output import RUN_ID, START_MS, Row, Tables, finding, row, summary
+from tests.stored_output import (
+    COORDINATOR,
+    PARTITION_HISTORY,
+    RUN_ID,
+    START_MS,
+    Row,
+    Tables,
+    finding,
+    row,
+    summary,
+)
 from tests.texts import has_facts
 
 NO_PRODUCER = {"producer_id": None, "transactional_id": None}
@@ -60,7 +70,7 @@ def _build_tables(partitions: int, batch_count: int) -> Tables:
                 )  # fmt: skip
                 rows["entry"].append(batch)
             partition_txn = row(
-                silver.PARTITION_HISTORY, kind="partition_txn", replica_id=partition, topic="t",
+                PARTITION_HISTORY, kind="partition_txn", replica_id=partition, topic="t",
                 partition=partition, producer_id=7, run_number=number, is_open=False,
                 first_offset=begin, last_offset=begin + batch_count - 1, marker_offset=begin + batch_count,
                 marker_type=1, marker_epoch=0, marker_ms=end_ms, transactional_id="payments-1",
@@ -70,7 +80,7 @@ def _build_tables(partitions: int, batch_count: int) -> Tables:
     for number, second in enumerate((BEFORE, DURING, AFTER)):
         for place, state in enumerate((1, 2, 4)):
             step = row(
-                silver.COORDINATOR, kind="coordinator_step", coordinator_partition=0, state=state,
+                COORDINATOR, kind="coordinator_step", coordinator_partition=0, state=state,
                 offset=3 * number + place, transactional_id="payments-1", producer_id=7,
                 producer_epoch=0, append_ms=START_MS + 1000 * second + 250 * place, cause="x",
             )  # fmt: skip

@@ -104,7 +104,11 @@ def test_an_audit_shows_the_runs_that_stay(tmp_path, run_id, keep_runs, expected
     output, night = str(tmp_path), make_night(run_id)
     config = Config(output=output, keep_runs=keep_runs, read_all=True)
     run = SimpleNamespace(
-        run_id=run_id, output=output, config=config, ingested=SimpleNamespace(segments=[])
+        tables=RunTables(output, run_id),
+        run_id=run_id,
+        output=output,
+        config=config,
+        ingested=SimpleNamespace(segments=[]),
     )
     step = SimpleNamespace(
         history=stored.read_completed_runs(output),

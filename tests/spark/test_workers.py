@@ -85,8 +85,7 @@ def test_numbers_that_hardly_repeat_are_written_as_differences(
     ]
     batch = pa.Table.from_pylist(rows).to_batches()[0]
 
-    write = parquet.make_writer(NUMBERS, str(tmp_path), "run_id=one", iter)
-    assert sum(result.num_rows for result in write(iter([batch]))) == 1
+    assert len(parquet.write([(NUMBERS, batch)], {NUMBERS.name: str(tmp_path)}, "run_id=one")) == 1
     [file] = tmp_path.rglob("*.parquet")
     group = pq.ParquetFile(file).metadata.row_group(0)
     columns = [group.column(index) for index in range(group.num_columns)]

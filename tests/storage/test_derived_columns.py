@@ -19,7 +19,7 @@ from schemas import bronze
 )
 def test_an_oversized_value(kind, name, values, expected, tmp_path):
     batch = build_detail_batch(RowOrigin(1, 1), kind, [{name: value} for value in values])
-    (file,) = parquet.write(iter([batch]), bronze.ENTRY, str(tmp_path), "run_id=a")
+    (file,) = parquet.write([(bronze.ENTRY, batch)], {bronze.ENTRY.name: str(tmp_path)}, "run_id=a")
     with parquet.open_file(str(tmp_path / file.path)) as source:
         columns = source.read().to_pydict()
     assert columns[name] == expected

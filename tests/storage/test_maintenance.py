@@ -25,10 +25,11 @@ from schemas.table import Table
 from tests import stored_output
 from tests.recordings import recording
 from tests.storage.released import refuse_spark, unpack
+from tests.stored_output import COORDINATOR, PARTITION_HISTORY
 from tests.unit.inputs.test_exports import SCHEMA, exported
 
 RUN = "tuesday"
-TABLES = (bronze.ENTRY, silver.COORDINATOR, silver.PARTITION_HISTORY, gold.FINDING, gold.RUN)
+TABLES = (bronze.ENTRY, COORDINATOR, PARTITION_HISTORY, gold.FINDING, gold.RUN)
 NO_RETENTION = "'delta.deletedFileRetentionDuration' = 'interval 0 hours'"
 
 
@@ -69,7 +70,7 @@ def test_optimize_and_vacuum_change_nothing(tmp_path: Path, monkeypatch) -> None
 def test_delete_takes_only_the_rows_that_it_names(tmp_path: Path) -> None:
     output = unpack(tmp_path)
     others = read_rows(silver.TRANSACTION_PARTITION, output)
-    delta = DeltaTable(stored.locate(silver.PARTITION_HISTORY, output))
+    delta = DeltaTable(stored.locate(PARTITION_HISTORY, output))
     delta.delete("""kind = 'partition_txn' AND "partition" = 1""")
     partitions = RunTables(output, RUN).read(silver.PARTITION_TXN)["partition"].to_pylist()
     assert set(partitions) == {0, 2, 3, 4, 5}

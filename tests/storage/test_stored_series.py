@@ -1,6 +1,7 @@
 """Every declared table, in a series of nights that release 1.2.0 stored."""
 
 import json
+import re
 import shutil
 from collections import Counter
 from pathlib import Path
@@ -27,7 +28,8 @@ from tests.storage.released import RELEASES, RUNS, SERIES, unpack
 from tests.stored_output import write_table
 
 NEWEST = RUNS[-1]
-SPREAD = [table for table in schemas.TABLES if isinstance(table.history, ByLog)]
+STORED = [table for table in schemas.TABLES if table.since <= (1, 2)]
+SPREAD = [table for table in STORED if isinstance(table.history, ByLog)]
 
 
 def for_each(tables):
@@ -180,6 +182,16 @@ def test_a_released_output_has_lost_nothing(release, tmp_path):
 
 
 @for_each(schemas.TABLES)
+def test_a_declaration_names_only_its_own_columns(table):
+    assert len(set(table.names)) == len(table.names)
+    assert all(re.fullmatch("[a-z][a-z0-9_]*", name) for name in table.names)
+    assert {
+        *table.key,
+        *(table.history.columns if isinstance(table.history, ByLog) else ()),
+    } <= set(table.names)
+
+
+@for_each(STORED)
 def test_a_removed_folder_is_noticed(series, remove, table):
     remove(table)
     tables = RunTables(series, NEWEST)

@@ -21,7 +21,6 @@ from pipeline.detect import application_offsets, declared_application, get_detec
 from pipeline.model.finding import Coordinates, Evidence, Finding
 from pipeline.model.query import Span
 from pipeline.report.examples import get_offset_topic
-from pipeline.report.row_counts import count_rows
 from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
 from pipeline.report.words import Row
 from pipeline.tables.run_tables import RunTables
@@ -181,7 +180,8 @@ class TimelineRows:
         """
 
         def count(table: Table, /, *keys: str, **only: Any) -> Counter[Any]:
-            return count_rows(self._tables, table, keys, only=only, nights=self._read_nights[table])
+            scan = self._tables.scan(table, Span.HISTORY, keys, only)
+            return scan.count_values(nights=self._read_nights[table])
 
         producer_ids = {id_ for subject in self.subjects for id_ in subject.producer_ids}
         ids = {id_ for subject in self.subjects for id_ in subject.transactional_ids}
@@ -226,7 +226,7 @@ class TimelineRows:
 
     def _count(self, table: Table, /, *keys: str, **only: Any) -> Counter[Any]:
         """Counts the matching rows by key: a value for one column, and a tuple for several."""
-        return count_rows(self._tables, table, keys, only=only)
+        return self._tables.scan(table, Span.HISTORY, keys, only).count_values()
 
     def read_generations(self) -> dict[str | None, list[Row]]:
         """Returns the generations (in newer protocols, the epochs) of the findings' groups, in log order."""

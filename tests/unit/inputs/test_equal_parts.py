@@ -111,7 +111,9 @@ def test_further_replicas_have_files_of_their_own(tmp_path):
     assert [log.broker_id for log in plan.replicas if not is_further(log.replica_id)] == [2]
     shares = pa.record_batch({"packed": [pickle_share(([], list_in_order(tmp_path / "logs")))]})
     rows = decode_shares(iter([shares]), None, None)
-    files = parquet.write(rows, bronze.ENTRY, str(tmp_path), "run")
+    files = parquet.write(
+        ((bronze.ENTRY, batch) for batch in rows), {bronze.ENTRY.name: str(tmp_path)}, "run"
+    )
     signs = [
         set(map(is_further, pq.read_table(tmp_path / file.path)["replica_id"].to_pylist()))
         for file in files
