@@ -62,7 +62,7 @@ def _open_copies(output: Path) -> list[CopyTables]:
     (file,) = output.glob("runs/*/summary.json")
     findings = show.StoredRun(str(output), file.parent.name).read_findings()
     return open_copies(
-        RunTables(str(output), json.loads(file.read_text())["run_id"]),
+        RunTables(str(output), file.parent.name),
         json.loads(file.read_text()),
         findings,
     )

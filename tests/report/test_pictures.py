@@ -22,7 +22,7 @@ from pipeline.gold.figures import (
     read_figures,
     thin_points,
 )
-from pipeline.gold.partition_figures import Span, trace_lag
+from pipeline.gold.partition_figures import LagSpan, trace_lag
 from pipeline.gold.transaction_figures import choose_bucket_ms, measure_transactions
 from pipeline.model.text import format_span
 from pipeline.report import charts, health
@@ -188,7 +188,9 @@ def test_times_that_are_garbage_do_not_overflow(spark, tmp_path: Path) -> None:
 
 
 def test_lag_rises_until_the_marker_and_falls_with_it() -> None:
-    times, behind = zip(*trace_lag([Span(0, 0, 3, 10), Span(0, 4, 9, 30), Span(0, 2, 6, 20)]))
+    times, behind = zip(
+        *trace_lag([LagSpan(0, 0, 3, 10), LagSpan(0, 4, 9, 30), LagSpan(0, 2, 6, 20)])
+    )
     assert times == (10, 10, 20, 20, 30, 30)
     # Before the marker at 6 the oldest open transaction began at 2, after it at 4; the last one leaves nothing open.
     assert behind == (3, 2, 4, 3, 5, 0)
