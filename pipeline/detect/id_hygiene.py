@@ -19,8 +19,8 @@ Refuted by: The application's configuration of transactional.id and transaction.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
+from functools import cache
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -37,14 +37,14 @@ from pipeline.model.finding import (
     FindingClass,
     Place,
 )
-from pipeline.model.query import Query, Span
+from pipeline.model.query import Labelled, Query, Span
 from pipeline.model.text import (
     format_count,
     format_span,
 )
 from pipeline.replay.application import Application, identify_application
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS, TRANSACTION_TOTALS, IdTotals
+from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS, TRANSACTION_TOTALS
 from schemas.codes import (
     TWO_PHASE_TIMEOUT_MS,
     TXN_TOPIC,
@@ -195,15 +195,39 @@ _WRITERS = Query(
     needs=("producers", "partition_txn"),
     inputs={"producers": "copy int, producer_id bigint"},
 )
-_ID_TOTALS_OF_ALL_NIGHTS = Query(
-    IdTotals,
-    """SELECT copy, transactional_id, sum(transaction_count) AS transaction_count, 0L AS fence_count FROM (
-        SELECT copy, transactional_id, 1 AS transaction_count FROM {transaction}
+
+
+class _ManyIds(NamedTuple):
+    """The ids whose form points to one application. `transactional_id` is the first of the examples."""
+
+    copy: int
+    transactional_id: str
+    id_count: int
+    single_use_count: int
+    examples: list[str]
+
+
+_USES = """SELECT copy, transactional_id, sum(uses) AS uses FROM (
+        SELECT copy, transactional_id, 1 AS uses FROM {transaction}
         UNION ALL
         SELECT copy, transactional_id, max(earlier_transaction_count) FROM {owner} GROUP BY copy, transactional_id
-    ) GROUP BY copy, transactional_id HAVING sum(transaction_count) > 0""",
-    needs=("owner",),
-)
+    ) GROUP BY copy, transactional_id HAVING sum(uses) > 0"""
+
+
+@cache
+def _query_many_ids(pattern: str | None) -> Query[_ManyIds]:
+    return Query(
+        _ManyIds,
+        f"""SELECT copy, min(transactional_id) AS transactional_id, count(*) AS id_count,
+            count_if(uses = 1) AS single_use_count,
+            sort_array(collect_list(if(rank <= {_NAMED_IDS}, transactional_id, NULL))) AS examples
+        FROM (SELECT *, row_number() OVER (PARTITION BY copy, label ORDER BY transactional_id) AS rank FROM {{labelled}})
+        GROUP BY copy, label HAVING id_count >= :at_least AND single_use_count / id_count >= {SINGLE_USE_SHARE}D""",
+        needs=("owner",),
+        labelled=Labelled(
+            _USES, "transactional_id", lambda name: str(identify_application(name, pattern))
+        ),
+    )
 
 
 def _list_replaced_owners(facts: Facts) -> list[Owner]:
@@ -227,8 +251,7 @@ def _list_replaced_owners(facts: Facts) -> list[Owner]:
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each application, id or copy, depending on the class."""
     limit_ms = facts.config.transaction_max_timeout_ms
-    totals = facts.select(_ID_TOTALS_OF_ALL_NIGHTS if facts.is_continued else ID_TOTALS)
-    yield from _find_unbounded(facts, totals)
+    yield from _find_unbounded(facts)
     if any((row.longest_timeout_ms or 0) > limit_ms for row in facts.select(TRANSACTION_TOTALS)):
         for timeouts in facts.select(_LONG_TIMEOUTS, limit_ms=limit_ms):
             yield _describe_above_max(facts, timeouts)
@@ -245,32 +268,28 @@ def find(facts: Facts) -> Iterator[Finding]:
         yield _describe_interleaved(overlap, applications[key])
 
 
-def _find_unbounded(facts: Facts, ids: Iterable[IdTotals]) -> Iterator[Finding]:
+def _find_unbounded(facts: Facts) -> Iterator[Finding]:
     """Reports applications that keep making new ids, so that no instance ever fences another."""
     limits = facts.config.health
-    id_counts: Counter[tuple[int, Application]] = Counter()
-    single_use: Counter[tuple[int, Application]] = Counter()
-    examples: dict[tuple[int, Application], list[str]] = defaultdict(list)
-    for used in ids:
-        key = used.copy, identify_application(used.transactional_id, limits.application_pattern)
-        id_counts[key] += 1
-        single_use[key] += used.transaction_count == 1
-        examples[key] = sorted([*examples[key], used.transactional_id])[:_NAMED_IDS]
-    for (copy, application), count in id_counts.items():
-        once, names = single_use[copy, application], examples[copy, application]
-        if count >= limits.unbounded_ids and once / count >= SINGLE_USE_SHARE:
-            (application,) = select_applications(facts, [IdTotals(copy, names[0], 1, 0)]).values()
-            yield Finding(
-                copy=copy,
-                label="unbounded_ids",
-                title=f"Application {application.name} used {count} transactional ids, {once} of them only once",
-                explanation=f"Application {application} used {count} transactional ids, for example "
-                f"{', '.join(names)}. Of these, {once} had only one transaction. An instance that restarts with "
-                "another id does not fence the old instance. The coordinator also keeps every id for "
-                "transactional.id.expiration.ms.",
-                topic=TXN_TOPIC,
-                transactional_id=names[0],
-            )
+    if all(totals.id_count < limits.unbounded_ids for totals in facts.select(ID_TOTALS)):
+        return
+    rows = list(
+        facts.select(_query_many_ids(limits.application_pattern), at_least=limits.unbounded_ids)
+    )
+    applications = select_applications(facts, rows)
+    for copy, first_id, count, once, examples in rows:
+        application = applications[copy, first_id]
+        yield Finding(
+            copy=copy,
+            label="unbounded_ids",
+            title=f"Application {application.name} used {count} transactional ids, {once} of them only once",
+            explanation=f"Application {application} used {count} transactional ids, for example "
+            f"{', '.join(examples)}. Of these, {once} had only one transaction. An instance that restarts with "
+            "another id does not fence the old instance. The coordinator also keeps every id for "
+            "transactional.id.expiration.ms.",
+            topic=TXN_TOPIC,
+            transactional_id=first_id,
+        )
 
 
 def _describe_above_max(facts: Facts, timeouts: _LongTimeouts) -> Finding:

@@ -53,7 +53,7 @@ from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.times import ONE_CLOCK_LATENCY_MS, UNTIL_PREPARE_MS
-from pipeline.silver.totals import ID_TOTALS, TRANSACTION_TOTALS, TransactionTotals
+from pipeline.silver.totals import TRANSACTION_TOTALS, TransactionTotals
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas.codes import (
     INTERNAL_TOPICS,
@@ -159,6 +159,7 @@ class _Slow(NamedTuple):
     median_ms: float
     timeouts_ms: list[int]
     slowest: _Example
+    total_count: int
 
 
 _SLOW = Query(
@@ -186,8 +187,11 @@ _SLOW = Query(
     )
     SELECT copy, transactional_id, label, count(*) AS transaction_count, percentile(took_ms, 0.5) AS median_ms,
         sort_array(collect_set(txn_timeout_ms)) AS timeouts_ms,
-        max_by(struct({", ".join(_Example._fields)}), struct(took_ms, -first_step_offset)) AS slowest
-    FROM slow LEFT ANTI JOIN {{coordinator_step}} AS step
+        max_by(struct({", ".join(_Example._fields)}), struct(took_ms, -first_step_offset)) AS slowest,
+        max(total_count) AS total_count
+    FROM slow JOIN (SELECT copy, transactional_id, count(*) AS total_count FROM {{transaction}} GROUP BY ALL)
+        USING (copy, transactional_id)
+    LEFT ANTI JOIN {{coordinator_step}} AS step
         ON step.cause = 'repeated_append' AND step.copy = slow.copy AND step.transactional_id = slow.transactional_id
         AND step.coordinator_partition = slow.coordinator_partition
         AND step.offset > first_step_offset AND step.offset <= until_offset
@@ -262,8 +266,6 @@ def find(facts: Facts) -> Iterator[Finding]:
         near_timeout_share=limits.near_timeout_share,
     )
     slow_ids = sorted(rows)
-    ids = set(map(get_id, slow_ids))
-    totals = {get_id(total): total for total in facts.select(ID_TOTALS) if get_id(total) in ids}
     timed_out = [get_id(slow) for slow in slow_ids if slow.label == "timed_out"]
     hidden = group_rows(sorted(facts.select(_HIDDEN)) if timed_out else (), get_id)
     left_behind = (
@@ -275,7 +277,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     )
     for slow in slow_ids:
         application = applications[get_id(slow)]
-        total = format_count(totals[get_id(slow)].transaction_count, "transaction")
+        total = format_count(slow.total_count, "transaction")
         subject = f"{slow.transaction_count} of {total} of {slow.transactional_id}"
         if slow.label == "timed_out":
             finding = _describe_timed_out(slow, subject, hidden[get_id(slow)], application)

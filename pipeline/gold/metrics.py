@@ -5,9 +5,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-import pyarrow as pa
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
@@ -23,6 +20,7 @@ from pipeline.silver.times import (
     STEPS,
     WITH_LATENCY,
 )
+from pipeline.tables.queries import add_labels
 from schemas import bronze, gold, silver
 
 MAX_APPLICATIONS = 200
@@ -113,16 +111,11 @@ def compute_metrics(
     The frames are one run of `silver.transaction`, `silver.transaction_partition` and `silver.replica`. The pattern is
     the setting `health.application_pattern`. With few transactional ids, their applications are sent to every task.
     """
-
-    def add_application(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        for batch in batches:
-            names = [identify_application(name, pattern).name for name in batch[0].to_pylist()]
-            yield batch.append_column("application", pa.array(names, pa.string()))
-
     counts = transactions.groupBy("transactional_id").count()
-    ids = counts.mapInArrow(
-        add_application, "transactional_id string, count bigint, application string"
+    ids = add_labels(
+        counts, "transactional_id", lambda name: identify_application(name, pattern).name
     )
+    ids = ids.withColumnRenamed("label", "application")
     totals = ids.groupBy("application").agg(F.sum("count").alias("total"))
     busiest = totals.orderBy(F.desc("total"), "application").limit(MAX_APPLICATIONS)
     applications = ids.join(F.broadcast(busiest), "application", "left_semi").drop("count")

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import heapq
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from operator import attrgetter, countOf
+from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.gold import figures
-from pipeline.gold.figures import Amount, Epoch, Ids, LatencyBin, Outcome, Percentiles, Point
+from pipeline.gold.figures import Epoch, Ids, LatencyBin, Outcome, Percentiles, Point
 from pipeline.model.query import Query, Select
 from pipeline.silver import times
-from pipeline.silver.totals import ID_TOTALS, TRANSACTION_TOTALS
+from pipeline.silver.totals import TRANSACTION_TOTALS
 
 _BUCKETS_MS = (
     1_000, 10_000, 60_000, 600_000, 3_600_000, 21_600_000, 86_400_000, 604_800_000, 2_592_000_000,
@@ -148,23 +147,30 @@ def _trace_open(stretches: Iterable[_Stretch]) -> Iterator[Point]:
             yield Point(stretch.last_ms, level)
 
 
+_IDS = Query(
+    Ids,
+    f"""
+    WITH id AS (
+        SELECT transactional_id AS name, count(*) AS value, count_if(cause = 'fence') AS fence_count
+        FROM {{transaction}} GROUP BY transactional_id
+    ), ranked AS (
+        SELECT *, row_number() OVER (PARTITION BY pmod(hash(name), 64) ORDER BY value DESC, name) AS rank FROM id
+    )
+    SELECT count(*) AS ids, count_if(value = 1) AS single_use_ids, sum(value) AS transactions,
+        sum(fence_count) AS fences, max(fence_count) AS most_fences,
+        max(if(fence_count >= {figures.MANY_FENCES}, struct(fence_count, name), NULL)).name AS most_fenced,
+        collect_list(if(rank <= {_BUSIEST_IDS}, struct(name, value), NULL)) AS busiest
+    FROM ranked HAVING count(*) > 0""",
+    needs=("transaction",),
+)
+"""The ids are ranked in 64 parts, so that no task has to sort them all, and the table is read once."""
+
+
 def measure_ids(select: Select) -> Ids:
-    """Counts the ids of all copies together, and names the busiest. The detectors need the same totals."""
-    used, fenced = Counter[str](), Counter[str]()
-    for row in select(ID_TOTALS):
-        used[row.transactional_id] += row.transaction_count
-        if row.fence_count:
-            fenced[row.transactional_id] += row.fence_count
-    most_fences, most_fenced = max(zip(fenced.values(), fenced), default=(0, None))
-    busiest = heapq.nsmallest(_BUSIEST_IDS, used, key=lambda name: (-used[name], name))
-    return Ids(
-        ids=len(used),
-        single_use_ids=countOf(used.values(), 1),
-        transactions=used.total(),
-        fences=fenced.total(),
-        most_fences=most_fences,
-        most_fenced=most_fenced if most_fences >= figures.MANY_FENCES else None,
-        busiest=[Amount(name, used[name]) for name in busiest],
+    """Counts the ids of all copies together, and names the busiest."""
+    ids = next(select(_IDS), Ids())
+    return ids._replace(
+        busiest=sorted(ids.busiest, key=lambda row: (-row.value, row.name))[:_BUSIEST_IDS]
     )
 
 

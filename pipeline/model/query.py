@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cache
 from string import Formatter
-from typing import Any, Generic, Protocol, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar, get_args, get_origin, get_type_hints
 
 RowT = TypeVar("RowT", bound=tuple[Any, ...])
 Argument = Iterable[tuple[Any, ...]] | float
@@ -29,6 +29,14 @@ class Span(Enum):
     """Like `NIGHTS`, but only so many that the rules about applications take a bounded time."""
 
 
+class Labelled(NamedTuple):
+    """The rows of some SQL with the further column `label`, which tasks compute in Python from another text column."""
+
+    sql: str
+    column: str
+    compute_label: Callable[[str], str]
+
+
 @dataclass(frozen=True, eq=False)
 class Query(Generic[RowT]):
     """Spark SQL that selects few rows, and their type. It is a constant of the module that judges these rows.
@@ -42,6 +50,7 @@ class Query(Generic[RowT]):
         inputs: The columns, in DDL, of each small table that the caller passes as tuples.
         keep: A condition in Python, which tasks apply before the rows are fetched.
         span: Whose rows the tables have. Earlier nights cost time, so a healthy cluster should not need them.
+        labelled: What `{labelled}` stands for in `sql`.
     """
 
     row_type: type[RowT]
@@ -50,15 +59,24 @@ class Query(Generic[RowT]):
     inputs: Mapping[str, str] = field(default_factory=dict)
     keep: Callable[[RowT], bool] | None = None
     span: Span = Span.RUN
+    labelled: Labelled | None = None
 
     @property
     def columns(self) -> list[str]:
         return list(_list_converters(self.row_type))
 
     @property
+    def full_sql(self) -> str:
+        return (
+            self.sql.replace("{labelled}", f"({self.labelled.sql})") if self.labelled else self.sql
+        )
+
+    @property
     def table_names(self) -> set[str]:
         """The stored tables that it reads."""
-        return {name for _, name, _, _ in Formatter().parse(self.sql) if name} - set(self.inputs)
+        return {name for _, name, _, _ in Formatter().parse(self.full_sql) if name} - set(
+            self.inputs
+        )
 
 
 class Select(Protocol):

@@ -72,20 +72,16 @@ TRANSACTION_TOTALS = Query(
 
 
 class IdTotals(NamedTuple):
-    """The transactions of one transactional id in one copy."""
+    """The transactional ids of one copy. There may be millions, because Flink makes new ones for each checkpoint."""
 
     copy: int
-    transactional_id: str
-    transaction_count: int
-    fence_count: int
+    id_count: int
 
 
 ID_TOTALS = Query(
-    IdTotals,
-    """SELECT copy, transactional_id, count(*) AS transaction_count, count_if(cause = 'fence') AS fence_count
-    FROM {transaction} GROUP BY copy, transactional_id""",
-    needs=("transaction",),
+    IdTotals, "SELECT copy, count(*) AS id_count FROM {owner} GROUP BY copy", needs=("owner",)
 )
+"""An id counts once for each of its producer ids, so this is an upper limit."""
 
 
 class StepTotals(NamedTuple):

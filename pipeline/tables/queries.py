@@ -63,7 +63,7 @@ class RunQueries:
         columns = table.names
         if store.is_remote(self._tables.output):
             # Python tasks read an object store, and Spark cannot tell them which columns it needs.
-            words = {*re.findall(r"\w+", query.sql), *query.columns}
+            words = {*re.findall(r"\w+", query.full_sql), *query.columns}
             columns = tuple(name for name in columns if name in words) or columns[:1]
         replica_ids = _list_replica_ids(query, arguments)
         scan = self._tables.plan(Search(table, columns), query.span, replica_ids)
@@ -126,6 +126,11 @@ def fetch_rows(
             name: stack.enter_context(register_view(make_local_frame(spark, arguments[name], ddl)))
             for name, ddl in query.inputs.items()
         }
+        if labelled := query.labelled:
+            rows = add_labels(
+                spark.sql(labelled.sql.format(**views)), labelled.column, labelled.compute_label
+            )
+            inputs["labelled"] = stack.enter_context(register_view(rows))
         columns = ", ".join(f"`{name}`" for name in query.columns)
         rows = spark.sql(f"SELECT {columns} FROM ({sql.format(**views, **inputs)}\n)")
         if any(_holds_struct(field.dataType) for field in rows.schema):
@@ -136,6 +141,18 @@ def fetch_rows(
         if query.keep is not None:
             rows = rows.mapInArrow(partial(_filter_batches, query), rows.schema)
         return collect_arrow(rows)
+
+
+def add_labels(rows: DataFrame, column: str, compute_label: Callable[[str], str]) -> DataFrame:
+    """Adds the column `label`. This is for rules that SQL cannot express, such as a user's Python pattern."""
+
+    def label(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        for batch in batches:
+            yield batch.append_column(
+                "label", pa.array(map(compute_label, batch[column].to_pylist()), pa.string())
+            )
+
+    return rows.mapInArrow(label, StructType(list(rows.schema)).add("label", "string"))
 
 
 def _holds_struct(kind: DataType) -> bool:
