@@ -87,7 +87,9 @@ class Tables(Asker):
         elif table is applications.TRANSACTION_OUTPUT:
             self.put(table, _list_outputs(self))
         elif table is applications.TRANSACTION_LEDGER:
-            self.put(table, _sum_transactions(self))
+            has_rows = pc.any(self["committed_offset"]["is_transactional"]).as_py()
+            names = ("transaction_input", "transaction_output")
+            self._derive(table, has_rows, ledger_transactions.derive_transaction_ledger, names)
         elif table is applications.GROUP_TOPIC:
             names = ("transaction_input", "transaction_output", "replica")
             self._derive(table, True, ledger_topics.derive_group_topic, names)
@@ -233,25 +235,20 @@ def _list_outputs(tables):
     yield from builder.convert(_cut(ledger_outputs.UNSEEN.apply(tables["transaction_partition"])))
 
 
-def _sum_transactions(tables):
-    if not pc.any(tables["committed_offset"]["is_transactional"]).as_py():
-        return ()
-    pieces = _cut(ledger_transactions.INPUTS.apply(tables["transaction_input"]))
-    pieces += _cut(ledger_transactions.OUTPUTS.apply(tables["transaction_output"]))
-    parts = pa.Table.from_batches(
-        ledger_transactions.pack_parts(2, pieces), parse_ddl(ledger_transactions.BUCKETS)
-    )
-    return ledger_transactions.sum_buckets(iter(parts.sort_by("bucket").to_batches()))
-
-
 def _start_inputs(tables):
     logs = ledger_logs.describe_logs(tables.run.to_facts())
-    combined = ledger_commits.combine_commits(
-        logs,
-        lambda replica_id: ledger_commits.search_txns(replica_id).apply(tables["partition_txn"]),
-        _cut(ledger_commits.COMMITS.apply(tables["committed_offset"])),
+    txns = ledger_commits.link_offsets_txns(
+        _cut(ledger_commits.TXNS.apply(tables["partition_txn"]))
     )
-    attached = pa.Table.from_batches(combined, parse_ddl(ledger_commits.COMBINED))
+    tables.rows["offsets_txn"] = pa.Table.from_batches(txns, parse_ddl(ledger_commits.OFFSETS_TXNS))
+    tasks = [address.to_task(logs) for address in tables.select(ledger_commits.ADDRESSES)]
+    inputs = {
+        "offsets_logs": (list(ledger_commits.list_offsets_logs(logs)), ledger_commits.OFFSETS_LOGS),
+        "tasks": (tasks, ledger_commits.TASKS),
+    }
+    attached = tables._run(
+        ledger_commits.describe_commits, ("committed_offset", "offsets_txn"), inputs
+    )
     return {
         replica_id: ledger_inputs.InputReplay(
             logs, replica_id, attached.filter(pc.equal(attached["replica_id"], replica_id))

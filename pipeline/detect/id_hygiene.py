@@ -221,7 +221,9 @@ def _query_many_ids(pattern: str | None) -> Query[_ManyIds]:
         f"""SELECT copy, min(transactional_id) AS transactional_id, count(*) AS id_count,
             count_if(uses = 1) AS single_use_count,
             sort_array(collect_list(if(rank <= {_NAMED_IDS}, transactional_id, NULL))) AS examples
-        FROM (SELECT *, row_number() OVER (PARTITION BY copy, label ORDER BY transactional_id) AS rank FROM {{labelled}})
+        FROM (
+            SELECT *, row_number() OVER (PARTITION BY copy, label ORDER BY transactional_id) AS rank FROM {{labelled}}
+        )
         GROUP BY copy, label HAVING id_count >= :at_least AND single_use_count / id_count >= {SINGLE_USE_SHARE}D""",
         needs=("owner",),
         labelled=Labelled(

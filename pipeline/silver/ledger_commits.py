@@ -1,271 +1,176 @@
-"""Gives each commit its transaction, and brings it to its input partition.
-
-The commits and the partition transactions of one partition of `__consumer_offsets` are stored together, so the task
-that reads the former looks up the latter. It then combines the commits of each input partition into a few rows, as
-`expected_markers` does, because there may be nearly as many commits as batches.
-"""
+"""Gives each commit its transaction, and addresses it to the replay of its input partition."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
 
-import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
+from pyspark.sql import DataFrame
 
 from pipeline.inputs.inventory import compute_stable_id
-from pipeline.replay.columns import Mask, group_row_numbers
-from pipeline.replay.combined import number_combinations, sort_rows
+from pipeline.model.query import Query
 from pipeline.replay.markers.partition import Key
-from pipeline.replay.producer.arrays import HIGH, LOW
-from pipeline.silver.ledger_links import (
-    LINK_COLUMNS,
-    choose_codes,
-    has_value,
-    link_transactions,
-    to_nullable,
-)
+from pipeline.silver.ledger_links import LINK_COLUMNS, link_transactions
 from pipeline.silver.ledger_logs import LedgerLog
-from pipeline.silver.ledger_packing import PACKED, pack_by_number
-from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
-from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
+from pipeline.storage.arrow import parse_ddl
+from pipeline.storage.arrow_arrays import build_batch, to_batch
 from pipeline.tables.search import Search
 from schemas import silver
-from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome, Link
+from schemas.applications import InputReason, LedgerOutcome, Link
 from schemas.codes import OFFSETS_TOPIC
 
-ADDRESS_COLUMNS = ("copy", "topic", "partition", "offsets_partition")
-COMBINED = f"replica_id bigint, {PACKED}"
-"""Some `COMMIT` rows of one input partition."""
-
-_INPUT = build_arrow_schema(TRANSACTION_INPUT)
-_COPIED = (
-    *ADDRESS_COLUMNS,
-    "record_offset",
-    "group_id",
-    "is_transactional",
-    "append_ms",
-    "committed_offset",
-    "ownership",
-    "owner_member_id",
-    "owner_process_id",
-    "group_protocol",
-    "group_member_count",
-)
 _OF_TRANSACTION = (
-    "transactional_id",
-    "transaction_offset",
-    "transaction_key",
-    "marker_offset",
-    "marker_ms",
-    "marker_epoch",
-)
-_FLAGS = ("is_provisional", "is_carried")
-_DECIDED = (
-    "producer_id",
-    "producer_epoch",
-    "link",
-    "outcome",
-    "first_offset",
-    "count_reason",
-    *_FLAGS,
-)
-COMMIT = pa.schema(
-    [
-        *map(_INPUT.field, (*_COPIED, *_OF_TRANSACTION, *_DECIDED)),
-        pa.field("previous_record_offset", pa.int64()),
-    ]
-)
-"""What is known of a commit without its input partition. A tombstone has no `committed_offset`."""
+    "transactional_id", "transaction_offset", "transaction_key", "marker_offset", "marker_ms", "marker_epoch",
+)  # fmt: skip
+_COPIED = (
+    "copy", "topic", "partition", "offsets_partition", "record_offset", "group_id", "is_transactional", "append_ms",
+    "committed_offset", "producer_id", "producer_epoch", "ownership", "owner_member_id", "owner_process_id",
+    "group_protocol", "group_member_count",
+)  # fmt: skip
+_OF_TXN_ROW = ("copy", "partition", "first_offset", "is_counted_again", "is_carried")
 
-COMMITS = Search(
-    silver.COMMITTED_OFFSET,
-    (
-        *_COPIED,
-        "producer_id",
-        "producer_epoch",
-        "outcome",
-        "marker_offset",
-        "previous_committed_offset",
-        "previous_record_offset",
-        *_FLAGS,
-    ),
+TXNS = Search(
+    silver.PARTITION_TXN,
+    (*LINK_COLUMNS, *_OF_TXN_ROW),
+    {"topic": [OFFSETS_TOPIC], "is_transactional": [True]},
+)
+OFFSETS_TXNS = (
+    "copy int, partition int, producer_id bigint, first_offset bigint, transactional_id string, "
+    "transaction_offset bigint, transaction_key bigint, marker_offset bigint, marker_ms bigint, marker_epoch int, "
+    "link string, outcome string, is_counted_again boolean, is_carried boolean"
+)
+OFFSETS_LOGS = (
+    "copy int, offsets_partition int, unbroken_offset bigint, certain_offset bigint, gap_reason string, "
+    "is_continued boolean"
+)
+"""`is_continued` is null unless the audit is incremental. `list_offsets_logs` explains the offsets."""
+
+
+TASKS = "copy int, topic string, partition int, offsets_partition int, replica_id bigint"
+
+
+class Address(NamedTuple):
+    """An input partition, and a partition of `__consumer_offsets` that holds commits for it."""
+
+    copy: int
+    topic: str
+    partition: int
+    offsets_partition: int
+    has_transactions: bool
+
+    def to_task(self, logs: Mapping[Key, LedgerLog]) -> tuple[int, str, int, int, int]:
+        """Returns a row of `TASKS`. Without the input partition, only the commits of one group have to meet."""
+        log = logs.get(self[:3])
+        return *self[:4], log.replica_id if log else compute_stable_id(*self[:4])
+
+
+ADDRESSES = Query(
+    Address,
+    """SELECT copy, topic, partition, offsets_partition, bool_or(is_transactional) AS has_transactions
+    FROM {committed_offset} GROUP BY ALL""",
+    needs=("committed_offset",),
+)
+
+
+def link_offsets_txns(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
+    """Turns rows of `TXNS` into `OFFSETS_TXNS`, by the rule that also links the outputs."""
+    for txns in map(to_batch, pieces):
+        columns = link_transactions(txns) | {name: txns[name] for name in _OF_TXN_ROW}
+        yield build_batch(parse_ddl(OFFSETS_TXNS), columns, len(txns))
+
+
+def list_offsets_logs(logs: Mapping[Key, LedgerLog]) -> Iterator[tuple[object, ...]]:
+    """Yields `OFFSETS_LOGS`, which say where no commit can be missing between a commit and the one that it replaced.
+
+    That holds if the replaced commit lies at or after `unbroken_offset`. The cleaner keeps the last commit below its
+    checkpoint, so it also holds for each commit from `certain_offset` on.
+    """
+    for (copy, topic, partition), log in logs.items():
+        if topic == OFFSETS_TOPIC:
+            is_missing = log.lacks_records or log.has_unread_records or log.start_offset > 0
+            is_only_cleaned = not is_missing and log.unbroken_offset <= log.cleaner_offset
+            yield (
+                copy,
+                partition,
+                None if log.has_unread_records else log.unbroken_offset,
+                log.cleaner_offset if is_only_cleaned else None,
+                (
+                    InputReason.COMMITS_MISSING if is_missing else InputReason.COMMITS_COMPACTED
+                ).value,
+                log.night and log.night.reason is None,
+            )
+
+
+def describe_commits(
+    *,
+    committed_offset: DataFrame,
+    offsets_txn: DataFrame,
+    offsets_logs: DataFrame,
+    tasks: DataFrame,
+) -> DataFrame:
+    """Returns what is known of each commit without its input partition. A tombstone has no `committed_offset`."""
     # This leaves out a commit that a later one of its own transaction replaced.
-    where=(pc.field("outcome") != "superseded") | pc.field("marker_offset").is_valid(),
-)
-_ROWS_AT_ONCE = 1 << 18
-
-ReadTxns = Callable[[int], pa.Table]
-"""Returns the rows of `search_txns` for a replica id."""
-
-
-def search_txns(replica_id: int) -> Search:
-    """Returns the search for the partition transactions with commits in one replica of `__consumer_offsets`."""
-    return Search(
-        silver.PARTITION_TXN,
-        (*LINK_COLUMNS, "first_offset", "is_counted_again", "is_carried"),
-        {"replica_id": [replica_id], "is_transactional": [True]},
-    )
-
-
-def find_task_id(logs: Mapping[Key, LedgerLog], address: tuple[int, str, int, int]) -> int:
-    """Returns the replica id for the `ADDRESS_COLUMNS` of a commit.
-
-    A partition that was not copied gets a hash instead. Only the commits of one group have to meet then.
-    """
-    log = logs.get(address[:3])
-    return log.replica_id if log else compute_stable_id(*address)
-
-
-def combine_commits(
-    logs: Mapping[Key, LedgerLog], read_txns: ReadTxns, pieces: Iterable[pa.Table]
-) -> Iterator[pa.RecordBatch]:
-    """Turns rows of `COMMITS` into `COMBINED` rows."""
-    index: _TransactionIndex | None = None
-    for commits in _split_by_log(pieces):
-        log = logs[
-            commits["copy"][0].as_py(), OFFSETS_TOPIC, commits["offsets_partition"][0].as_py()
-        ]
-        transactions = {}
-        if pc.any(commits["is_transactional"]).as_py():
-            if index is None or index.replica_id != log.replica_id:
-                index = _TransactionIndex(log.replica_id, read_txns(log.replica_id))
-            transactions = index.look_up(commits)
-        yield _combine(logs, _describe_commits(commits, transactions, log))
-
-
-def _split_by_log(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
-    """Yields many commits of one partition of `__consumer_offsets` at a time."""
-    waiting: list[pa.Table] = []
-    waiting_log = None
-    for piece in pieces:
-        keys = [to_longs(piece[name], LOW) for name in ("copy", "offsets_partition")]
-        parts = group_row_numbers(*keys)
-        for rows in parts:
-            log = keys[0][rows[0]], keys[1][rows[0]]
-            if waiting and (log != waiting_log or sum(map(len, waiting)) >= _ROWS_AT_ONCE):
-                yield to_batch(pa.concat_tables(waiting))
-                waiting = []
-            waiting.append(piece if len(parts) == 1 else piece.take(rows))
-            waiting_log = log
-    if waiting:
-        yield to_batch(pa.concat_tables(waiting))
-
-
-class _TransactionIndex:
-    """The partition transactions of one partition of `__consumer_offsets`."""
-
-    def __init__(self, replica_id: int, txns: pa.Table) -> None:
-        self.replica_id = replica_id
-        rows = to_batch(txns)
-        self._columns = link_transactions(rows) | {
-            "is_provisional": rows["is_counted_again"],
-            "is_carried": rows["is_carried"],
-        }
-        self._producer_ids = to_longs(txns["producer_id"], LOW)
-        self._first_offsets = to_longs(txns["first_offset"], LOW)
-        self._marker_offsets = to_longs(txns["marker_offset"], HIGH)
-
-    def look_up(self, commits: pa.RecordBatch) -> dict[str, pa.Array]:
-        """Returns the columns of `link_transactions` for each commit. They are null for a plain one."""
-        producer_ids = to_longs(commits["producer_id"], LOW)
-        offsets = to_longs(commits["record_offset"], LOW)
-        near = np.flatnonzero(
-            (self._first_offsets <= offsets.max()) & (self._marker_offsets > offsets.min())
+    commits = committed_offset.where("outcome <> 'superseded' OR marker_offset IS NOT NULL")
+    decided = (
+        _add_transactions(commits, offsets_txn)
+        .join(offsets_logs.hint("broadcast"), ["copy", "offsets_partition"])
+        .join(tasks.hint("broadcast"), ["copy", "topic", "partition", "offsets_partition"])
+        .selectExpr(
+            "*",
+            f"""CASE WHEN outcome IN ('materialised', 'no_group') THEN '{LedgerOutcome.COMMITTED}'
+                WHEN txn.outcome = '{LedgerOutcome.COMMITTED}' THEN '{LedgerOutcome.SUPERSEDED}'
+                ELSE coalesce(txn.outcome, '{LedgerOutcome.UNDECIDED}') END AS ended_as""",
+            """(coalesce(previous_record_offset, 0) >= unbroken_offset OR record_offset >= certain_offset) IS TRUE
+                AS is_previous_certain""",
         )
-        # In the order of producers and offsets, a commit comes after the start of its transaction.
-        all_offsets = np.concatenate((self._first_offsets[near], offsets))
-        all_producers = np.concatenate((self._producer_ids[near], producer_ids))
-        order = sort_rows(all_offsets)
-        order = order[sort_rows(all_producers[order])]
-        latest = np.maximum.accumulate(np.where(order < len(near), np.arange(len(order)), 0))
-        starts = np.empty(len(order), np.int64)
-        starts[order] = order[latest]
-        starts = starts[len(near) :]
-        is_found = (starts < len(near)) & (all_producers[starts] == producer_ids)
-        rows = to_nullable(np.append(near, 0)[np.minimum(starts, len(near))], is_found)
-        return {name: column.take(rows) for name, column in self._columns.items()}
-
-
-def _describe_commits(
-    commits: pa.RecordBatch, transactions: Mapping[str, pa.Array], log: LedgerLog
-) -> pa.RecordBatch:
-    """Returns `COMMIT` rows, with the reasons that need nothing but `__consumer_offsets`."""
-    nulls = pa.nulls(len(commits), pa.string())
-    is_effective = has_value(commits["outcome"], "materialised", "no_group")
-    ended_as = transactions.get("outcome", nulls)
-    outcomes = {
-        LedgerOutcome.COMMITTED: is_effective,
-        LedgerOutcome.ABORTED: has_value(ended_as, LedgerOutcome.ABORTED),
-        LedgerOutcome.SUPERSEDED: has_value(ended_as, LedgerOutcome.COMMITTED),
-        LedgerOutcome.UNDECIDED: ~is_effective,
-    }
-    outcome = choose_codes(outcomes)
-    is_uncertain = ~_is_previous_certain(commits, log)
-    is_missing = log.lacks_records or log.has_unread_records or log.start_offset > 0
-    reasons = {
-        InputReason.UNDECIDED: has_value(outcome, LedgerOutcome.UNDECIDED),
-        InputReason.ABORTED: has_value(outcome, LedgerOutcome.ABORTED),
-        InputReason.SUPERSEDED: ~is_effective,
-        InputReason.COMMITS_MISSING if is_missing else InputReason.COMMITS_COMPACTED: is_uncertain,
-    }
-    previous = to_longs(commits["previous_committed_offset"], LOW)
-    has_previous = (is_effective | reasons[InputReason.UNDECIDED]) & ~is_uncertain & (previous >= 0)
-    unknown_link = choose_codes({Link.UNKNOWN: to_longs(commits["is_transactional"], 0) > 0})
-    columns = dict(transactions) | {
-        name: commits[name] for name in (*_COPIED, "producer_id", "producer_epoch")
-    }
-    columns |= {
-        "link": pc.coalesce(transactions.get("link", nulls), unknown_link),
-        "outcome": outcome,
-        "count_reason": choose_codes(reasons),
-        "first_offset": to_nullable(previous, has_previous),
-        "previous_record_offset": to_nullable(
-            to_longs(commits["previous_record_offset"], LOW), has_previous
-        ),
-    }
-    if log.night is not None:
-        columns |= _choose_flags(commits, transactions, is_continued=log.night.reason is None)
-    return build_batch(COMMIT, columns, len(commits))
-
-
-def _choose_flags(
-    commits: pa.RecordBatch, transactions: Mapping[str, pa.Array], *, is_continued: bool
-) -> dict[str, Mask]:
-    """A transactional commit belongs to the night of its transaction. If this run lacks that, an earlier run had it."""
-    own, of_txn = (
-        {name: to_longs(rows[name], 0) > 0 for name in _FLAGS}
-        for rows in (commits, transactions or commits)
     )
-    is_linked = np.zeros(len(commits), np.bool_)
-    if transactions:
-        is_linked = to_longs(transactions["link"].is_valid(), 0) > 0
-    is_left_over = is_continued & (to_longs(commits["is_transactional"], 0) > 0) & ~is_linked
-    return {
-        "is_provisional": np.where(is_linked, of_txn["is_provisional"], own["is_provisional"]),
-        "is_carried": own["is_carried"] | of_txn["is_carried"] | is_left_over,
-    }
+    has_previous = f"""is_previous_certain AND previous_committed_offset >= 0
+        AND ended_as IN ('{LedgerOutcome.COMMITTED}', '{LedgerOutcome.UNDECIDED}')"""
+    return decided.selectExpr(
+        "replica_id",
+        *_COPIED,
+        *(f"txn.{name}" for name in _OF_TRANSACTION),
+        f"coalesce(txn.link, if(is_transactional, '{Link.UNKNOWN}', NULL)) AS link",
+        "ended_as AS outcome",
+        # The other outcomes are also the names of reasons.
+        f"""CASE WHEN ended_as <> '{LedgerOutcome.COMMITTED}' THEN ended_as
+            WHEN NOT is_previous_certain THEN gap_reason END AS count_reason""",
+        f"if({has_previous}, previous_committed_offset, NULL) AS first_offset",
+        f"if({has_previous}, previous_record_offset, NULL) AS previous_record_offset",
+        # A transactional commit belongs to the night of its transaction. If this run lacks that, an earlier run had it.
+        """if(is_continued IS NULL, NULL, if(txn IS NULL, is_provisional, txn.is_counted_again) IS TRUE)
+            AS is_provisional""",
+        """if(is_continued IS NULL, NULL,
+            (is_carried OR txn.is_carried OR (is_continued AND is_transactional AND txn IS NULL)) IS TRUE
+        ) AS is_carried""",
+    )
 
 
-def _is_previous_certain(commits: pa.RecordBatch, log: LedgerLog) -> Mask:
-    """Whether no commit can be missing between each commit and the one that it replaced.
-
-    The cleaner keeps the last commit below its checkpoint. So the first commit after that point is certain too.
-    """
-    previous = to_longs(commits["previous_record_offset"], 0)
-    is_certain = previous >= log.unbroken_offset
-    if not (log.lacks_records or log.start_offset) and log.unbroken_offset <= log.cleaner_offset:
-        is_certain |= to_longs(commits["record_offset"], LOW) >= log.cleaner_offset
-    return is_certain & (not log.has_unread_records)
-
-
-def _combine(logs: Mapping[Key, LedgerLog], commits: pa.RecordBatch) -> pa.RecordBatch:
-    topics = to_longs(commits["topic"].dictionary_encode().indices, LOW)
-    partitions = number_combinations(topics, to_longs(commits["partition"], LOW))
-    addresses = commits.select(ADDRESS_COLUMNS).take(partitions.first).to_pydict().values()
-    task_ids = [find_task_id(logs, address) for address in zip(*addresses)]
-    rows = [
-        (task_ids[number], *packed)
-        for number, *packed in pack_by_number(commits, partitions.number)
-    ]
-    return to_batch(to_arrow(rows, parse_ddl(COMBINED)))
+def _add_transactions(commits: DataFrame, txns: DataFrame) -> DataFrame:
+    """Adds the struct `txn`: the last transaction that the producer began before the commit, unless it had ended."""
+    starts = txns.selectExpr(
+        "copy",
+        "partition AS offsets_partition",
+        "producer_id",
+        "first_offset AS record_offset",
+        "struct(*) AS begun",
+    )
+    transactional = (
+        commits.where("is_transactional")
+        .unionByName(starts, allowMissingColumns=True)
+        .selectExpr(
+            "*",
+            """last(begun, true) OVER (
+                PARTITION BY producer_id, copy, offsets_partition ORDER BY record_offset, begun IS NULL
+                ROWS UNBOUNDED PRECEDING
+            ) AS latest""",
+        )
+        .where("begun IS NULL")
+        .selectExpr(
+            *commits.columns, "if(latest.marker_offset < record_offset, NULL, latest) AS txn"
+        )
+    )
+    return transactional.unionByName(
+        commits.where("NOT is_transactional"), allowMissingColumns=True
+    )

@@ -13,10 +13,8 @@ from pipeline.coverage.night import NightLog
 from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import LOW
-from pipeline.silver.ledger_commits import COMMIT
 from pipeline.silver.ledger_links import choose_codes, has_value, to_nullable
 from pipeline.silver.ledger_logs import LedgerLog
-from pipeline.silver.ledger_packing import unpack
 from pipeline.silver.ledger_readable import BATCH_COLUMNS, ReadableCounter
 from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import build_arrow_schema
@@ -39,7 +37,7 @@ class InputReplay:
     """The `LogReplay` of an input partition. It cannot continue from a saved state.
 
     Args:
-        attached: The rows of `ledger_commits.combine_commits`.
+        attached: The rows of `ledger_commits.describe_commits`.
         earlier: In an incremental audit, the batches of the earlier nights. A commit may point at any of them.
     """
 
@@ -52,7 +50,7 @@ class InputReplay:
         attached: pa.Table,
         earlier: Scan | None = None,
     ) -> None:
-        commits = to_batch(unpack(attached, COMMIT))
+        commits = to_batch(attached)
         groups = to_longs(commits["group_id"].dictionary_encode().indices, LOW)
         order = np.lexsort((to_longs(commits["record_offset"], LOW), groups))
         is_sorted = (order[1:] > order[:-1]).all()

@@ -1,43 +1,18 @@
-"""Sums the inputs and outputs of the ledger by group and topic, into `silver.group_topic`.
-
-Reasons are aggregated as their positions in a list. With a text among the aggregates, Spark would sort.
-"""
+"""Sums the inputs and outputs of the ledger by group and topic, into `silver.group_topic`."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
-from pyspark.sql import Column, DataFrame, Window
+from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
-from pipeline.model.query import format_list
+from pipeline.silver.ledger_ranks import Ranking, parse_columns
 from schemas.applications import SHARED_PRODUCER, InputReason, LedgerOutcome, OutputReason
 from schemas.codes import OFFSETS_TOPIC
 
-_INPUT_REASONS = tuple(InputReason)
-_OUTPUT_REASONS = (*OutputReason, SHARED_PRODUCER)
+_INPUT, _OUTPUT = Ranking(InputReason), Ranking((*OutputReason, SHARED_PRODUCER))
 _IS_OFFSETS = f"topic = '{OFFSETS_TOPIC}'"
 _IS_FIRST = f"count_reason <=> '{InputReason.FIRST_COMMIT}'"
 _IS_COMMITTED = f"outcome = '{LedgerOutcome.COMMITTED}'"
-
-
-def _rank(column: str, codes: Sequence[str]) -> str:
-    """Returns SQL for the position of a column's code, from 1 on; null stays null."""
-    cases = " ".join(f"WHEN '{code}' THEN {number}" for number, code in enumerate(codes, 1))
-    return f"if({column} IS NULL, NULL, CASE {column} {cases} END)"
-
-
-def _rank_if(condition: str, code: str, codes: Sequence[str]) -> str:
-    return f"if({condition}, {codes.index(code) + 1}, NULL)"
-
-
-def _name(rank: str, codes: Sequence[str]) -> str:
-    """Undoes `_rank`. Spark takes the result of `element_at` for never null, even if the position is."""
-    return f"get(array{format_list(codes)}, {rank} - 1)"
-
-
-def _parse(*expressions: str) -> list[Column]:
-    return list(map(F.expr, expressions))
 
 
 def derive_group_topic(
@@ -64,18 +39,18 @@ def drop_carried_counts(commits: DataFrame) -> DataFrame:
 def _sum_input_topics(commits: DataFrame) -> DataFrame:
     topic = ["copy", "group_id", "topic"]
     initial = f"if({_IS_FIRST}, retained_count, NULL)"
-    by_partition = _parse(
+    by_partition = parse_columns(
         "sum(record_count) AS record_count",
         f"if(count({initial}) = count_if({_IS_FIRST}), sum({initial}), NULL) AS initial_count",
         "count_if(is_transactional) AS transaction_count",
         "count_if(NOT is_transactional) AS plain_commit_count",
         "min(append_ms) AS first_ms",
         "max(append_ms) AS last_ms",
-        f"min(if({_IS_FIRST}, NULL, {_rank('count_reason', _INPUT_REASONS)})) AS reason_rank",
+        f"min(if({_IS_FIRST}, NULL, {_INPUT.rank('count_reason')})) AS reason_rank",
         "max(lag_count) AS lag_count",
         "bool_or(is_latest) AS has_offset",
     )
-    by_topic = _parse(
+    by_topic = parse_columns(
         "'input' AS role",
         "count(*) AS partition_count",
         "coalesce(sum(record_count), if(count(reason_rank) = 0, 0, NULL)) AS record_count",
@@ -84,7 +59,7 @@ def _sum_input_topics(commits: DataFrame) -> DataFrame:
         "sum(plain_commit_count) AS plain_commit_count",
         "min(first_ms) AS first_ms",
         "max(last_ms) AS last_ms",
-        f"{_name('min(reason_rank)', _INPUT_REASONS)} AS count_reason",
+        f"{_INPUT.name('min(reason_rank)')} AS count_reason",
         "if(count(lag_count) = count_if(has_offset), sum(lag_count), NULL) AS lag_count",
     )
     partitions = commits.where(_IS_COMMITTED).groupBy(*topic, "partition").agg(*by_partition)
@@ -100,19 +75,17 @@ def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFram
         .coalesce(1)
         .withColumn("is_shared", F.count("*").over(Window.partitionBy(*producer)) > 1)
     )
-    unlisted = _rank_if(
-        "transaction_offset IS NULL", OutputReason.PARTITIONS_UNKNOWN, _OUTPUT_REASONS
-    )
+    unlisted = _OUTPUT.rank_if("transaction_offset IS NULL", OutputReason.PARTITIONS_UNKNOWN)
     written = (
         outputs.where(f"{_IS_COMMITTED} AND NOT {_IS_OFFSETS}")
         .groupBy(*producer, "topic", "partition")
         .agg(
-            *_parse(
+            *parse_columns(
                 "sum(record_count) AS record_count",
                 "count(*) AS transaction_count",
                 "min(marker_ms) AS first_ms",
                 "max(marker_ms) AS last_ms",
-                f"min(least({_rank('count_reason', _OUTPUT_REASONS)}, {unlisted})) AS reason_rank",
+                f"min(least({_OUTPUT.rank('count_reason')}, {unlisted})) AS reason_rank",
             )
         )
     )
@@ -124,11 +97,11 @@ def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFram
     )
     ranks = (
         "reason_rank",
-        _rank_if("is_cut", OutputReason.HISTORY_CUT, _OUTPUT_REASONS),
-        _rank_if("is_shared", SHARED_PRODUCER, _OUTPUT_REASONS),
+        _OUTPUT.rank_if("is_cut", OutputReason.HISTORY_CUT),
+        _OUTPUT.rank_if("is_shared", SHARED_PRODUCER),
     )
     rank = f"min(least({', '.join(ranks)}))"
-    sums = _parse(
+    sums = parse_columns(
         "'output' AS role",
         "count(DISTINCT partition) AS partition_count",
         "sum(record_count) AS record_count",
@@ -136,7 +109,7 @@ def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFram
         "0L AS plain_commit_count",
         "min(first_ms) AS first_ms",
         "max(last_ms) AS last_ms",
-        f"{_name(rank, _OUTPUT_REASONS)} AS count_reason",
+        f"{_OUTPUT.name(rank)} AS count_reason",
     )
     return (
         written.coalesce(1)
