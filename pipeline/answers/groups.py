@@ -325,6 +325,8 @@ def _list_doubts(
     ]
     for finding in findings[:MAX_NAMED]:
         yield cite_finding("WARNING", finding)
+    if others := findings[MAX_NAMED:]:
+        yield Fact("WARNING", f"The group has {format_count(len(others), 'more finding')}.")
 
 
 def _check_position(copy: CopyTables, group: str, position: _Position) -> list[Part]:

@@ -267,7 +267,8 @@ class Hang:
         yield Instruction(
             Stage.REPAIR,
             f"Before the group starts again, set its offsets to the saved ones{self._name_commits()}, with "
-            "kafka-consumer-groups.sh --reset-offsets. Otherwise it processes committed input again."
+            "kafka-consumer-groups.sh --reset-offsets (for a streams group, kafka-streams-groups.sh). Otherwise it "
+            "processes committed input again."
             if self.is_offsets
             else "Take the records of this application from the saved file, and send them again. Consumers will "
             "get them after the records that were written in the meantime.",
