@@ -241,7 +241,9 @@ def _start_inputs(tables):
         _cut(ledger_commits.TXNS.apply(tables["partition_txn"]))
     )
     tables.rows["offsets_txn"] = pa.Table.from_batches(txns, parse_ddl(ledger_commits.OFFSETS_TXNS))
-    tasks = [address.to_task(logs) for address in tables.select(ledger_commits.ADDRESSES)]
+    tasks = [
+        address.to_task(logs) for address in tables.select(ledger_commits.COMMITTED_PARTITIONS)
+    ]
     inputs = {
         "offsets_logs": (list(ledger_commits.list_offsets_logs(logs)), ledger_commits.OFFSETS_LOGS),
         "tasks": (tasks, ledger_commits.TASKS),

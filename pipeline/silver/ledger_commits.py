@@ -50,7 +50,7 @@ OFFSETS_LOGS = (
 TASKS = "copy int, topic string, partition int, offsets_partition int, replica_id bigint"
 
 
-class Address(NamedTuple):
+class CommittedPartition(NamedTuple):
     """An input partition, and a partition of `__consumer_offsets` that holds commits for it."""
 
     copy: int
@@ -65,8 +65,8 @@ class Address(NamedTuple):
         return *self[:4], log.replica_id if log else compute_stable_id(*self[:4])
 
 
-ADDRESSES = Query(
-    Address,
+COMMITTED_PARTITIONS = Query(
+    CommittedPartition,
     """SELECT copy, topic, partition, offsets_partition, bool_or(is_transactional) AS has_transactions
     FROM {committed_offset} GROUP BY ALL""",
     needs=("committed_offset",),

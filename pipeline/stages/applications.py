@@ -32,7 +32,7 @@ STAGE = "counting the inputs and outputs of applications"
 
 def write_ledger(run: Run, begin_stage: Callable[[str], None]) -> None:
     """Needs `silver.committed_offset` and the tables of the producers. Without any commit, it starts no Spark job."""
-    addresses = list(run.select(ledger_commits.ADDRESSES))
+    addresses = list(run.select(ledger_commits.COMMITTED_PARTITIONS))
     if not addresses:
         for table in applications.TABLES:
             run.write_rows([], table)
@@ -50,7 +50,7 @@ def write_ledger(run: Run, begin_stage: Callable[[str], None]) -> None:
 
 
 def _write_inputs(
-    run: Run, logs: Mapping[Key, LedgerLog], addresses: list[ledger_commits.Address]
+    run: Run, logs: Mapping[Key, LedgerLog], addresses: list[ledger_commits.CommittedPartition]
 ) -> None:
     """Replays only the partitions that some group commits. Their batches are not shuffled; the commits are."""
     tasks, txns = (

@@ -15,6 +15,7 @@ from pipeline.replay.cluster_history import ClusterHistory, Topic
 from pipeline.stages.applications import write_ledger
 from pipeline.storage import parquet
 from pipeline.tables import stored
+from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from schemas import applications, bronze, silver
 from tests import harness, log_layout, stored_output
@@ -366,8 +367,9 @@ def test_commits_that_were_not_copied_give_no_lag_and_no_empty_input(ledgers):
 
 
 def test_an_input_without_commits_needs_no_spark(ledgers, tmp_path):
+    tables = RunTables(str(tmp_path), "r")
     run = ledgers["none", 0].audit.tables.run._replace(
-        spark=None, tables=RunTables(str(tmp_path), "r")
+        spark=None, tables=tables, select=RunQueries(None, tables).select
     )
     write_ledger(run, pytest.fail)
     assert all(stored.exists(table, str(tmp_path)) for table in applications.TABLES)

@@ -80,9 +80,8 @@ def test_the_ledger_holds_what_was_measured(recorded, service):
 
 @pytest.mark.full
 def test_the_stage_balances_the_services_of_the_benchmark(spark, tmp_path, monkeypatch):
-    """Several tasks and buckets must give what one does."""
+    """Several tasks must give what one does."""
     monkeypatch.setattr("pipeline.silver.stateful._FEWEST_BATCHES", 2_000)
-    monkeypatch.setattr("pipeline.silver.ledger_transactions.ROWS_PER_BUCKET", 1_000)
     services.write_services(tmp_path / "logs", transactions=2_000, groups=3)
     run_audit(spark, tmp_path / "logs", tmp_path / "output", run_id="r")
     assert benchmark.list_mistakes(tmp_path / "output", "r") == []

@@ -239,7 +239,12 @@ NEW_IDS = [{"transactional_id": f"order-{number}"} for number in range(3)]
 @shared_fixture
 def id_labels(transactions, causes):
     steps = [{"cause": cause, "offset": offset} for offset, cause in enumerate(causes)]
-    return _find_classes(id_hygiene, transactions, steps)
+    names = sorted({(TRANSACTION | row)["transactional_id"] for row in transactions})
+    owners = [
+        TRANSACTION | {"transactional_id": name, "producer_id": number, "is_current": True}
+        for number, name in enumerate(names)
+    ]
+    return _find_classes(id_hygiene, transactions, steps, owner=owners)
 
 
 @pytest.mark.parametrize(
