@@ -122,6 +122,7 @@ def _describe_rewind(copy: CopyTables, row: Row, count: int, generations: Sequen
         for finding in copy.findings
         if (finding.group_id, finding.partition_name) == (group, name)
         and finding.label in REWIND_CLASSES
+        and finding.first_offset in (None, row["record_offset"])
     )
     if finding_id := next(findings, None):
         text += f" See finding {finding_id[:12]}."

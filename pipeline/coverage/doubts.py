@@ -13,6 +13,7 @@ from pipeline.model.finding import Finding
 from pipeline.model.summary import DoubtFacts, PartialSummary, StoredDoubt
 from pipeline.model.text import sanitise
 from pipeline.settings.applications import Application
+from pipeline.settings.patterns import fits
 
 MAX_LISTED = 200
 """How many doubts of one kind `list_messages` lists. A large cluster can have one for each replica."""
@@ -150,6 +151,17 @@ def select_input_doubts(doubts: Iterable[Doubt]) -> list[Doubt]:
     """Leaves out the doubts that come from judging a run, because `gate` decides those again."""
     of_gate = (DoubtKind.LOST_PROOF, DoubtKind.UNMET_REQUIREMENT, DoubtKind.UNFINISHED_AUDIT)
     return [doubt for doubt in doubts if doubt.kind not in of_gate]
+
+
+def select_for_groups(doubts: Iterable[Doubt], patterns: str | None) -> list[Doubt]:
+    """Leaves out the counts of declared applications that a selection of groups does not include."""
+    return [
+        doubt
+        for doubt in doubts
+        if doubt.kind is not DoubtKind.UNCOUNTED_APPLICATION
+        or not patterns
+        or fits(doubt.group_id, patterns)
+    ]
 
 
 def list_messages(doubts: Sequence[Doubt]) -> list[str]:

@@ -80,13 +80,13 @@ _ADVICE = {
             "a dead-letter topic, add that topic to `outputs`. In both cases, skip the other steps."
         ),
         Step(
-            "Look for code that commits the offset of a record without writing its output in the same transaction. "
-            "Common examples are a caught exception, an abort without a seek back, automatic commits "
-            "(enable.auto.commit), a buffer, and offsets taken from consumer.position()."
+            "Find and fix the code that commits the offset of a record without writing its output in the same transaction. "
+            "Common examples are an error handler that gives up on a record, an abort without a seek back, "
+            "automatic commits (enable.auto.commit), a buffer, and offsets taken from consumer.position()."
         ),
         _FIND_RECORDS,
         Step(
-            "Send only the input records again whose output is missing. Other groups will read them a second time."
+            "After the fix, send exactly these input records again. Other groups will read them a second time."
         ),
     ),
     "extra_output": Advice(
@@ -94,9 +94,9 @@ _ADVICE = {
             "If the application writes more records on purpose, raise or remove `outputs_per_input.max` and skip "
             "the other steps."
         ),
-        FENCE_FORMER_OWNERS,
         Step("Check that the application commits the offset of its last record plus one."),
         Step("Check that it reads with isolation.level=read_committed."),
+        FENCE_FORMER_OWNERS,
         _FIND_RECORDS,
     ),
     "counted": Advice(
@@ -177,7 +177,7 @@ def _describe(count: Count, profile: Profile, tally: Tally, label: str, records:
         title=title,
         explanation=" ".join(sentences),
         places=[
-            profile.cite(record_offset, "last transaction with such a count")
+            profile.cite(record_offset, "last transaction with a wrong count")
             if records
             else profile.cite(profile.last_record_offset, "last commit")
         ],
@@ -265,7 +265,8 @@ def list_obstacles(facts: Facts) -> Iterator[tuple[str, Obstacle | Behaviour, st
                 yield (
                     count.application.group,
                     behaviour,
-                    f"its transactions hold {difference} than declared. {cause}",
+                    f"its transactions hold {difference} than declared, but that proves no "
+                    f"{'loss' if is_missing else 'duplicate'}. {cause}",
                 )
     if groups := {count.application.group for count, _ in counts}:
         for finding in find_deleted_input(facts, read_profiles(facts)):
@@ -276,7 +277,7 @@ def list_obstacles(facts: Facts) -> Iterator[tuple[str, Obstacle | Behaviour, st
 
 def _list_doubts(facts: Facts) -> Iterator[Doubt]:
     for group, _, reason in dict.fromkeys(list_obstacles(facts)):
-        message = sanitise(f"the declared application {group} was not checked: {reason}")
+        message = sanitise(f"the declared application {group} could not be fully checked: {reason}")
         yield Doubt(DoubtKind.UNCOUNTED_APPLICATION, message, group_id=sanitise(group))
 
 

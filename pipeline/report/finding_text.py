@@ -119,5 +119,5 @@ def print_names(target: Console, heading: str, findings: Sequence[Finding]) -> N
         prefix = f"  {finding.finding_id[:12]}  {finding.severity:8}  "
         print_line(target, f"{finding.code}/{finding.label}", prefix=prefix)
         print_line(target, f"{format_location(finding)}{status}".strip(), prefix=" " * len(prefix))
-    for line in mention_rest(len(findings) - MAX_LISTED):
+    for line in mention_rest(len(findings) - MAX_LISTED, "the table gold.finding"):
         print_line(target, line, prefix="  ")

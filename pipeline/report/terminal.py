@@ -13,6 +13,7 @@ from pipeline.coverage.doubts import (
     DoubtKind,
     list_messages,
     read_doubts,
+    select_for_groups,
 )
 from pipeline.detect import get_detector, lso_pinned
 from pipeline.model.advice import ANY_CLUSTER
@@ -158,7 +159,8 @@ def _list_results(result: Result, fault_count: int) -> Iterator[Line]:
 
 def _list_limits(summary: Summary, *, with_details: bool) -> Iterator[Line]:
     """Yields what the run could not check, and what it read. None of this may depend on a request."""
-    doubts = [doubt for doubt in read_doubts(summary) if doubt.kind is not DoubtKind.MAY_HANG]
+    selected = select_for_groups(read_doubts(summary), summary.get("selection", {}).get("group"))
+    doubts = [doubt for doubt in selected if doubt.kind is not DoubtKind.MAY_HANG]
     yield from _list_unchecked(list_messages(doubts))
     yield from (Line("Partial", text) for text in run_text.list_partly_checked(summary))
     extents = list(summary["detector_extents"].values())

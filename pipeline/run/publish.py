@@ -17,6 +17,7 @@ from pipeline.coverage.doubts import (
     list_unmet_requirements,
     make_lost_proof_doubt,
     read_doubts,
+    select_for_groups,
     store_doubts,
 )
 from pipeline.detect import get_detector
@@ -128,7 +129,7 @@ def conclude(
         tables=tables,
         findings=findings,
         shown=shown,
-        doubts=list_messages(doubts),
+        doubts=list_messages(select_for_groups(doubts, config.selection.group)),
         as_of_ms=facts["coverage"]["last_broker_ms"],
         now_ms=config.now_ms,
         name_finding=format_reference,
@@ -150,7 +151,8 @@ def conclude(
         "gate": _summarise_policy(judged, config.gate),
         "counts": count_findings(shown),
         "findings_digest": digest_findings(findings),
-        **store_doubts(doubts),
+        "doubts": store_doubts(doubts)["doubts"],
+        "could_not_judge": judged.doubts,
         "expectations": [check.to_dict() for check in checks],
         "suppressions": suppressions,
     }

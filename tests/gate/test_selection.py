@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from pipeline.coverage.doubts import Doubt, DoubtKind, store_doubts
 from pipeline.report.run_text import describe_selection
 from pipeline.storage import unfinished
 from schemas import bronze, silver
@@ -211,6 +212,14 @@ def test_the_gates_of_teams_change_neither_answers_nor_metrics(output):
         assert read_cluster_results(output) == results
     assert output.run("report") == 0
     assert read_cluster_results(output) == results
+
+
+def test_an_uncounted_application_concerns_only_its_own_group(output):
+    for group, code in (("billing", 3), ("shipping", 0)):
+        doubt = Doubt(DoubtKind.UNCOUNTED_APPLICATION, "not counted", group_id=group)
+        output.write(**store_doubts([doubt]))
+        assert output.run("gate", "--group", "billing") == code
+        assert output.run("gate") == 3
 
 
 def test_only_a_gate_without_its_own_selection_suppresses_for_the_cluster(output):

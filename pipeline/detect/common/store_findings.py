@@ -28,7 +28,8 @@ KEEP_DIRECTORIES = Advice(
     ),
 )
 REPROCESSING_COST = (
-    "An application that processes its input again also sends its output a second time."
+    "Do not just rewind the application. It would add its input to the existing entries a second time, and send "
+    "its output again."
 )
 RESTORE_LOST_ENTRIES = Advice(
     Step("Check whether the application still needs the entries that the changelog lacks."),
@@ -39,11 +40,12 @@ RESTORE_LOST_ENTRIES = Advice(
     ),
     Step(
         "If the store of the task's last owner still has the entries, let the application put them into the store "
-        "again, which also writes them to the changelog. Leave out each key that was written or deleted since, "
-        "because its old value would replace the newer one."
+        "again, which also writes them to the changelog. Do not overwrite a key that was written or deleted since. If "
+        "its count or other aggregate started again, combine the old value with the new one."
     ),
     Step(
-        f"If no store has them and the input is still complete, compute them again from the input. {REPROCESSING_COST}"
+        "If no store has them and the input is still complete, compute the lost keys outside the application, and "
+        f"put them into the store in the same way. {REPROCESSING_COST}"
     ),
 )
 DELETE_TASK = (

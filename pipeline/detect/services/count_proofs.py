@@ -24,7 +24,7 @@ class Behaviour(Enum):
 
     PLAIN_OUTPUT = (
         "{outputs} got {others.plain_records:,} records outside transactions, which may be its output. If they are, "
-        "it does not write exactly once"
+        "they can be repeated after a crash, so send them with the producer that commits the offsets"
     )
     OUTPUT_WITHOUT_OFFSETS = (
         "They may be among the {others.transactional_records:,} that {outputs} got in transactions "
@@ -160,8 +160,10 @@ def _check_missing(facts: Facts, count: Count, tally: Tally, others: OtherOutput
         Behaviour.PLAIN_OUTPUT: others.plain_records and (missing <= 0 or may_lack_plain),
         Behaviour.OUTPUT_WITHOUT_OFFSETS: missing <= 0,
         Behaviour.REMOVED_OUTPUT: others.is_cut or (is_cut and not tally.output_records),
+        Behaviour.TABLE_INPUT: len(by_topic) > 1
+        and not tally.looped_records
+        and (count.is_streams or missing in by_topic),
         Behaviour.STATE: may_hold_records(count, tally),
-        Behaviour.TABLE_INPUT: len(by_topic) > 1 and (count.is_streams or missing in by_topic),
         Behaviour.FORMER_OUTPUT: tally.diverted_shortfall >= missing,
         Behaviour.EARLIER_TRANSACTIONS: (was_ahead and tally.has_spare)
         or (count.initial_surplus != 0 and tally.first_move_shortfall >= missing),

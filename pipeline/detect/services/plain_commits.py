@@ -35,7 +35,7 @@ _ADVICE = Advice(
         "producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata())."
     ),
     Step(
-        "Only then, stop any other commits: automatic ones (enable.auto.commit=false), and calls such as commitSync."
+        "In the same release, stop all other commits: set enable.auto.commit=false, and remove calls of commitSync."
     ),
 )
 _OWN_OFFSETS = (
