@@ -761,7 +761,12 @@ PRODUCER_EPOCH = Table(
         *PARTITION,
         Column("replica_id", "long", "The replica that was replayed."),
         Column("producer_id", "long", "Producer id."),
-        Column("producer_epoch", "int", "Producer epoch."),
+        Column(
+            "producer_epoch",
+            "int",
+            "Producer epoch. Null if neither a batch nor a marker shows it.",
+            True,
+        ),
         Column(
             "first_offset",
             "long",

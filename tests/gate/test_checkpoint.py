@@ -16,6 +16,8 @@ from pipeline.settings.sections import Gate
 from pipeline.storage import parquet, workers
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
+from schemas import silver
+from schemas.applications import TRANSACTION_OUTPUT
 from tests import stored_output
 from tests.report.rendered import list_numbers
 from tests.stored_output import RUN_ID, START_MS, finding
@@ -228,3 +230,14 @@ def test_only_passed_expectations_give_the_verdict_passed():
     assert combine_outcomes(["passed", "not_asked"]) is Verdict.PASSED
     assert combine_outcomes(["passed", "what"]) is Verdict.UNKNOWN
     assert combine_outcomes(["unknown", "failed"]) is Verdict.FAILED
+
+
+@pytest.mark.parametrize(
+    ("table", "column", "outcome"),
+    [(TRANSACTION_OUTPUT, "topic", "failed"), (silver.PRODUCER_EPOCH, "producer_epoch", "passed")],
+    ids=["ledger", "transaction without batches"],
+)
+def test_the_declaration_decides_whether_a_null_is_allowed(tmp_path, table, column, outcome):
+    row = stored_output.row(table, **{column: None})
+    checks = judge(tmp_path, lambda tables: tables[table.name].append(row))
+    assert checks["silver.not_null"].outcome == outcome

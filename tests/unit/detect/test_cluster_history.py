@@ -2,7 +2,6 @@
 
 import re
 import shutil
-from types import SimpleNamespace
 
 import pytest
 
@@ -10,8 +9,11 @@ from pipeline.coverage.completeness import find_gaps
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.open_questions import list_questions
 from pipeline.inputs.plan import build_plan
+from pipeline.report.figures.facts import ReportTables
 from pipeline.report.topic_health import TopicHealth
+from pipeline.silver.run import Run
 from pipeline.stages.cluster import write_cluster_tables
+from pipeline.tables.run_tables import RunTables
 from tests import builders, harness
 from tests import metadata_records as records
 from tests.planting.copied import CopiedLogs
@@ -136,11 +138,10 @@ def test_a_partition_of_a_copied_broker_may_be_newer_than_its_copy(tmp_path):
 
 
 def test_health_names_the_settings_that_the_log_has(logs, tmp_path):
-    run = SimpleNamespace(
-        plan=build_plan([str(logs.path)]), output=str(tmp_path / "out"), run_id="r"
-    )
+    values = {"plan": build_plan([str(logs.path)]), "tables": RunTables(str(tmp_path / "out"), "r")}
+    run = Run(**dict.fromkeys(Run._fields) | values)
     write_cluster_tables(run)
-    health = TopicHealth(run)
+    health = TopicHealth(ReportTables(run.tables))
     for check, state, facts in (
         (health.check_replication, "good", [2]),
         (health.check_min_isr, "look", ["min.insync.replicas", 1]),
