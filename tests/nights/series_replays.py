@@ -39,6 +39,7 @@ from pipeline.silver.nightly.offsets import NightlyOffsetsReplay
 from pipeline.silver.nightly.partitions import NightlyPartitionReplay
 from pipeline.stages import coverage
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
+from pipeline.tables.run_tables import RunTables
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze, nights, silver
 from schemas.codes import TXN_TOPIC
@@ -83,7 +84,9 @@ class Replayed(Tables):
         def ingest(resumes):
             return read_segments(plan, partial(read_files, resumes))
 
-        measure = partial(coverage.measure_coverage, None, plan, run_id="", select=self.select)
+        measure = partial(
+            coverage.measure_coverage, None, plan, tables=RunTables("", ""), select=self.select
+        )
         if not config.incremental:
             self.run = measure(ingest({}), config)
             return
