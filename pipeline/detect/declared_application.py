@@ -80,9 +80,9 @@ _ADVICE = {
             "a dead-letter topic, add that topic to `outputs`. In both cases, skip the other steps."
         ),
         Step(
-            "Find and fix the code that commits the offset of a record without writing its output in the same transaction. "
-            "Common examples are an error handler that gives up on a record, an abort without a seek back, "
-            "automatic commits (enable.auto.commit), a buffer, and offsets taken from consumer.position()."
+            "Find and fix the code that commits the offset of a record without writing its output in the same "
+            "transaction. Common examples are an error handler that gives up on a record, an abort without a seek "
+            "back, automatic commits (enable.auto.commit), a buffer, and offsets taken from consumer.position()."
         ),
         _FIND_RECORDS,
         Step(

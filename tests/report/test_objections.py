@@ -110,11 +110,11 @@ def test_a_topic_with_an_absent_partition_is_not_clear(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("group", "producer_id", "is_streams"),
-    [("billing", 7, True), ("other", 7, False), ("billing", 8, False)],
+    ("group", "producer_id", "sends_offsets"),
+    [("billing", 7, True), ("other", 7, True), ("billing", 8, False)],
 )
-def test_streams_is_known_by_the_offsets_in_its_transactions(
-    tmp_path, group, producer_id, is_streams
+def test_input_is_read_again_if_the_id_commits_offsets_of_any_group(
+    tmp_path, group, producer_id, sends_offsets
 ):
     rows, name = build_rows(), "billing-5b0e7c1a-92d4-4c3e-8a61-0f7d2e9b4c55-1"
     rows["committed_offset"][0] |= {
@@ -127,8 +127,8 @@ def test_streams_is_known_by_the_offsets_in_its_transactions(
     rows["coordinator"][3] |= {"outcome": 0, "cause": "timeout"}
     rows["partition_history"][0] |= {"marker_type": 0, "transaction_offset": 0}
     _, result = _ask(tmp_path, rows, "orders-0@0")
-    assert ("processed_again" in list_codes(result)) == is_streams
-    assert ("may_be_lost" in list_codes(result)) != is_streams
+    assert ("processed_again" in list_codes(result)) == sends_offsets
+    assert ("may_be_lost" in list_codes(result)) != sends_offsets
 
 
 @pytest.mark.parametrize(
