@@ -240,15 +240,16 @@ class CopyTables:
             return int(replica["history_start_offset"])
         return int(replica["cleaner_offset"] or 0)
 
-    def _read_unsettled(self, table: Table, **only: Collection[Any]) -> list[Row]:
+    def _read_unsettled(self, table: Table, **only: Collection[Any]) -> Iterator[Row]:
         """Each night repeats what is still open, so the earlier nights need not be read."""
         only["copy"] = [self._copy]
-        return list(self._tables.read(table, _COLUMNS[table], only).to_pylist())
+        for piece in self._tables.scan(table, columns=_COLUMNS[table], only=only).pieces():
+            yield from piece.to_pylist()
 
     @cached_property
     def pending_commits(self) -> list[Row]:
         """The offset commits that wait for a marker."""
-        return self._read_unsettled(silver.COMMITTED_OFFSET, outcome=["pending"])
+        return list(self._read_unsettled(silver.COMMITTED_OFFSET, outcome=["pending"]))
 
     @cached_property
     def left_behind(self) -> dict[str, LeftBehind]:
@@ -299,22 +300,27 @@ class CopyTables:
             offsets[row["replica_id"]] = min(offsets[row["replica_id"]], row["first_offset"])
         return offsets
 
+    def iterate_open_transactions(self) -> Iterator[Row]:
+        """Yields the rows of `open_transactions` in any order, without holding them all."""
+        return self._read_unsettled(silver.PARTITION_TXN, is_open=[True])
+
     @cached_property
     def open_transactions(self) -> list[Row]:
         """Partition transactions without a marker, by partition and offset."""
-        rows = self._read_unsettled(silver.PARTITION_TXN, is_open=[True])
+        rows = self.iterate_open_transactions()
         return sorted(rows, key=lambda row: (row["topic"], row["partition"], row["first_offset"]))
 
     @cached_property
     def blockers(self) -> dict[tuple[str, int], Row]:
         """The oldest open transaction of each partition, with the `last_stable_offset` that it holds."""
         blockers: dict[tuple[str, int], Row] = {}
-        for row in self.open_transactions:
+        for row in self.iterate_open_transactions():
             key = row["topic"], row["partition"]
-            if key in self.partitions and key not in blockers:
+            is_oldest = row["first_offset"] <= blockers.get(key, row)["first_offset"]
+            if key in self.partitions and is_oldest:
                 log_start = self.find_start(self.partitions[key])
                 blockers[key] = row | {"last_stable_offset": max(row["first_offset"], log_start)}
-        return blockers
+        return dict(sorted(blockers.items()))
 
     @cached_property
     def unfinished_transactions(self) -> dict[int, Row]:

@@ -19,7 +19,11 @@ from pipeline.report.words import Row, name_partition
 from pipeline.tables.run_tables import RunTables
 from schemas.codes import INTERNAL_TOPICS
 
-_OF_APPLICATIONS = (DoubtKind.UNCOUNTED_APPLICATION, DoubtKind.STORE_NOT_CHECKED)
+_NOT_ABOUT_READING = (
+    DoubtKind.FINDING_LIMIT,
+    DoubtKind.UNCOUNTED_APPLICATION,
+    DoubtKind.STORE_NOT_CHECKED,
+)
 NONE_OPEN_IN_READ_PART = (
     "No transaction is open in the logs that were read. "
     "Consumers may wait in the parts that were not read."
@@ -60,7 +64,7 @@ def _describe_waiting(copy: CopyTables, summary: Summary, is_selected: IsSelecte
     replicas = [row for row in copy.partitions.values() if row["topic"] not in INTERNAL_TOPICS]
     if not replicas or (summary["could_not_judge"] and not summary["coverage"]["batches"]):
         return "It is unknown whether consumers wait: no data partition was read."
-    are_logs_in_doubt = any(doubt.kind not in _OF_APPLICATIONS for doubt in read_doubts(summary))
+    are_logs_in_doubt = any(doubt.kind not in _NOT_ABOUT_READING for doubt in read_doubts(summary))
     if are_logs_in_doubt or any(is_partly_read(copy, row) for row in replicas):
         return NONE_OPEN_IN_READ_PART
     if summary["input"].get("only_some_topics"):

@@ -6,8 +6,10 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.answers.answer import Cause, NextStep, Part, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect import hanging_transaction
 from pipeline.detect.common.left_behind import LEFT_BEHIND
+from pipeline.detect.common.open_transactions import HANGING
 from pipeline.model.advice import ANY_CLUSTER
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.installation import get_launcher
@@ -126,6 +128,9 @@ def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
     if finding is not None and row["judgement"] != "in_flight":
         text = f"Read the finding about {subject} before you act. It says whether an abort is safe:"
         return [NextStep("read_finding", text, question=finding.finding_id[:12])]
+    is_cut = any(doubt.kind is DoubtKind.FINDING_LIMIT for doubt in copy.doubts)
+    if is_cut and row["judgement"] in HANGING:
+        return [advise_blocked()]
     replica = copy.partitions[row["topic"], row["partition"]]
     is_broken = replica["is_damaged"] or row["reason_code"] == Reason.BROKEN_LOG
     return [weigh(f"{subject} has no marker", _UNDECIDED_CAUSES, is_broken), advise_blocked()]

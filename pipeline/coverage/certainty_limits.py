@@ -43,7 +43,7 @@ def list_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[Doubt
     Files that were altered in the same way share one doubt.
     """
     altered: dict[str, set[str]] = defaultdict(set)
-    not_judged: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+    not_judged: dict[str, dict[str, list[Unreadable]]] = defaultdict(lambda: defaultdict(list))
     failures: dict[str, str] = {}
     keys = {replica.replica_id: (replica.topic, replica.partition) for replica in plan.replicas}
     partitions: dict[str, set[tuple[str, int]]] = defaultdict(set)
@@ -53,7 +53,7 @@ def list_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[Doubt
         if is_altered(row.reason):
             altered[row.explanation].add(row.file)
         elif is_not_judged(row.reason):
-            not_judged[row.reason][row.file].append(row.explanation)
+            not_judged[row.reason][row.file].append(row)
         elif is_read_failure(row.reason):
             failures[f"{row.file} could not be read: {row.explanation}"] = row.file
     others = [(DoubtKind.UNREAD_FILE, text, [file]) for text, file in sorted(failures.items())]
@@ -112,16 +112,19 @@ def _describe_altered(cause: str, names: list[str]) -> tuple[str, list[str]]:
     return f"each of {len(names):,} files ({names[0]} is the first) is {cause}", names
 
 
-def _describe_not_judged(files: dict[str, list[str]]) -> Iterator[tuple[str, list[str]]]:
+def _describe_not_judged(files: dict[str, list[Unreadable]]) -> Iterator[tuple[str, list[str]]]:
     """Names the first files with content that is too large or too new to be judged, and counts the others.
 
     Each sentence comes with the files that it is about.
     """
     names = sorted(files)
     for name in names[:NAMED]:
-        more = len(files[name]) - 1
+        more = sum(row.place_count for row in files[name]) - 1
         rest = f", and {format_count(more, 'more place')} like it" if more else ""
-        yield f"{name} holds data that the audit cannot check: {files[name][0]}{rest}", [name]
+        yield (
+            f"{name} holds data that the audit cannot check: {files[name][0].explanation}{rest}",
+            [name],
+        )
     if others := names[NAMED:]:
         yield (
             f"{format_count(len(others), 'more file')} could not be checked for the same reason",

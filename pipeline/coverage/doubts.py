@@ -48,6 +48,7 @@ class DoubtKind(StrEnum):
     NO_DETECTOR_RAN = "no_detector_ran"
     RETENTION_GAP = "retention_gap"
     EXPIRED_ROWS = "expired_rows"
+    FINDING_LIMIT = "finding_limit"
     UNSPECIFIED = "unspecified"
     """An earlier release stored only the message, or a later one has a kind that this one does not know."""
 

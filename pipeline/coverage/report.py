@@ -175,7 +175,7 @@ def summarise_coverage(facts: ReadLogs) -> Coverage:
         },
         "skipped_files": len(facts.plan.skipped),
         "skipped": describe_skipped(facts.plan.skipped),
-        "damaged_places": sum(is_damage(damage.reason) for damage in facts.unreadable),
+        "damaged_places": sum(row.place_count for row in facts.unreadable if is_damage(row.reason)),
     }
 
 

@@ -61,7 +61,7 @@ def sum_digests(segments: Iterable[Segment]) -> Counter[int]:
 
 
 class Unreadable(NamedTuple):
-    """A row of `bronze.unreadable`."""
+    """A row of `bronze.unreadable`. `place_count` includes the similar rows before it that the limit left out."""
 
     segment_id: int
     replica_id: int
@@ -74,3 +74,4 @@ class Unreadable(NamedTuple):
     next_offset: int | None
     is_tail: bool
     batch_offset: int | None = None
+    place_count: int = 1

@@ -40,6 +40,7 @@ from pipeline.detect.common.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.detect.common.rows import (
+    NO_MARKER,
     UNUSUAL_COMMITS,
     UNUSUAL_TXNS,
     CommittedOffset,
@@ -212,12 +213,13 @@ def find(facts: Facts) -> Iterator[Finding]:
         (outlook.txn.copy, outlook.txn.partition, outlook.txn.producer_id): outlook
         for outlook in list_outlooks(facts, open_txns)
     }
+    omitted = facts.count_omitted(UNUSUAL_TXNS, NO_MARKER)
     repeated = {commit for commits in list_repeated_rewinds(facts) for commit in commits}
     for commit in facts.select(UNUSUAL_COMMITS):
         if commit.outcome == "pending":
-            yield describe_blocked(
-                commit, outlooks.get((commit.copy, commit.offsets_partition, commit.producer_id))
-            )
+            outlook = outlooks.get((commit.copy, commit.offsets_partition, commit.producer_id))
+            if outlook or (commit.copy, OFFSETS_TOPIC, commit.offsets_partition) not in omitted:
+                yield describe_blocked(commit, outlook)
         elif commit.outcome == "no_group":
             yield _describe_no_group(commit)
         elif commit.is_transactional or commit not in repeated:

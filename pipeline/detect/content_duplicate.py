@@ -43,6 +43,7 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.model.query import Query
+from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import (
     format_count,
     plural,
@@ -112,6 +113,9 @@ _PAIRS = Query(
         struct(label, counts, content, struct({_EARLIER}) AS earlier, struct({_LATER}) AS later) AS repeat
     FROM {{content_repeat}}""",
     needs=("content_repeat",),
+    limit=RowLimit(
+        "records with repeated content", kinds="repeat.label", order="repeat.later.offset, repeat"
+    ),
 )
 
 

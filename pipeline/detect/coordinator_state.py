@@ -43,6 +43,7 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.model.query import Query
+from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import (
     format_span,
     format_value,
@@ -144,8 +145,10 @@ class _Violation(NamedTuple):
 
 _VIOLATIONS = Query(
     _Violation,
-    "SELECT * FROM {coordinator_step} WHERE violation IS NOT NULL",
+    f"""SELECT *, '{TXN_TOPIC}' AS topic, coordinator_partition AS partition
+    FROM {{coordinator_step}} WHERE violation IS NOT NULL""",
     needs=("coordinator_step",),
+    limit=RowLimit("invalid coordinator records", kinds="violation", order="`offset`"),
 )
 
 

@@ -175,6 +175,7 @@ class Damage(NamedTuple):
     last_offset: int | None = None
     position: int = 0
     size_bytes: int = 0
+    place_count: int = 1
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -253,6 +254,7 @@ def list_damage(facts: Facts) -> Iterator[Damage]:
                 last_offset=None if next_offset is None else next_offset - 1,
                 position=row.position,
                 size_bytes=row.size_bytes,
+                place_count=row.place_count,
             )
     for segment in facts.segments:
         if segment.segment_id in facts.keep_from:
@@ -445,6 +447,7 @@ def _count_damage(facts: Facts) -> Iterator[Doubt]:
         (damage.replica.topic, damage.replica.partition, damage.label)
         for damage in list_damage(facts)
         if damage.label != "segment_overlap" and not (damage.label in TAILS and damage.is_active)
+        for _ in range(damage.place_count)
     )
     for (topic, partition, label), count in sorted(damages.items()):
         message = (

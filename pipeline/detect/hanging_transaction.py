@@ -162,6 +162,8 @@ def find(facts: Facts) -> Iterator[Finding]:
         (commit for commit in facts.select(UNUSUAL_COMMITS) if commit.outcome == "pending"),
         attrgetter("copy", "offsets_partition", "producer_id"),
     )
+    if facts.count_omitted(UNUSUAL_COMMITS, "pending"):
+        pending.clear()  # The advice would name only some groups, and outdated offsets.
     visits = find_visits(facts.plan)
     unreplayed = [outlook for outlook in list_unreplayed(facts) if outlook.txn.judgement in _WHY]
     for outlook in [*list_outlooks(facts, hanging), *unreplayed]:

@@ -30,6 +30,7 @@ from pipeline.detect.common.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.detect.common.rows import (
+    NO_MARKER,
     UNUSUAL_TXNS,
     PartitionTxn,
 )
@@ -148,6 +149,7 @@ def find(facts: Facts) -> Iterator[Finding]:
         for replica_id, txns in by_replica.items()
     }
     backlogs = measure_backlogs(facts, stable_offsets)
+    omitted = facts.count_omitted(UNUSUAL_TXNS, NO_MARKER)
     for outlook in outlooks:
         txn, waiting = outlook.txn, Advice(outlook.rescue or outlook.advise_deciding() or _WAIT)
         if outlook.rescue and (
@@ -160,7 +162,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             outlook,
             lso,
             backlogs[txn.replica_id],
-            younger_count=younger_count,
+            younger_count=younger_count + omitted[txn[:3]],
             waiting=waiting,
         )
 

@@ -32,6 +32,7 @@ from pipeline.coverage.log_coverage import NEVER
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.lasting import locate_by_evidence, locate_if_proof_is_compacted
 from pipeline.detect.common.rows import (
+    COMMIT_ORDER,
     UNUSUAL_COMMITS,
     UNUSUAL_TXNS,
     CommittedOffset,
@@ -48,6 +49,7 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.model.query import Query, format_list
+from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import (
     format_count,
     format_value,
@@ -172,6 +174,7 @@ _BYPASSES = Query(
     CommittedOffset,
     f"SELECT * FROM {_EXPOSED} WHERE is_before_marker",
     needs=("committed_offset",),
+    limit=RowLimit("offset commits that overtook a marker", kinds="outcome", order=COMMIT_ORDER),
     inputs=_PROOFS,
 )
 

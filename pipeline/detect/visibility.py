@@ -56,6 +56,7 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.model.query import Query, Select, Span
+from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import (
     format_count,
 )
@@ -148,6 +149,11 @@ _UNEQUAL_ABORTS = Query(
     )""",
     needs=("logs",),
     inputs={"logs": "replica_id bigint, start_offset bigint, indexed_offset bigint"},
+    limit=RowLimit(
+        "aborts that differ from their index",
+        kinds="if(listed_offset IS NULL, 'not_listed', 'listed')",
+        order="marker_offset, producer_id, listed_offset, segment_offset",
+    ),
 )
 """The aborts that begin in the complete part of their log, and on which log and index do not plainly agree."""
 

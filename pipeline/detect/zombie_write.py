@@ -146,13 +146,16 @@ def _advise_on_txn(txn: PartitionTxn) -> Advice:
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each offending batch or marker."""
-    regressed = set()
+    regressed, omitted = set(), facts.count_omitted(SEQUENCE_EVENTS, "epoch_regressed")
     for event in facts.select(SEQUENCE_EVENTS):
         if event.kind == "epoch_regressed":
             regressed.add((event.replica_id, event.producer_id, event.offset))
             yield _describe_regressed(event)
     for txn in facts.select(UNUSUAL_TXNS):
-        if txn.zombie and (txn.replica_id, txn.producer_id, txn.first_offset) not in regressed:
+        may_be_regressed = (
+            txn[:3] in omitted or (txn.replica_id, txn.producer_id, txn.first_offset) in regressed
+        )
+        if txn.zombie and not may_be_regressed:
             yield _describe_fenced(txn, txn.zombie)
         if txn.has_stale_coordinator and txn.alignment not in ("manual_abort", "context"):
             yield _describe_stale(txn)

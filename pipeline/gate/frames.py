@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple
@@ -72,7 +71,6 @@ def tabulate_keys(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:
 def tabulate_bronze_counts(profile: Profile, run: Judged) -> Iterator[Row]:
     """Compares the rows of bronze with what the ingest counted in each segment."""
     batches, states = profile.tables[bronze.BATCH], profile.tables[bronze.TXN_STATE]
-    damaged_ids = {row["segment_id"] for row in profile.damage}
     for segment in profile.segments:
         if segment["topic"] is None:  # Its folder mixes two logs, so it is no replica of any topic.
             continue
@@ -82,7 +80,7 @@ def tabulate_bronze_counts(profile: Profile, run: Judged) -> Iterator[Row]:
             comparisons.append(("records", batches, "records", "record_count"))
         if segment["topic"] != TXN_TOPIC:
             comparisons.append(("markers", batches, "markers", "marker_count"))
-        elif segment["segment_id"] not in damaged_ids:
+        elif segment["segment_id"] not in profile.skipped_bytes:
             comparisons.append(("records", states, "rows", "record_count"))
         for noun, counts, count_name, column in comparisons:
             actual = counts.get_segment_count(segment, count_name)
@@ -102,16 +100,12 @@ def tabulate_bytes(profile: Profile, run: Judged) -> Iterator[Row]:
     Damage without a size covers the rest of a file, which was unreadable or changed during the audit. A whole batch
     with undecodable records counts both as read and as skipped, and so does a line of a dump text.
     """
-    skipped: Counter[int] = Counter()
-    for row in profile.damage:
-        skipped[row["segment_id"]] += row["size_bytes"]
-    open_ended_ids = {row["segment_id"] for row in profile.damage if not row["size_bytes"]}
     yield _compare("no segment", 0, 0)
     for segment in profile.segments:
-        segment_id, size = segment["segment_id"], segment["size_bytes"]
-        if segment_id not in open_ended_ids:
-            accounted = segment["readable_bytes"] + skipped[segment_id]
-            yield _compare(segment["file"], min(accounted, size), size)
+        accounted = segment["readable_bytes"] + profile.skipped_bytes.get(segment["segment_id"], 0)
+        yield _compare(
+            segment["file"], min(accounted, segment["size_bytes"]), segment["size_bytes"]
+        )
 
 
 def tabulate_offsets(profile: Profile, run: Judged) -> Iterator[Row]:

@@ -6,7 +6,8 @@ receives totals by table and by segment.
 
 from __future__ import annotations
 
-from collections import Counter
+import math
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -80,14 +81,14 @@ class Profile(NamedTuple):
     Attributes:
         stored_types: The type that each column has in the files.
         segments: The rows of `bronze.segment`, each with `topic` and `is_replayed` of its replica.
-        damage: The rows of `bronze.unreadable`.
+        skipped_bytes: The size of the unreadable places of each segment. It is infinite if one has no size.
         is_continued: The run is an incremental audit that continued from an earlier one.
     """
 
     tables: dict[Table, TableCounts]
     stored_types: dict[Table, dict[str, str]]
     segments: list[Row]
-    damage: list[Row]
+    skipped_bytes: dict[int, float]
     is_continued: bool = False
 
 
@@ -120,9 +121,12 @@ def build_profile(tables: RunTables) -> Profile:
         replica_by_id.get(row["replica_id"], dict.fromkeys(columns)) | row
         for row in tables.read(bronze.SEGMENT).to_pylist()
     ]
-    damage = parse_details(tables.read(bronze.UNREADABLE, [*RowOrigin._fields, "detail"]))
+    skipped_bytes: dict[int, float] = defaultdict(int)
+    for piece in tables.scan(bronze.UNREADABLE, columns=[*RowOrigin._fields, "detail"]).pieces():
+        for row in parse_details(piece):
+            skipped_bytes[row["segment_id"]] += row["size_bytes"] or math.inf
     is_continued = any(tables.read(PROGRESS, ["previous_run_id"])[0].to_pylist())
-    return Profile(totals, stored_types, segments, damage, is_continued)
+    return Profile(totals, stored_types, segments, skipped_bytes, is_continued)
 
 
 def _read_types(table: Table, files: Sequence[DataFile]) -> dict[str, str]:

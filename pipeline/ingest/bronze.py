@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+import heapq
+from collections import Counter
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -11,6 +13,7 @@ from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.ingest.entry import WHOLE_LOG_DIR, parse_details
 from pipeline.ingest.segment_stats import Row, find_disjointed, merge_parts, resolve_overlaps
 from pipeline.inputs.inventory import Plan
+from pipeline.model import row_limit
 from pipeline.storage.parquet import KIND, open_file
 from pipeline.tables import stored
 from schemas import bronze
@@ -37,7 +40,7 @@ class Ingested(NamedTuple):
 
 
 def read_segments(
-    plan: Plan, decode: Callable[[Collection[int]], tuple[list[Row], list[Row]]]
+    plan: Plan, decode: Callable[[Collection[int]], tuple[list[Row], Iterable[Row]]]
 ) -> Ingested:
     """Sums up a pass over the files. It is repeated if an index was wrong, with these segments in one piece."""
     scans, unreadable = decode(())
@@ -46,15 +49,38 @@ def read_segments(
         scans, unreadable = decode(disjointed)
     whole = merge_parts(scans)
     segments, keep_from = resolve_overlaps(whole, find_leftovers(plan, whole))
-    places = sorted((Unreadable(**row) for row in unreadable), key=attrgetter("file", "position"))
-    return Ingested(segments, places, keep_from, tuple(disjointed))
+    return Ingested(segments, limit_places(unreadable), keep_from, tuple(disjointed))
 
 
-def read_details(output: str, run_id: str, kind: str) -> list[Row]:
+def limit_places(rows: Iterable[Row]) -> list[Unreadable]:
+    """Keeps the first unreadable places, and the last of each kind in each file, which counts those left out.
+
+    What was read of a log depends only on the reasons in each file, and on the places at its beginning and end.
+    """
+    get_order = attrgetter("file", "position")
+    totals: Counter[Hashable] = Counter()
+    last: dict[Hashable, Unreadable] = {}
+
+    def get_kind(place: Unreadable) -> Hashable:
+        return place.replica_id, place.file, place.reason, place.is_tail, place.position == 0
+
+    def count(row: Row) -> Unreadable:
+        kind = get_kind(place := Unreadable(**row))
+        totals[kind] += 1
+        last[kind] = max(place, last.get(kind, place), key=get_order)
+        return place
+
+    places = heapq.nsmallest(row_limit.MAX_ROWS, map(count, rows), key=get_order)
+    rest = totals - Counter(map(get_kind, places))
+    return places + sorted(
+        (last[kind]._replace(place_count=rest[kind]) for kind in rest), key=get_order
+    )
+
+
+def read_details(output: str, run_id: str, kind: str) -> Iterator[Row]:
     """Reads the rows of a small kind that belong to replicas, from the files that were just written."""
-    rows = []
     for file in stored.list_files(bronze.ENTRY, output, run_id):
         if file.partition[KIND] == kind:
             with open_file(file.address) as source:
-                rows += parse_details(source.read())
-    return [row for row in rows if row["replica_id"] != WHOLE_LOG_DIR]
+                for rows in map(parse_details, source.iter_batches()):
+                    yield from (row for row in rows if row["replica_id"] != WHOLE_LOG_DIR)

@@ -9,6 +9,8 @@ from functools import cache
 from string import Formatter
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar, get_args, get_origin, get_type_hints
 
+from pipeline.model.row_limit import RowCount, RowLimit
+
 RowT = TypeVar("RowT", bound=tuple[Any, ...])
 Argument = Iterable[tuple[Any, ...]] | float
 
@@ -51,6 +53,7 @@ class Query(Generic[RowT]):
         keep: A condition in Python, which tasks apply before the rows are fetched.
         span: Whose rows the tables have. Earlier nights cost time, so a healthy cluster should not need them.
         labelled: What `{labelled}` stands for in `sql`.
+        limit: How the rows are cut, if there can be one for each faulty batch. See `Facts.count_omitted`.
     """
 
     row_type: type[RowT]
@@ -60,6 +63,7 @@ class Query(Generic[RowT]):
     keep: Callable[[RowT], bool] | None = None
     span: Span = Span.RUN
     labelled: Labelled | None = None
+    limit: RowLimit | None = None
 
     @property
     def columns(self) -> list[str]:
@@ -77,6 +81,10 @@ class Query(Generic[RowT]):
         return {name for _, name, _, _ in Formatter().parse(self.full_sql) if name} - set(
             self.inputs
         )
+
+
+Cuts = dict[Query[Any], list[RowCount]]
+"""The counts of the queries that have been cut so far."""
 
 
 class Select(Protocol):

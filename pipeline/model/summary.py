@@ -225,6 +225,7 @@ class RunFacts(DoubtFacts, _Additions):
     Attributes:
         detectors: How much each detector judged, in words. `detector_extents` has the same as values of `Extent`.
         unmet_needs: Why a detector was not attempted, by its code.
+        finding_limit: The fields of each `RowCount` of the lists that were cut, by their subject.
         lost_proofs: Why an earlier finding cannot be checked, by its id.
         records: The measurements for `gate.records`.
         suites: The results of `gate.suites`, as Great Expectations writes them.
@@ -245,6 +246,7 @@ class RunFacts(DoubtFacts, _Additions):
     night: NotRequired[NightFacts]
     group_gaps: NotRequired[dict[str, GroupGaps]]
     duplicate_keys: NotRequired[dict[str, int]]
+    finding_limit: NotRequired[dict[str, list[dict[str, Any]]]]
     lost_proofs: NotRequired[dict[str, str]]
     declared_applications: NotRequired[Sequence[Mapping[str, Any]]]
     redaction: NotRequired[Mapping[str, Any]]

@@ -174,8 +174,8 @@ def _list_blocking_gauges(newest: CopyTables) -> Iterator[_Gauge]:
 
 
 def _measure_oldest_transaction(copy: CopyTables) -> float | None:
-    starts = [find_open_since(copy, row) for row in copy.open_transactions]
-    if not starts:
+    starts = (find_open_since(copy, row) for row in copy.iterate_open_transactions())
+    if not copy.blockers:
         return 0
     return _measure_seconds(min((ms for ms in starts if ms is not None), default=None), copy.end_ms)
 

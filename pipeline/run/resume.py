@@ -57,6 +57,7 @@ def resume_run(step: Step, earlier: StepRecord) -> tuple[Run, StepRecord]:
         select=step.open_queries(tables),
         earlier_runs=step.list_earlier_runs(origin),
         night=state.night,
+        cuts=step.cuts,
     )
     if config.stage == "replay":
         handover.forget_replay(config.output, origin.run_id)

@@ -11,7 +11,7 @@ from pyspark.sql import SparkSession
 
 from pipeline.ingest.redaction import find_comparable_runs
 from pipeline.model.errors import InputReadError
-from pipeline.model.query import Select
+from pipeline.model.query import Cuts, Select
 from pipeline.model.summary import Timing
 from pipeline.records.formats import load_decoder
 from pipeline.run.handover import Origin
@@ -40,6 +40,7 @@ class Step:
     Attributes:
         history: The rows of `gold.run` of the runs that were complete when the step began, oldest first.
         cleanup: Takes what has to be closed when the step ends.
+        cuts: Is filled by the queries of `open_queries`.
     """
 
     def __init__(
@@ -49,6 +50,7 @@ class Step:
         self._progress = progress
         self._started = time.monotonic()
         self._stage_starts_s: dict[str, float] = {}
+        self.cuts: Cuts = {}
         self.history = stored.read_completed_runs(config.output)
 
     def begin_stage(self, name: str, size_bytes: int = 0) -> None:
@@ -58,7 +60,7 @@ class Step:
 
     def open_queries(self, tables: RunTables) -> Select:
         """Returns the function that answers queries over the tables of a run until the step ends."""
-        queries = RunQueries(self.spark, tables)
+        queries = RunQueries(self.spark, tables, self.cuts)
         return self.cleanup.enter_context(closing(queries)).select
 
     def list_earlier_runs(self, origin: Origin) -> list[dict[str, Any]]:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from pipeline.coverage.coordinator_activity import CoordinatorActivity
 from pipeline.coverage.log_coverage import Coverage
@@ -15,7 +15,8 @@ from pipeline.coverage.night import FullRead, Night, NightLog
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import Plan
-from pipeline.model.query import Select
+from pipeline.model.query import Query, Select
+from pipeline.model.row_limit import RowCount
 from pipeline.settings.config import Config
 
 Item = TypeVar("Item")
@@ -37,6 +38,7 @@ class Facts:
         newest: Replica of `__transaction_state` -> leader epoch -> how long that coordinator lived.
         select: Runs a query. Its rows reach the driver, so they must not grow with a healthy history.
         night: None unless the audit is incremental.
+        cuts: The counts of the queries that `select` has cut so far.
     """
 
     plan: Plan
@@ -49,6 +51,19 @@ class Facts:
     newest: dict[int, dict[int, CoordinatorActivity]]
     select: Select
     night: Night | None = field(default=None, kw_only=True)
+    cuts: Mapping[Query[Any], list[RowCount]] = field(default_factory=dict, kw_only=True)
+
+    def count_omitted(self, query: Query[Any], kind: str) -> Counter[tuple[int, str, int]]:
+        """Returns how many rows of a kind the limit of a query leaves out, by copy, topic and partition.
+
+        A rule has to ask this before it concludes anything from the absence of a row.
+        """
+        self.select(query)
+        omitted: Counter[tuple[int, str, int]] = Counter()
+        for count in self.cuts.get(query, ()):
+            if count.omitted and kind in count.kinds:
+                omitted[count[:3]] += count.omitted
+        return omitted
 
     def get_night_log(self, replica_id: int) -> NightLog:
         """Returns where the audit began in the partition of a replica. Without `night`, all offsets are 0."""

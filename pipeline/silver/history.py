@@ -1,6 +1,6 @@
 """Finds the batches that are not their producer's plain next step, by window functions over sequences and epochs.
 
-The rule is one query, which `sequence_events` runs. Every frame has to end at the current row: one that
+The rule is one query, which `sequence_events` runs. A moving frame has to end at the current row: one that
 looks ahead is quadratic, and a producer's batches after its last irregular one are not passed in.
 
 Kinds of an irregular step:
@@ -114,13 +114,19 @@ WITH with_epoch AS (
         COUNT(CASE WHEN step = 'back' AND base_sequence = 0 AND has_same_bytes IS NOT TRUE THEN 1 END)
             OVER ({_PRODUCER}, producer_epoch {_SO_FAR}) AS life,
         MAX(first_sequence = 0 AND base_offset >= history_start_offset)
-            OVER ({_PRODUCER}, producer_epoch {_BEFORE}) AS has_first_batch
+            OVER ({_PRODUCER}, producer_epoch {_BEFORE}) AS has_first_batch,
+        GREATEST(MAX(last_sequence - first_sequence + 1) OVER ({_PRODUCER}), 1) AS block_size
     FROM with_step
 ), original AS (
     -- A batch that came again many times is compared with its first copy only.
-    SELECT replica_id, producer_id, producer_epoch, life, first_sequence, last_sequence, MIN(base_offset) AS base_offset
+    SELECT replica_id, producer_id, producer_epoch, life, first_sequence, last_sequence,
+        MIN(base_offset) AS base_offset, MAX(block_size) AS block_size
     FROM with_life WHERE base_offset >= history_start_offset AND NOT is_offsets
     GROUP BY replica_id, producer_id, producer_epoch, life, first_sequence, last_sequence
+), in_block AS (
+    -- The blocks of sequences in which an overlapping batch can begin. Without this key, the join is quadratic.
+    SELECT *, EXPLODE(SEQUENCE((first_sequence - block_size + 1) DIV block_size, last_sequence DIV block_size)) AS block
+    FROM original
 ), compared AS (
     SELECT later.*,
         earlier.base_offset AS repeat_of_offset,
@@ -129,9 +135,9 @@ WITH with_epoch AS (
         later.last_offset - CASE WHEN earlier.last_sequence < later.last_sequence
             THEN later.last_sequence - earlier.last_sequence ELSE 0 END AS repeat_last_offset,
         earlier.first_sequence = later.first_sequence AND earlier.last_sequence = later.last_sequence AS is_exact
-    FROM with_life AS later LEFT JOIN original AS earlier
+    FROM with_life AS later LEFT JOIN in_block AS earlier
         ON earlier.replica_id = later.replica_id AND earlier.producer_id = later.producer_id
-        AND earlier.producer_epoch = later.producer_epoch
+        AND earlier.producer_epoch = later.producer_epoch AND earlier.block = later.first_sequence DIV later.block_size
         AND earlier.life = CASE WHEN later.step IN ('back', 'epoch_regressed') THEN later.life END
         AND earlier.base_offset < later.base_offset
         AND earlier.first_sequence <= later.last_sequence AND earlier.last_sequence >= later.first_sequence

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
@@ -13,7 +14,8 @@ from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.plan import Plan
-from pipeline.model.query import Select, Span
+from pipeline.model.query import Query, Select, Span
+from pipeline.model.row_limit import RowCount
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.storage.parquet import Function
@@ -44,6 +46,7 @@ class Run(NamedTuple):
     select: Select
     earlier_runs: Sequence[dict[str, Any]] = ()
     night: Night | None = None
+    cuts: Mapping[Query[Any], list[RowCount]] = MappingProxyType({})
 
     @property
     def output(self) -> str:
@@ -99,4 +102,5 @@ class Run(NamedTuple):
             newest=self.newest,
             select=self.select,
             night=self.night,
+            cuts=self.cuts,
         )

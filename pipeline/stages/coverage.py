@@ -68,7 +68,7 @@ def find_coverage(
         select=step.open_queries(tables),
         earlier_runs=step.list_earlier_runs(started.origin),
         past=reader.describe_past() if reader else _NO_PAST,
-    )
+    )._replace(cuts=step.cuts)
     return run._replace(night=reader.describe_night(run.config.copy_started_ms)) if reader else run
 
 

@@ -6,7 +6,7 @@ Parquet itself, so they never pass through the JVM. One Delta commit then adds t
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from functools import partial
 from operator import attrgetter
 
@@ -57,10 +57,12 @@ def ingest_logs(
     """
     decode = partial(decode_shares, cache=cache, names=names)
 
-    def write_entries(whole: Collection[int]) -> tuple[list[Row], list[Row]]:
+    def write_entries(whole: Collection[int]) -> tuple[list[Row], Iterable[Row]]:
         tasks = list_tasks(plan, whole=whole, adjust=make_resumer(plan, resumes or {}))
         writer.replace(_divide_input(spark, plan, tasks), bronze.ENTRY, output, run_id, decode)
-        return read_details(output, run_id, "scan"), read_details(output, run_id, "unreadable")
+        return list(read_details(output, run_id, "scan")), read_details(
+            output, run_id, "unreadable"
+        )
 
     ingested = read_segments(plan, write_entries)
     segments = list(map(attrgetter(*bronze.SEGMENT.names), ingested.segments))

@@ -6,6 +6,7 @@ import re
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -14,7 +15,9 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import ArrayType, DataType, StructType
 
 import schemas
-from pipeline.model.query import Argument, Query, RowT, build_row
+from pipeline.model import row_limit
+from pipeline.model.query import Argument, Cuts, Query, RowT, build_row
+from pipeline.model.row_limit import RowCount, RowLimit
 from pipeline.spark_compat import collect_arrow, make_nullable
 from pipeline.storage import store
 from pipeline.storage.arrow import parse_ddl
@@ -33,9 +36,10 @@ _PYTHON_ROWS = 10_000
 class RunQueries:
     """Answers the queries of any thread, each once. A table has to be committed before a query names it."""
 
-    def __init__(self, spark: SparkSession, tables: RunTables) -> None:
+    def __init__(self, spark: SparkSession, tables: RunTables, cuts: Cuts | None = None) -> None:
         self._spark, self._tables = spark, tables
         self._views, self._memo = ExitStack(), Memo()
+        self._cuts = {} if cuts is None else cuts
 
     def close(self) -> None:
         """Removes its views from the session, which may be the user's."""
@@ -54,10 +58,37 @@ class RunQueries:
         )
 
     def _fetch(self, query: Query[Any], arguments: Arguments) -> pa.Table:
+        if query.limit:
+            return self._fetch_limited(query, query.limit, arguments)
         views = {
             name: self._open_view(TABLES[name], query, arguments) for name in query.table_names
         }
         return fetch_rows(self._spark, query, views, arguments)
+
+    def _fetch_limited(self, query: Query[Any], limit: RowLimit, arguments: Arguments) -> pa.Table:
+        def fetch(sql: str, row_type: type = query.row_type) -> pa.Table:
+            return self._fetch(replace(query, sql=sql, row_type=row_type, limit=None), arguments)
+
+        source = f"({query.sql}\n)"
+        rows = fetch(f"SELECT * FROM {source} LIMIT {row_limit.MAX_ROWS + 1}")
+        if len(rows) <= row_limit.MAX_ROWS:
+            return rows
+        if "copy" not in query.columns:
+            source += " JOIN (SELECT replica_id, copy, topic, partition FROM {replica}) USING (replica_id)"
+        source = f"(SELECT *, if({limit.unless}, NULL, array_compact(array({limit.kinds}))) AS kinds FROM {source})"
+        group = "copy, topic, partition, kinds"
+        groups = fetch(
+            f"SELECT {group}, count(*) AS total, 0 AS omitted FROM {source} WHERE kinds IS NOT NULL GROUP BY {group}",
+            RowCount,
+        ).to_pylist()
+        quota = row_limit.choose_quota([row["total"] for row in groups])
+        counts = [RowCount(**row | {"omitted": max(row["total"] - quota, 0)}) for row in groups]
+        if any(count.omitted for count in counts):
+            self._cuts[query] = sorted(counts)
+        number = f"row_number() OVER (PARTITION BY {group} ORDER BY {limit.order})"
+        return fetch(
+            f"SELECT * FROM (SELECT *, {number} AS number FROM {source}) WHERE kinds IS NULL OR number <= {quota}"
+        )
 
     def _open_view(self, table: Table, query: Query[Any], arguments: Arguments) -> str:
         columns = table.names

@@ -9,11 +9,14 @@ from typing import NamedTuple, Unpack
 
 from pipeline.model.finding import Finding, Place, Statement
 from pipeline.model.query import Query, format_list
+from pipeline.model.row_limit import RowLimit
 from pipeline.replay.coordinator.transaction_state import ONGOING, PREPARE
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
+NO_MARKER = "no_marker"
+"""The kind of the open transactions in `UNUSUAL_TXNS`."""
 _PLAIN_ALIGNMENTS = ("none", "aligned", "context", "in_flight", "not_copied", "unreadable")
 
 
@@ -127,6 +130,14 @@ UNUSUAL_TXNS = Query(
         OR alignment NOT IN {format_list(_PLAIN_ALIGNMENTS + UNJUDGED_ALIGNMENTS)}
         OR marker_coordinator_epoch < coordinator_epoch_before""",
     needs=("partition_txn",),
+    limit=RowLimit(
+        "unusual transactions and markers",
+        kinds=f"""if(is_open, '{NO_MARKER}', NULL), judgement, outside, zombie,
+            if(alignment IN {format_list(_PLAIN_ALIGNMENTS)}, NULL, alignment),
+            if(marker_coordinator_epoch < coordinator_epoch_before, 'stale_coordinator', NULL)""",
+        order="coalesce(first_offset, marker_offset), producer_id, marker_offset",
+        unless="judgement IN ('open', 'in_flight') AND outside IS NULL AND zombie IS NULL",
+    ),
 )
 """The partition transactions that are open or not plainly in order."""
 
@@ -159,6 +170,12 @@ UNUSUAL_MARKERS = Query(
     TransactionPartition,
     f"SELECT * FROM {{transaction_partition}} WHERE status = 'missing' OR state IN {format_list(PREPARE)}",
     needs=("transaction_partition",),
+    limit=RowLimit(
+        "missing markers",
+        kinds="status",
+        order="prepare_ms, coordinator_partition, transaction_offset",
+        unless=f"state IN {format_list(PREPARE)}",
+    ),
 )
 """The markers that are missing, or whose transaction is decided but not complete."""
 
@@ -276,6 +293,7 @@ SEQUENCE_EVENTS = Query(
     """SELECT /*+ BROADCAST(log) */ event.* FROM {sequence_event} AS event JOIN {replica} AS log USING (replica_id)
     WHERE kind <> 'first' OR is_complete""",
     needs=("sequence_event",),
+    limit=RowLimit("batches with an irregular sequence or epoch", kinds="kind", order="`offset`"),
 )
 """The irregular steps. A producer's first batch counts only in a log that lacks nothing."""
 
@@ -329,11 +347,17 @@ class CommittedOffset(NamedTuple):
         )
 
 
+COMMIT_ORDER = "record_offset, offsets_partition"
 UNUSUAL_COMMITS = Query(
     CommittedOffset,
     """SELECT * FROM {committed_offset}
     WHERE outcome IN ('pending', 'no_group')
         OR (outcome = 'materialised' AND committed_offset < previous_committed_offset)""",
     needs=("committed_offset",),
+    limit=RowLimit(
+        "unusual offset commits",
+        kinds="if(outcome = 'materialised', 'regressed', outcome), if(is_transactional, 'transactional', NULL)",
+        order=COMMIT_ORDER,
+    ),
 )
 """The commits that wait, were lost with their group, or went back."""

@@ -19,6 +19,7 @@ from pipeline.detect.common.open_transactions import (
     is_deleted,
 )
 from pipeline.detect.common.rows import (
+    NO_MARKER,
     UNUSUAL_TXNS,
     PartitionTxn,
 )
@@ -86,11 +87,13 @@ def list_unreplayed(facts: Facts) -> Iterator[Outlook]:
     get_key = attrgetter("copy", "topic", "partition", "producer_id", "first_offset")
     for copy, visit in find_visits(facts.plan).items():
         replayed = set(map(get_key, facts.select(UNUSUAL_TXNS)))
+        omitted = facts.count_omitted(UNUSUAL_TXNS, NO_MARKER)
         unreplayed = [
             seen
             for seen in visit.open_transactions
             if (copy, seen.topic, seen.partition, seen.producer_id, seen.first_offset)
             not in replayed
+            and (copy, seen.topic, seen.partition) not in omitted
             and (
                 seen.topic == OFFSETS_TOPIC
                 or fits(seen.topic, facts.config.selection.topics or "*")

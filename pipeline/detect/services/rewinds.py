@@ -60,17 +60,23 @@ def list_repeated_rewinds(facts: Facts) -> list[list[CommittedOffset]]:
 
 def find_repeated_rewinds(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each group and partition."""
+    omitted = facts.count_omitted(UNUSUAL_COMMITS, "regressed")
     for commits in list_repeated_rewinds(facts):
-        log = facts.replayed_logs.get((commits[0].copy, commits[0].topic, commits[0].partition))
-        yield _describe(commits, (log.log_start_offset or 0) if log else 0)
+        key = commits[0].copy, commits[0].topic, commits[0].partition
+        log = facts.replayed_logs.get(key)
+        yield _describe(commits, (log.log_start_offset or 0) if log else 0, is_cut=key in omitted)
 
 
-def _describe(commits: list[CommittedOffset], log_start: int) -> Finding:
+def _describe(commits: list[CommittedOffset], log_start: int, *, is_cut: bool) -> Finding:
     first, last = commits[0], commits[-1]
     offset, higher = last.committed_offset or 0, last.previous_committed_offset
-    is_one_target = all(commit.committed_offset == offset for commit in commits)
+    times, when = (
+        f"{'at least ' * is_cut}{len(commits):,} times",
+        "once" if is_cut else "the last time",
+    )
+    is_one_target = not is_cut and all(commit.committed_offset == offset for commit in commits)
     title = (
-        f"The offset of group {last.group_id} for {last.name} went back {len(commits):,} times while the group "
+        f"The offset of group {last.group_id} for {last.name} went back {times} while the group "
         "had members"
     )
     effect = "A consumer that starts from such a commit processes records again."
@@ -84,8 +90,8 @@ def _describe(commits: list[CommittedOffset], log_start: int) -> Finding:
         copy=last.copy,
         label="repeated_rewind",
         title=title,
-        explanation=f"Group {last.group_id} committed a lower offset for {last.name} {len(commits):,} times, the last "
-        f"time from {higher} to {offset}. It had members each time, and a tool cannot reset such a group. "
+        explanation=f"Group {last.group_id} committed a lower offset for {last.name} {times}, {when} "
+        f"from {higher} to {offset}. It had members each time, and a tool cannot reset such a group. "
         + "The lower offset was always the same. One possible cause is a leftover consumer that keeps committing "
         "its old position. " * is_one_target + effect,
         advice=Advice(

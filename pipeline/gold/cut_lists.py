@@ -1,0 +1,39 @@
+"""Reports the lists of faults that were too long to become findings (`pipeline.model.row_limit`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.model import row_limit
+from pipeline.model.row_limit import RowCount
+from pipeline.silver.facts import Facts, group_rows
+
+
+def count_cut_lists(facts: Facts) -> dict[str, list[RowCount]]:
+    """Returns the counts of each list that was cut, by its subject. Call it after the detectors."""
+    lists = {query.limit.subject: counts for query, counts in facts.cuts.items() if query.limit}
+    if any(row.place_count > 1 for row in facts.unreadable):
+        logs = {log.replica_id: (log.copy, log.topic, log.partition) for log in facts.plan.replicas}
+        places = group_rows(facts.unreadable, lambda row: (logs[row.replica_id], row.reason))
+        lists["unreadable places"] = [
+            RowCount(*log, [reason], total=total, omitted=total - len(rows))
+            for (log, reason), rows in sorted(places.items())
+            for total in [sum(row.place_count for row in rows)]
+        ]
+    return dict(sorted(lists.items()))
+
+
+def list_cut_doubts(lists: dict[str, list[RowCount]]) -> Iterator[Doubt]:
+    """Yields one doubt for each list. A row that was left out may be the one that would fail the run."""
+    for subject, counts in lists.items():
+        by_kind = group_rows(counts, lambda count: " and ".join(count.kinds))
+        totals = {kind: sum(count.total for count in same) for kind, same in by_kind.items()}
+        details = ", ".join(f"{kind}: {total:,}" for kind, total in sorted(totals.items()))
+        yield Doubt(
+            DoubtKind.FINDING_LIMIT,
+            f"the findings are incomplete, because the limit of {row_limit.MAX_ROWS:,} {subject} was reached. The "
+            f"logs have {sum(totals.values()):,} ({details}). The findings and their numbers leave out "
+            f"{sum(count.omitted for count in counts):,} of them",
+            frozenset((count.topic, count.partition) for count in counts if count.omitted),
+        )
