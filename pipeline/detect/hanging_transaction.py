@@ -202,8 +202,9 @@ def _list_undecided(facts: Facts) -> Iterator[Doubt]:
                 by_step[choose_deciding_step(facts, txn), is_broken].add(
                     (txn.topic, txn.partition, txn.open_offset)
                 )
+    is_cut = any(facts.count_omitted(UNUSUAL_TXNS, judgement) for judgement in UNDECIDED)
     for (step, is_broken), places in sorted(by_step.items()):
-        count = format_count(len(places), "open transaction")
+        count = "at least " * is_cut + format_count(len(places), "open transaction")
         why = (
             f"a damaged or missing part of the log may hold the marker of {count}"
             if is_broken

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
+from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
 import pytest
 
 from pipeline.model import row_limit
+from pipeline.model.query import Query
 from pipeline.model.verdict import Verdict
 from pipeline.run import rejudge
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection
+from pipeline.tables.queries import RunQueries
+from pipeline.tables.run_tables import RunTables
 from tests import builders
 from tests.builders import NOW_MS, Rec, batch, marker
 from tests.log_layout import meta_properties, segment_name
@@ -141,3 +147,18 @@ def test_every_report_says_so_and_no_selection_passes(runs):
     pages = [(folder / name).read_text() for name in ("report.html", "summary.md")]
     for text in (render_screen(result.summary, result.findings), *pages):
         assert doubt["message"][1:].partition(".")[0] in " ".join(text.split())
+
+
+def test_spark_can_cut_every_query_that_has_a_limit(spark, runs):
+    modules = [module for name, module in sys.modules.items() if name.startswith("pipeline.detect")]
+    values = [value for module in modules for value in vars(module).values()]
+    limited = {value for value in values if isinstance(value, Query) and value.limit}
+    assert len({query.limit.subject for query in limited}) == len(limited) > 0
+    tables = RunTables(str(Path(runs[0].output_dir).parents[1]), "whole")
+    # With this limit, even an empty result is too long.
+    with (
+        closing(RunQueries(spark, tables)) as queries,
+        mock.patch.object(row_limit, "MAX_ROWS", -1),
+    ):
+        for query in limited:
+            queries.select(replace(query, needs=()), **dict.fromkeys(query.inputs, ()))
