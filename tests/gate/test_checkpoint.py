@@ -140,7 +140,11 @@ def test_a_key_that_two_tasks_see_is_a_duplicate(spark, tmp_path, monkeypatch):
     write = parquet.write
 
     def write_three_rows(batches, *arguments):
-        parts = [batch.slice(start, 3) for batch in batches for start in range(0, len(batch), 3)]
+        parts = [
+            (table, batch.slice(start, 3))
+            for table, batch in batches
+            for start in range(0, len(batch), 3)
+        ]
         return [file for part in parts for file in write([part], *arguments)]
 
     monkeypatch.setattr(parquet, "write", write_three_rows)
@@ -162,7 +166,11 @@ def test_counts_are_the_same_with_one_task_for_each_row(tmp_path, monkeypatch):
     write = parquet.write
 
     def write_single_rows(batches, *arguments):
-        rows = [batch.slice(start, 1) for batch in batches for start in range(len(batch))]
+        rows = [
+            (table, batch.slice(start, 1))
+            for table, batch in batches
+            for start in range(len(batch))
+        ]
         return [file for row in rows for file in write([row], *arguments)]
 
     monkeypatch.setattr(parquet, "write", write_single_rows)
