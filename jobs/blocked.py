@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pipeline.answers.blocked import Blocked
+from pipeline.answers.live.blocked import Blocked
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.fetch_batches import explain_error
@@ -12,11 +12,11 @@ from pipeline.cluster.hang_logs import HangLogs
 from pipeline.cluster.messages import Unreachable
 from pipeline.cluster.pending_commits import PendingCommits, read_pending_commits
 from pipeline.cluster.visit import visit_cluster
-from pipeline.coverage.log_coverage import Tolerances
 from pipeline.ingest.redaction import redact_visit
 from pipeline.model.errors import UsageError
 from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
+from pipeline.replay.log_coverage import Tolerances
 from pipeline.replay.markers.outcome import Records
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.replay.pseudonyms import Pseudonyms
@@ -24,7 +24,7 @@ from pipeline.report.screen import make_console
 from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import find_unmatched, fits, suggest
-from pipeline.silver.visited_records import replay_hangs
+from pipeline.silver.producers.visited_records import replay_hangs
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 

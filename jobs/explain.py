@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 import textwrap
 
-from pipeline.answers import client_errors
-from pipeline.answers.mentions import find_mentions
-from pipeline.answers.pasted import describe_pasted
-from pipeline.answers.symptoms import SYMPTOMS, Symptom, find_symptom
+from pipeline.answers.errors import client_errors
+from pipeline.answers.errors.symptoms import SYMPTOMS, Symptom, find_symptom
+from pipeline.answers.texts.mentions import find_mentions
+from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.detect.pages import CLASSES, PAGES
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise, suggest_nearest

@@ -13,16 +13,16 @@ from pathlib import Path
 
 from jobs import self_check
 from pipeline.answers import questions
-from pipeline.answers.absent_names import is_whole
 from pipeline.answers.answer import Answer, Fact
 from pipeline.answers.answer_text import print_answer
-from pipeline.answers.application_list import print_applications
+from pipeline.answers.consumers.application_list import print_applications
 from pipeline.answers.copy_tables import CopyTables, open_copies
+from pipeline.answers.errors.symptoms import find_symptom
 from pipeline.answers.expired_rows import READ_AGAIN
-from pipeline.answers.mentions import find_mentions, parse_place
-from pipeline.answers.pasted import describe_pasted
-from pipeline.answers.pasted_answers import answer_errors, answer_text
-from pipeline.answers.symptoms import find_symptom
+from pipeline.answers.texts.absent_names import is_whole
+from pipeline.answers.texts.mentions import find_mentions, parse_place
+from pipeline.answers.texts.pasted import describe_pasted
+from pipeline.answers.texts.pasted_answers import answer_errors, answer_text
 from pipeline.model.earlier_formats import may_have_selection
 from pipeline.model.errors import AuditError, LostTable, UsageError
 from pipeline.model.finding import Coordinates, Finding

@@ -9,22 +9,16 @@ import pyarrow.compute as pc
 from pipeline.coverage.read_ranges import list_coordinator_logs
 from pipeline.ingest.plan_rows import WHOLE_LOG_DIR
 from pipeline.replay.producer.arrays import LOW
-from pipeline.silver import (
-    cluster_tables,
-    content_repeats,
-    coordinator_rows,
-    expected_markers,
-    ledger_commits,
-    ledger_inputs,
-    ledger_logs,
-    ledger_outputs,
-    ledger_topics,
-    ledger_transactions,
-    offset_rows,
-    partitions,
-    replica_comparison,
-    sequence_events,
-)
+from pipeline.silver import cluster_tables, replica_comparison
+from pipeline.silver.coordinators import coordinator_rows
+from pipeline.silver.ledger import commits as ledger_commits
+from pipeline.silver.ledger import inputs as ledger_inputs
+from pipeline.silver.ledger import logs as ledger_logs
+from pipeline.silver.ledger import outputs as ledger_outputs
+from pipeline.silver.ledger import topics as ledger_topics
+from pipeline.silver.ledger import transactions as ledger_transactions
+from pipeline.silver.offsets import offset_rows
+from pipeline.silver.producers import content_repeats, expected_markers, partitions, sequence_events
 from pipeline.spark_compat import create_frame
 from pipeline.stages import streams as streams_stage
 from pipeline.stages.coverage import list_replica_rows

@@ -7,7 +7,8 @@ from operator import itemgetter
 import pyarrow as pa
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import history, partition_txns, sequence_events
+from pipeline.silver.producers import partition_txns, sequence_events
+from pipeline.silver.producers import sequence_windows as history
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl
 from pipeline.tables.spark_reader import make_local_frame
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry

@@ -11,7 +11,7 @@ from itertools import takewhile
 from pathlib import Path
 
 from jobs import explain
-from pipeline.answers import client_errors
+from pipeline.answers.errors import client_errors
 from pipeline.detect.pages import CLASSES, PAGES
 from schemas import bronze, gold, nights, silver
 from schemas.table import Table

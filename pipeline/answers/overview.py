@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pipeline.answers.copy_tables import CopyTables, open_copies
-from pipeline.answers.partitions import describe_blockers, is_partly_read
-from pipeline.answers.timeouts import IsSelected, describe_timeouts
-from pipeline.answers.transactions import (
+from pipeline.answers.logs.partitions import describe_blockers, is_partly_read
+from pipeline.answers.producers.timeouts import IsSelected, describe_timeouts
+from pipeline.answers.producers.transactions import (
     index_hanging,
     is_flink,
 )

@@ -6,19 +6,19 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 
 from pipeline.answers.answer import Answer, Fact, Part
-from pipeline.answers.clients import answer_application, answer_epoch, answer_producer
+from pipeline.answers.consumers.groups import answer_group
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.answers.groups import answer_group
-from pipeline.answers.mentions import (
+from pipeline.answers.logs.partitions import answer_partition, answer_topic
+from pipeline.answers.logs.records import answer_record, find_batch, find_partition_txn
+from pipeline.answers.producers.clients import answer_application, answer_epoch, answer_producer
+from pipeline.answers.producers.timeouts import total_timeouts
+from pipeline.answers.texts.mentions import (
     Mentions,
     Writer,
     find_mentions,
     parse_place,
     parse_writer,
 )
-from pipeline.answers.partitions import answer_partition, answer_topic
-from pipeline.answers.records import answer_record, find_batch, find_partition_txn
-from pipeline.answers.timeouts import total_timeouts
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.report.examples import covers, format_location, sort_findings
 from pipeline.report.words import name_partition

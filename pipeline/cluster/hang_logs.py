@@ -12,12 +12,12 @@ import numpy as np
 from pipeline.cluster.client import Client
 from pipeline.cluster.fetch_batches import NO_LEADER, BatchReader, NotFetched, explain_error
 from pipeline.cluster.messages import EARLIEST, LATEST, Refusal, TopicPartition, Unreachable
-from pipeline.coverage.log_coverage import ALWAYS, NEVER
 from pipeline.replay.coordinator.transaction_state import (
     LIST_SEPARATOR,
     PARTITION_SEPARATOR,
     TxnRecord,
 )
+from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.batch import Damage
 from pipeline.wire.internal_topics import txn_state

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from pipeline.coverage.continuation import Past
-from pipeline.coverage.log_coverage import ALWAYS, NEVER, Coverage
 from pipeline.model.query import Query, Select
+from pipeline.replay.log_coverage import ALWAYS, NEVER, Coverage
 from pipeline.wire.batch import CONTROL_COMMIT
 
 

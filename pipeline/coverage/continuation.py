@@ -9,10 +9,10 @@ from typing import NamedTuple
 import numpy as np
 from pydantic import TypeAdapter
 
-from pipeline.coverage.coordinator_activity import CoordinatorActivity, measure_activity
 from pipeline.coverage.night import FullRead
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment
+from pipeline.replay.coordinator_activity import CoordinatorActivity, measure_activity
 from pipeline.tables.history import Progress, TopicPartition
 from schemas.codes import TXN_TOPIC
 

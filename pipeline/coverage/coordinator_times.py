@@ -9,13 +9,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.coverage.coordinator_activity import (
+from pipeline.model.query import Query, Select
+from pipeline.replay.coordinator_activity import (
     PULSE_MS,
     PULSES,
     CoordinatorActivity,
     measure_activity,
 )
-from pipeline.model.query import Query, Select
 
 
 class _LeaderEpoch(NamedTuple):

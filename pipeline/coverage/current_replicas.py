@@ -12,10 +12,10 @@ from collections.abc import Container, Sequence
 from functools import cached_property
 
 from pipeline.coverage.clean_stops import Broker, identify_broker
-from pipeline.coverage.log_coverage import ALWAYS, NEVER
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.inputs.inventory import EXPORT, Plan
 from pipeline.replay.cluster_history import PartitionState
+from pipeline.replay.log_coverage import ALWAYS, NEVER
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 
 MANY_PARTITIONS = 10

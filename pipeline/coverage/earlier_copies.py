@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from pipeline.coverage.log_coverage import EarlierEnd
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.replay.log_coverage import EarlierEnd
 
 _get_partition = attrgetter("topic", "topic_id", "partition")
 _RUN_COUNT = 3

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from pipeline.coverage.clean_stops import find_stop_offsets
-from pipeline.coverage.log_coverage import NEVER
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Unreadable
 from pipeline.inputs.inventory import LogDir, Plan, SourceFile
+from pipeline.replay.log_coverage import NEVER
 from pipeline.settings.config import Config
 from pipeline.storage.files import read_bounded
 from pipeline.wire.batch import PASSED_OVER

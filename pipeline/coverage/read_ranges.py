@@ -10,11 +10,16 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from pipeline.coverage.coordinator_activity import CoordinatorActivity
 from pipeline.coverage.current_replicas import MANY_PARTITIONS, CurrentReplicas
 from pipeline.coverage.earlier_copies import CopyEnds, find_earlier_copies, find_outdated_copies
 from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
-from pipeline.coverage.log_coverage import (
+from pipeline.coverage.lost_ends import find_lost_ends, read_open_at_stop, was_quiet
+from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
+from pipeline.coverage.segments import Unreadable
+from pipeline.coverage.visits import add_visits
+from pipeline.inputs.inventory import LogDir, Plan
+from pipeline.replay.coordinator_activity import CoordinatorActivity
+from pipeline.replay.log_coverage import (
     ALWAYS,
     NEVER,
     CoordinatorCoverage,
@@ -24,11 +29,6 @@ from pipeline.coverage.log_coverage import (
     Tolerances,
     compute_certain_until,
 )
-from pipeline.coverage.lost_ends import find_lost_ends, read_open_at_stop, was_quiet
-from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
-from pipeline.coverage.segments import Unreadable
-from pipeline.coverage.visits import add_visits
-from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.settings.config import Config
 from schemas.codes import LONG_SCAN_MS, TXN_TOPIC
 

@@ -16,10 +16,10 @@ from pipeline.coverage.clean_stops import (
     group_into_logs,
     identify_broker,
 )
-from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
 from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import LogDir, Plan, Replica
+from pipeline.replay.log_coverage import Coverage
 from pipeline.wire.altered import ALTERED
 from pipeline.wire.batch import NOT_JUDGED, is_damage, is_read_failure
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC

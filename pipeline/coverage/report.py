@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple, Protocol
 
-from pipeline.coverage import fetched_copies, log_coverage
+from pipeline.coverage import fetched_copies
 from pipeline.coverage.certainty_limits import explain_missing_logs, find_altered_dirs, list_unread
 from pipeline.coverage.doubts import (
     Doubt,
@@ -22,6 +22,7 @@ from pipeline.inputs.inventory import Plan, Skipped
 from pipeline.model.query import Query, Select
 from pipeline.model.summary import Coverage, RemoteHistory, parse_summary
 from pipeline.model.text import format_count
+from pipeline.replay import log_coverage
 from pipeline.settings.config import Config
 from pipeline.wire.batch import is_damage
 from schemas.codes import OFFSETS_TOPIC

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.coverage.log_coverage import Coverage, PartitionVisit, ProducerState
 from pipeline.inputs.inventory import Plan
+from pipeline.replay.log_coverage import Coverage, PartitionVisit, ProducerState
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 

@@ -27,7 +27,6 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.coordinator_activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
 from pipeline.detect.common.detector import Detector, Ending, Need
 from pipeline.detect.common.rows import (
     UNUSUAL_MARKERS,
@@ -50,6 +49,7 @@ from pipeline.model.text import (
 )
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.transaction_state import PREPARE
+from pipeline.replay.coordinator_activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
 from pipeline.replay.known_defects import find_fixed_leaders, is_fixed
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows

@@ -28,7 +28,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from pipeline.coverage.log_coverage import NEVER
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.lasting import locate_by_evidence, locate_if_proof_is_compacted
 from pipeline.detect.common.rows import (
@@ -57,6 +56,7 @@ from pipeline.model.text import (
 )
 from pipeline.replay.columns import NONE
 from pipeline.replay.known_defects import DEFECTS, find_fixed_leaders, is_fixed
+from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.version_bounds import parse_version
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts

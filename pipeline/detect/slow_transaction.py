@@ -26,7 +26,6 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.coordinator_activity import compute_waited_ms
 from pipeline.detect.common.applications import IDS, select_applications
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.lasting import locate_by_evidence
@@ -50,6 +49,7 @@ from pipeline.model.text import (
 from pipeline.replay.application import Application, Framework
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.transaction_state import ONGOING
+from pipeline.replay.coordinator_activity import compute_waited_ms
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.times import ONE_CLOCK_LATENCY_MS, UNTIL_PREPARE_MS

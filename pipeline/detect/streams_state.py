@@ -50,9 +50,9 @@ from pipeline.model.finding import (
 )
 from pipeline.model.query import Query
 from pipeline.model.text import format_count, sanitise
-from pipeline.silver.changelogs import ChangelogRow
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.state_stores import StoreRow
+from pipeline.silver.streams.changelogs import ChangelogRow
+from pipeline.silver.streams.state_stores import StoreRow
 from schemas.streams import NOT_CHECKED, NOT_COMPARED, ChangelogStatus
 
 CODE = "streams_state"

@@ -13,14 +13,14 @@ from functools import cache
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.log_coverage import PartitionCoverage
 from pipeline.coverage.night import MAX_AGE_MS
 from pipeline.detect import BY_CODE
 from pipeline.detect.common.detector import Ending
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query
+from pipeline.replay.log_coverage import PartitionCoverage
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.open_at_snapshot import read_producer_states
+from pipeline.silver.producers.open_at_snapshot import read_producer_states
 from schemas.codes import INTERNAL_TOPICS
 
 

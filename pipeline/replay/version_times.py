@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from pipeline.coverage.log_coverage import ALWAYS, NEVER
+from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.version_bounds import ALL_NEW, Evidence, Version
 from schemas.codes import METADATA_TOPIC
 

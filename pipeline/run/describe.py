@@ -17,8 +17,8 @@ from pipeline.model.text import sanitise_command_line
 from pipeline.model.version import VERSION
 from pipeline.run.handover import Origin
 from pipeline.run.second_read import list_lost_logs
+from pipeline.silver.producers.sequence_events import count_irregular_txns
 from pipeline.silver.run import Run
-from pipeline.silver.sequence_events import count_irregular_txns
 from pipeline.tables.history import count_rows
 
 

@@ -7,7 +7,6 @@ from typing import Any
 
 from pipeline.coverage.clean_stops import group_into_logs
 from pipeline.coverage.continuation import Past, find_log_start, find_misfits
-from pipeline.coverage.log_coverage import NEVER
 from pipeline.coverage.night import FullRead, Night, NightLog
 from pipeline.coverage.replica_facts import ReplicaFacts, describe_replicas
 from pipeline.coverage.segments import Segment
@@ -16,6 +15,7 @@ from pipeline.ingest.resume import Resume, find_changed_segments, read_scans
 from pipeline.inputs.inventory import Plan
 from pipeline.model.replica_ids import drop_sign
 from pipeline.model.summary import parse_summary
+from pipeline.replay.log_coverage import NEVER
 from pipeline.run.previous_night import PreviousNight, find_previous_night, hash_state_settings
 from pipeline.settings.config import Config
 from pipeline.tables.history import Progress, TopicPartition

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pipeline.answers.copy_tables import CopyTables, open_copies
-from pipeline.answers.transactions import find_open_since
+from pipeline.answers.producers.transactions import find_open_since
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary

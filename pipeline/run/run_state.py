@@ -18,13 +18,13 @@ from typing import Any, NamedTuple, get_args, get_type_hints
 import numpy as np
 from pydantic import BaseModel, TypeAdapter
 
-from pipeline.coverage.coordinator_activity import CoordinatorActivity
-from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.model.text import redact
+from pipeline.replay.coordinator_activity import CoordinatorActivity
+from pipeline.replay.log_coverage import Coverage
 from pipeline.storage.files import MARK, REMOTE, get_kind
 
 _ROWS_AT_ONCE = 1_000

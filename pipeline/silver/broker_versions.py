@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 
-from pipeline.coverage.log_coverage import Coverage
 from pipeline.replay import version_times
+from pipeline.replay.log_coverage import Coverage
 from pipeline.replay.version_bounds import (
     SHORT_SCAN_MS,
     SHORT_SCAN_SINCE,

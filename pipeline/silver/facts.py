@@ -8,8 +8,6 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, TypeVar
 
-from pipeline.coverage.coordinator_activity import CoordinatorActivity
-from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
 from pipeline.coverage.night import FullRead, Night, NightLog
 from pipeline.coverage.replica_facts import ReplicaFacts
@@ -17,6 +15,8 @@ from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import Plan
 from pipeline.model.query import Query, Select
 from pipeline.model.row_limit import RowCount
+from pipeline.replay.coordinator_activity import CoordinatorActivity
+from pipeline.replay.log_coverage import Coverage
 from pipeline.settings.config import Config
 
 Item = TypeVar("Item")

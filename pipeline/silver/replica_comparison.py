@@ -11,11 +11,11 @@ from typing import NamedTuple
 
 from pyspark.sql import DataFrame
 
-from pipeline.coverage.log_coverage import ALWAYS
 from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment, sum_digests
 from pipeline.model.query import Query, Select
+from pipeline.replay.log_coverage import ALWAYS
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 

@@ -8,14 +8,14 @@ from typing import Any, NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.coverage.coordinator_activity import CoordinatorActivity
-from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.plan import Plan
 from pipeline.model.query import Query, Select, Span
 from pipeline.model.row_limit import RowCount
+from pipeline.replay.coordinator_activity import CoordinatorActivity
+from pipeline.replay.log_coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.storage.parquet import Function

@@ -8,14 +8,12 @@ from functools import partial
 
 from pipeline.model.query import Span
 from pipeline.replay.markers.partition import Key
-from pipeline.silver import (
-    ledger_commits,
-    ledger_inputs,
-    ledger_outputs,
-    ledger_topics,
-    ledger_transactions,
-)
-from pipeline.silver.ledger_logs import LedgerLog, describe_logs
+from pipeline.silver.ledger import commits as ledger_commits
+from pipeline.silver.ledger import inputs as ledger_inputs
+from pipeline.silver.ledger import outputs as ledger_outputs
+from pipeline.silver.ledger import topics as ledger_topics
+from pipeline.silver.ledger import transactions as ledger_transactions
+from pipeline.silver.ledger.logs import LedgerLog, describe_logs
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
 from pipeline.tables.spark_reader import make_local_frame, map_scans

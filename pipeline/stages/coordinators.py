@@ -5,8 +5,8 @@ from __future__ import annotations
 import pyarrow as pa
 
 from pipeline.coverage.read_ranges import list_coordinator_logs
-from pipeline.silver.coordinator_rows import SOURCES, CoordinatorReplay
-from pipeline.silver.nightly.coordinators import NightlyCoordinatorReplay
+from pipeline.silver.coordinators.coordinator_rows import SOURCES, CoordinatorReplay
+from pipeline.silver.coordinators.nightly import NightlyCoordinatorReplay
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
 from schemas import silver

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import pyarrow as pa
 
-from pipeline.silver.nightly.offsets import NightlyOffsetsReplay
-from pipeline.silver.offset_rows import SOURCES, CommittedOffsetReplay, describe_offsets_logs
+from pipeline.silver.offsets.nightly import NightlyOffsetsReplay
+from pipeline.silver.offsets.offset_rows import (
+    SOURCES,
+    CommittedOffsetReplay,
+    describe_offsets_logs,
+)
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
 from schemas import silver

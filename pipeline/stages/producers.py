@@ -7,15 +7,15 @@ from functools import partial, reduce
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.model.query import Span
-from pipeline.silver import content_repeats, expected_markers, sequence_events
-from pipeline.silver.nightly.earlier_rows import (
+from pipeline.silver.producers import content_repeats, expected_markers, sequence_events
+from pipeline.silver.producers.earlier_rows import (
     carry_sequence_events,
     limit_to_kept_rows,
     read_earlier_expected,
     select_new_events,
 )
-from pipeline.silver.nightly.partitions import NightlyPartitionReplay
-from pipeline.silver.partitions import (
+from pipeline.silver.producers.nightly import NightlyPartitionReplay
+from pipeline.silver.producers.partitions import (
     PRODUCERS,
     REPLICAS,
     SOURCES,

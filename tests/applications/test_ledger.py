@@ -8,8 +8,8 @@ from typing import NamedTuple
 import pyarrow.compute as pc
 import pytest
 
-from pipeline.answers import record_ledger
 from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.logs import record_ledger
 from pipeline.answers.questions import answer
 from pipeline.replay.cluster_history import ClusterHistory, Topic
 from pipeline.stages.applications import write_ledger

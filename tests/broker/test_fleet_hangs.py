@@ -14,7 +14,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.answers.copy_tables import open_copies
-from pipeline.answers.partitions import answer_partition
+from pipeline.answers.logs.partitions import answer_partition
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
 from tests import harness

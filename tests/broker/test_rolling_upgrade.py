@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from pipeline.coverage.log_coverage import NEVER
 from pipeline.replay import version_bounds
+from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.version_bounds import Evidence, Version
 from pipeline.replay.version_times import ClusterVersions
 from pipeline.settings.config import Config

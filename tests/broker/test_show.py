@@ -12,7 +12,7 @@ from confluent_kafka import (
 )
 
 from jobs import cli
-from pipeline.answers.contents import Content
+from pipeline.answers.logs.contents import Content
 from pipeline.detect.common import left_behind
 from pipeline.tables.run_tables import RunTables
 from schemas import gold

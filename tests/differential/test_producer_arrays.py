@@ -7,8 +7,8 @@ import pyarrow as pa
 import pytest
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import partition_txns
-from pipeline.silver.producer_state import derive_lso
+from pipeline.silver.producers import partition_txns
+from pipeline.silver.producers.producer_state import derive_lso
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.batch import MAX_SEQUENCE
 from schemas import bronze, silver

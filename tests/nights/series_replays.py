@@ -26,17 +26,13 @@ from pipeline.inputs.plan import build_plan
 from pipeline.run import night
 from pipeline.run.previous_night import PreviousNight
 from pipeline.settings.config import Config
-from pipeline.silver import (
-    coordinator_rows,
-    expected_markers,
-    offset_rows,
-    open_at_snapshot,
-    partitions,
-    stateful,
-)
-from pipeline.silver.nightly.coordinators import NightlyCoordinatorReplay
-from pipeline.silver.nightly.offsets import NightlyOffsetsReplay
-from pipeline.silver.nightly.partitions import NightlyPartitionReplay
+from pipeline.silver import stateful
+from pipeline.silver.coordinators import coordinator_rows
+from pipeline.silver.coordinators.nightly import NightlyCoordinatorReplay
+from pipeline.silver.offsets import offset_rows
+from pipeline.silver.offsets.nightly import NightlyOffsetsReplay
+from pipeline.silver.producers import expected_markers, open_at_snapshot, partitions
+from pipeline.silver.producers.nightly import NightlyPartitionReplay
 from pipeline.stages import coverage
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.tables.run_tables import RunTables

@@ -18,9 +18,9 @@ from jobs import cli
 from pipeline.answers import questions
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.expired_rows import EXPIRED
-from pipeline.answers.id_history import trace_writer
-from pipeline.answers.mentions import Writer
-from pipeline.answers.pasted_answers import answer_text
+from pipeline.answers.producers.id_history import trace_writer
+from pipeline.answers.texts.mentions import Writer
+from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.coverage.night import FullRead
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Coordinates

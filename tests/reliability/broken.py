@@ -8,7 +8,7 @@ from typing import Any
 
 from pipeline.replay.coordinator import transaction_state
 from pipeline.replay.markers.txn_judgement import Judgement, PartitionTransaction
-from pipeline.silver import history
+from pipeline.silver.producers import sequence_windows as history
 
 
 def _judge_nothing(*_: Any, **__: Any) -> Judgement:

@@ -13,11 +13,11 @@ import pytest
 from pyspark.sql import SparkSession
 
 from jobs import cli, show
-from pipeline.answers import endings
 from pipeline.answers.copy_tables import CopyTables, open_copies
-from pipeline.answers.pasted_answers import answer_text
+from pipeline.answers.producers import endings
+from pipeline.answers.producers.timeouts import describe_timeouts
 from pipeline.answers.questions import answer
-from pipeline.answers.timeouts import describe_timeouts
+from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.gold.findings import is_selected
 from pipeline.settings.sections import Selection
 from pipeline.spark.tasks import SparkTasks

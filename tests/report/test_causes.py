@@ -7,10 +7,10 @@ import pytest
 from jobs import cli
 from pipeline.answers.answer import Answer, Cause, Fact, NextStep, Status, weigh
 from pipeline.answers.answer_text import print_answer
-from pipeline.answers.client_errors import ERRORS
 from pipeline.answers.copy_tables import open_copies
-from pipeline.answers.pasted_answers import answer_errors, answer_text
-from pipeline.answers.symptoms import SYMPTOMS, find_symptom
+from pipeline.answers.errors.client_errors import ERRORS
+from pipeline.answers.errors.symptoms import SYMPTOMS, find_symptom
+from pipeline.answers.texts.pasted_answers import answer_errors, answer_text
 from pipeline.model.finding import Coordinates
 from pipeline.report.screen import make_console
 from pipeline.report.timeline.build import build_timelines

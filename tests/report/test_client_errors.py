@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import KafkaError
 from kafka.errors import for_code
 
-from pipeline.answers.client_errors import ERRORS, find_errors, render_page
+from pipeline.answers.errors.client_errors import ERRORS, find_errors, render_page
 from pipeline.detect.pages import CLASSES
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 

@@ -11,11 +11,11 @@ import pytest
 from pyspark import cloudpickle
 
 from jobs import cli
-from pipeline.answers import timeouts
 from pipeline.answers.copy_tables import open_copies
-from pipeline.answers.mentions import find_mentions
 from pipeline.answers.overview import NONE_OPEN_IN_READ_PART, build_overview
+from pipeline.answers.producers import timeouts
 from pipeline.answers.questions import answer, list_questions
+from pipeline.answers.texts.mentions import find_mentions
 from pipeline.model.text import format_utc
 from pipeline.replay.application import (
     Application,

@@ -4,9 +4,9 @@ import pytest
 
 from jobs import cli
 from pipeline.answers.copy_tables import open_copies
-from pipeline.answers.mentions import find_mentions
-from pipeline.answers.pasted import describe_pasted
 from pipeline.answers.questions import answer, answer_timeouts, list_questions, read_text
+from pipeline.answers.texts.mentions import find_mentions
+from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.inputs.text_input import read_sections
 from pipeline.tables.run_tables import RunTables
 from pipeline.wire.dump_text.shortened import NO_MARKER

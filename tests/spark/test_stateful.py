@@ -3,7 +3,8 @@
 import pytest
 
 from pipeline.settings.config import Config
-from pipeline.silver import content_repeats, stateful
+from pipeline.silver import stateful
+from pipeline.silver.producers import content_repeats
 from pipeline.stages import coordinators, offsets, producers
 from pipeline.stages.ingest import ingest_logs
 from pipeline.storage.workers import balance

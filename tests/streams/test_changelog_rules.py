@@ -8,7 +8,7 @@ from pipeline.inputs.fetch_notes import FetchNotes
 from pipeline.inputs.store_folder import StoreFolder
 from pipeline.replay.cluster_history import ClusterHistory, Setting, Topic
 from pipeline.settings.config import Config
-from pipeline.silver.changelog_owners import (
+from pipeline.silver.streams.changelog_owners import (
     ChangelogOwners,
     Evidence,
     _Consumption,
@@ -16,7 +16,7 @@ from pipeline.silver.changelog_owners import (
     _Process,
     _WritingGroup,
 )
-from pipeline.silver.changelog_settings import TopicHistory, decide_kind, list_inherited
+from pipeline.silver.streams.changelog_settings import TopicHistory, decide_kind, list_inherited
 from schemas.codes import OFFSETS_TOPIC
 
 TOPIC, PROCESS = "shop-paid-orders-changelog", "00000000-0000-0000-0000-000000000001"

@@ -21,8 +21,8 @@ from pipeline.inputs.state_dirs import read_state_dirs
 from pipeline.replay.cluster_history import Setting, Topic
 from pipeline.run import handover
 from pipeline.settings.config import Config
-from pipeline.silver import changelog_owners, changelogs, state_stores
-from pipeline.silver.store_contents import ContentReader
+from pipeline.silver.streams import changelog_owners, changelogs, state_stores
+from pipeline.silver.streams.store_contents import ContentReader
 from pipeline.stages import streams as stage
 from pipeline.wire.sidecars.checkpoints import read_offset_checkpoint
 from schemas import silver, streams

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.answers.blocked import Blocked
+from pipeline.answers.live.blocked import Blocked
 from pipeline.cluster.sasl import MSK_IAM
-from pipeline.coverage.log_coverage import ALWAYS, NEVER
+from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.outcome import Records
 from pipeline.report.screen import make_console
 from pipeline.settings.config import Config

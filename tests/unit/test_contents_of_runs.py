@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from pipeline.replay.columns import NONE
-from pipeline.silver.content_repeats import CommittedTransactions
+from pipeline.silver.producers.content_repeats import CommittedTransactions
 
 
 @pytest.mark.parametrize(

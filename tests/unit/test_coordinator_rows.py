@@ -7,9 +7,9 @@ import pyarrow as pa
 import pytest
 from pydantic import TypeAdapter
 
-from pipeline.coverage.log_coverage import CoordinatorLog
 from pipeline.replay.coordinator.state_machine import IdReplay
-from pipeline.silver.coordinator_rows import CoordinatorReplay
+from pipeline.replay.log_coverage import CoordinatorLog
+from pipeline.silver.coordinators.coordinator_rows import CoordinatorReplay
 from pipeline.storage.arrow import build_arrow_schema
 from schemas import bronze
 from tests.unit.replay.histories import (

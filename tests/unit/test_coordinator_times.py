@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from pipeline.coverage.coordinator_activity import measure_activity
 from pipeline.coverage.coordinator_times import read_coordinator_times
+from pipeline.replay.coordinator_activity import measure_activity
 from schemas import bronze
 from tests import harness
 from tests.shared_fixtures import shared_fixture

@@ -15,9 +15,9 @@ from pipeline.detect.common.store_findings import (
 from pipeline.model.advice import Advice, Step, format_option, make_command
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, Place
 from pipeline.model.text import format_count, format_utc
-from pipeline.silver.changelog_settings import CLEANUP_POLICY, TIMESTAMP_TYPE
-from pipeline.silver.changelogs import ChangelogRow
 from pipeline.silver.facts import group_rows
+from pipeline.silver.streams.changelog_settings import CLEANUP_POLICY, TIMESTAMP_TYPE
+from pipeline.silver.streams.changelogs import ChangelogRow
 from pipeline.wire.internal_topics.metadata_records import UNCLEAN_ELECTION
 from schemas.streams import ChangelogStatus, Deletion, StoreKind
 

@@ -6,9 +6,9 @@ stays open for as long as its place is in the log.
 
 from __future__ import annotations
 
-from pipeline.coverage.log_coverage import NEVER, NO_COORDINATOR
 from pipeline.detect.services.profiles import read_profiles
 from pipeline.model.finding import Finding, Place
+from pipeline.replay.log_coverage import NEVER, NO_COORDINATOR
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC
 

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.coverage.log_coverage import NO_COORDINATOR, NOT_COPIED
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Cause, Ending
 from pipeline.detect.common.rows import (
@@ -28,6 +27,7 @@ from pipeline.model.text import (
     format_span,
 )
 from pipeline.replay.application import Application, Framework, identify_application
+from pipeline.replay.log_coverage import NO_COORDINATOR, NOT_COPIED
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.silver.facts import Facts

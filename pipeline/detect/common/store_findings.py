@@ -13,9 +13,9 @@ from operator import attrgetter
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import CONSISTENT_WITH, PROVEN, Finding, Place
 from pipeline.model.text import format_count
-from pipeline.silver.changelogs import ChangelogRow
 from pipeline.silver.facts import group_rows
-from pipeline.silver.state_stores import StoreRow
+from pipeline.silver.streams.changelogs import ChangelogRow
+from pipeline.silver.streams.state_stores import StoreRow
 from schemas.streams import ChangelogStatus, Deletion, StoreStatus
 
 AFFECTED_RELEASES = "a defect of the Kafka Streams library from 3.8 to 4.2; 4.3 does not have it"

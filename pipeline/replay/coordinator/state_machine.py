@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from pipeline.coverage.log_coverage import CoordinatorLog
 from pipeline.replay.coordinator.transaction import Transaction, begin_transaction
 from pipeline.replay.coordinator.transaction_state import (
     COMPLETE,
@@ -33,6 +32,7 @@ from pipeline.replay.coordinator.transition_rules import (
     is_of_later_transaction,
     is_repeat,
 )
+from pipeline.replay.log_coverage import CoordinatorLog
 from pipeline.wire.log_dir import partition_for
 
 FENCE_FOLLOW_UP_MS = 30_000

@@ -12,9 +12,9 @@ from collections.abc import Callable
 
 import numpy as np
 
-from pipeline.coverage.coordinator_activity import compute_waited_ms
-from pipeline.coverage.log_coverage import ALWAYS, CoordinatorCoverage, Tolerances
 from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.coordinator_activity import compute_waited_ms
+from pipeline.replay.log_coverage import ALWAYS, CoordinatorCoverage, Tolerances
 from pipeline.replay.markers.alignment import Alignment
 from pipeline.replay.markers.clock import is_set_back
 from pipeline.replay.markers.intervals import NONE, OPEN_END

@@ -1,22 +1,22 @@
 """Judges a transaction that lists a data partition but has no marker there.
 
 A missing marker is rarely proof. Each status that rests on something missing first asks how far the file that would
-hold it was read (`pipeline.coverage.log_coverage`).
+hold it was read (`pipeline.replay.log_coverage`).
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
-from pipeline.coverage.coordinator_activity import CoordinatorActivity, compute_waited_ms
-from pipeline.coverage.log_coverage import (
+from pipeline.replay.coordinator.transaction_state import ONGOING, PREPARE
+from pipeline.replay.coordinator_activity import CoordinatorActivity, compute_waited_ms
+from pipeline.replay.log_coverage import (
     ALWAYS,
     NEVER,
     CoordinatorCoverage,
     PartitionCoverage,
     Tolerances,
 )
-from pipeline.replay.coordinator.transaction_state import ONGOING, PREPARE
 
 
 class ExpectedMarker(NamedTuple):

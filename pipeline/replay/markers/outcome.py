@@ -11,8 +11,8 @@ from collections.abc import Collection, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
-from pipeline.coverage.log_coverage import ALWAYS, NEVER
 from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT
+from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 

@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.coverage.log_coverage import (
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.log_coverage import (
     NEVER,
     NO_COORDINATOR,
     NOT_COPIED,
@@ -20,7 +21,6 @@ from pipeline.coverage.log_coverage import (
     Coverage,
     compute_certain_until,
 )
-from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.markers import evidence
 from pipeline.replay.markers.alignment import COMMIT, Alignment
 from pipeline.replay.markers.expected_markers import Decision, ExpectedMarker, MarkerJudge

@@ -9,14 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pipeline.coverage.coordinator_activity import compute_waited_ms
-from pipeline.coverage.log_coverage import (
-    ALWAYS,
-    NEVER,
-    CoordinatorCoverage,
-    PartitionCoverage,
-    Tolerances,
-)
 from pipeline.replay.coordinator.transaction_state import (
     COMPLETE,
     COMPLETE_COMMIT,
@@ -24,6 +16,14 @@ from pipeline.replay.coordinator.transaction_state import (
     MAX_EPOCH,
     ONGOING,
     PREPARE,
+)
+from pipeline.replay.coordinator_activity import compute_waited_ms
+from pipeline.replay.log_coverage import (
+    ALWAYS,
+    NEVER,
+    CoordinatorCoverage,
+    PartitionCoverage,
+    Tolerances,
 )
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker

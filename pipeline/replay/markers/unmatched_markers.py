@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pipeline.coverage.log_coverage import NEVER, CoordinatorCoverage, Tolerances
 from pipeline.replay.columns import Longs, Mask
+from pipeline.replay.log_coverage import NEVER, CoordinatorCoverage, Tolerances
 from pipeline.replay.markers.alignment import ABORT, COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pipeline.coverage.log_coverage import ALWAYS
 from pipeline.replay.coordinator.transaction_state import PREPARE
+from pipeline.replay.log_coverage import ALWAYS
 from pipeline.replay.markers.outcome import Records, decide_outcome
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import (

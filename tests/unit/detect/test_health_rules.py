@@ -5,10 +5,10 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from pipeline.coverage.coordinator_activity import measure_activity
 from pipeline.detect import fencing_storm, id_hygiene, slow_transaction
 from pipeline.replay.application import Application, Framework, identify_application
 from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, EMPTY, ONGOING
+from pipeline.replay.coordinator_activity import measure_activity
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Health
 from schemas.codes import TXN_TOPIC

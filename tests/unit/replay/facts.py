@@ -2,8 +2,8 @@
 
 import pytest
 
-from pipeline.coverage.coordinator_activity import CoordinatorActivity
-from pipeline.coverage.log_coverage import (
+from pipeline.replay.coordinator_activity import CoordinatorActivity
+from pipeline.replay.log_coverage import (
     ALWAYS,
     NEVER,
     CoordinatorCoverage,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from pipeline.coverage.log_coverage import CoordinatorLog
 from pipeline.replay.coordinator.state_machine import IdReplay, Owner, Step
 from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import TxnRecord
+from pipeline.replay.log_coverage import CoordinatorLog
 
 EMPTY, ONGOING, PREPARE_COMMIT, PREPARE_ABORT, COMPLETE_COMMIT, COMPLETE_ABORT, DEAD, FENCE = range(
     8

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from pipeline.coverage.coordinator_activity import (
+from pipeline.replay.coordinator_activity import (
     PULSE_MS,
     PULSES,
     compute_known_until_ms,

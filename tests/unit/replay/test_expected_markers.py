@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.coverage.log_coverage import ALWAYS, NEVER, NO_COORDINATOR, NOT_COPIED, Tolerances
+from pipeline.replay.log_coverage import ALWAYS, NEVER, NO_COORDINATOR, NOT_COPIED, Tolerances
 from pipeline.replay.markers.expected_markers import Decision, MarkerJudge
 from pipeline.replay.markers.unmatched_markers import UnmatchedMarker
 from tests.builders import ABORT, COMMIT, COMPLETE_ABORT, PREPARE_ABORT

@@ -8,11 +8,11 @@ from dataclasses import replace
 import pytest
 
 from pipeline import detect
-from pipeline.coverage.log_coverage import ALWAYS
 from pipeline.gold.findings import complete_advice
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
 from pipeline.replay.known_defects import DEFECTS, add_known_causes
+from pipeline.replay.log_coverage import ALWAYS
 from pipeline.replay.version_bounds import ALL_NEW, Evidence, name_value_format, parse_version
 from pipeline.replay.version_times import ClusterVersions, Proof
 from pipeline.report.advice import extract_commands

@@ -12,13 +12,13 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from pipeline.coverage.coordinator_activity import measure_activity
-from pipeline.coverage.log_coverage import ALWAYS, NEVER, CoordinatorCoverage, Coverage, Tolerances
+from pipeline.replay.coordinator_activity import measure_activity
+from pipeline.replay.log_coverage import ALWAYS, NEVER, CoordinatorCoverage, Coverage, Tolerances
 from pipeline.replay.markers import clock, marker_time
 from pipeline.replay.markers.intervals import ExpectedMarkers
 from pipeline.replay.markers.partition import Partition, PartitionTransactions
 from pipeline.replay.markers.txn_judgement import OwnerState
-from pipeline.silver import alignment
+from pipeline.silver.producers import alignment
 from pipeline.storage.arrow_arrays import to_longs
 from tests.builders import COMMIT, COMPLETE_COMMIT
 from tests.unit.replay.facts import NOW, STOPPED

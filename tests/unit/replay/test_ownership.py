@@ -13,7 +13,11 @@ from pipeline.ingest.redaction import redact_batch
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.replay.pseudonyms import Pseudonyms
-from pipeline.silver.offset_rows import SOURCES, CommittedOffsetReplay, describe_offsets_logs
+from pipeline.silver.offsets.offset_rows import (
+    SOURCES,
+    CommittedOffsetReplay,
+    describe_offsets_logs,
+)
 from tests.builders import Rec, group_key
 from tests.group_records import (
     PRIVATE,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.coverage.log_coverage import (
+from pipeline.replay.log_coverage import (
     ALWAYS,
     NO_COORDINATOR,
     EarlierEnd,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pipeline.coverage.log_coverage import NEVER
+from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.version_bounds import Evidence, Version, name_value_format
 from pipeline.replay.version_times import (
     METADATA_VERSION,

@@ -1,0 +1,1 @@
+"""Answers about consumer groups."""

@@ -1,0 +1,1 @@
+"""The errors of clients and the symptoms that `explain` knows."""

@@ -1,0 +1,1 @@
+"""The answer of `blocked`, which asks a running cluster."""

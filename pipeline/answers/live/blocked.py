@@ -1,0 +1,322 @@
+"""The answer of `blocked`: the audit's findings and verdict, made of one visit to a running cluster."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from dataclasses import KW_ONLY, asdict, dataclass, field, replace
+from functools import cached_property
+
+from rich.console import Console
+
+from pipeline.answers.live.hang_text import HangRow, print_hang_table, print_remedies
+from pipeline.cluster.pending_commits import PendingCommits
+from pipeline.coverage.doubts import (
+    Doubt,
+    DoubtKind,
+)
+from pipeline.coverage.visits import list_unanswered
+from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
+from pipeline.detect.common.hanging_advice import Hang
+from pipeline.detect.common.open_transactions import (
+    HANGING,
+    Outlook,
+    rate_open_transaction,
+)
+from pipeline.detect.common.rows import CommittedOffset
+from pipeline.detect.common.visited import build_outlook
+from pipeline.gold import findings
+from pipeline.model.advice import ANY_CLUSTER, Advice, Step
+from pipeline.model.finding import INFO, Finding
+from pipeline.model.installation import LAUNCHER
+from pipeline.model.text import format_count
+from pipeline.model.verdict import Verdict
+from pipeline.model.version import VERSION
+from pipeline.replay.markers.outcome import Basis, RecordOutcome, Records
+from pipeline.replay.markers.txn_judgement import UNACCOUNTED
+from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
+from pipeline.report.words import COMMAND, join_some, shorten
+from pipeline.settings.config import Config
+from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
+from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
+
+MAX_SHOWN = 20
+OVERDUE_MS = 120_000
+"""A coordinator looks for timeouts every 10 or 60 seconds. The rest allows for this machine's clock."""
+_OVERDUE = "its deadline has passed by this machine's clock, but its coordinator has not aborted it"
+_LEGAL = "Do not abort it, because its producer can still commit it. {deadline}"
+_UNDECIDED = "Do not abort it. It is not known whether it hangs, because {reason}."
+_REFUTED_BY = "a later check in which the transaction has ended, or in which its coordinator lists the partition"
+_REST = "--format json"
+_NOTHING_HANGS = (
+    "If a consumer is stuck nevertheless, this command lists the other possible causes:"
+)
+
+
+@dataclass(frozen=True)
+class Blocked:
+    """Who blocks consumers.
+
+    Attributes:
+        config: Only `now_ms`, `redact` and `health.application_pattern` are used. The time can only prevent a pass.
+        records: What the logs say about each hang whose coordinator's log was read.
+        unread: For each topic that could not be read for that, the cause.
+        address: The bootstrap server and the command config for Kafka's tools, unless they are secret.
+        own_options: The options with which `launcher` reaches the cluster.
+    """
+
+    visit: Visit
+    pending: Mapping[OpenTransaction, PendingCommits]
+    config: Config
+    _: KW_ONLY
+    records: Mapping[OpenTransaction, Records] = field(default_factory=dict)
+    unread: Mapping[str, str] = field(default_factory=dict)
+    address: tuple[str, str | None] | None = None
+    launcher: str = LAUNCHER
+    own_options: str = ANY_CLUSTER
+
+    @property
+    def verdict(self) -> Verdict:
+        if self._select(*HANGING):
+            return Verdict.FAILED
+        return Verdict.UNKNOWN if self._list_doubts() else Verdict.PASSED
+
+    def format_json(self) -> str:
+        answer = {
+            "verdict": self.verdict,
+            "exit_code": self.verdict.exit_code,
+            "findings": [finding.to_row() for finding in self._list_findings()],
+            "could_not_judge": list(map(str, self._list_doubts())),
+            "open_transactions": [
+                asdict(txn)
+                | {"judgement": outlook.txn.judgement, "deadline_ms": _find_deadline(txn)}
+                for txn, outlook in self._outlooks.items()
+            ],
+            "notes": [*self.visit.notes, *self._list_unread()],
+            "cluster_id": self.visit.cluster_id,
+            "coverage": {
+                "brokers": self.visit.brokers,
+                "topics": len(self.visit.examined),
+                "partitions": self._count_partitions(),
+            },
+            "version": VERSION,
+        }
+        return json.dumps(answer, indent=1)
+
+    def print_screen(self, target: Console) -> None:
+        hanging, verdict = self._select(*HANGING), self.verdict
+        headline = {
+            Verdict.FAILED: format_count(len(hanging), "transaction hangs", "transactions hang"),
+            Verdict.UNKNOWN: "could not tell whether a transaction hangs",
+            Verdict.PASSED: "no transaction hangs",
+        }
+        print_line(target, f"{verdict.upper()}: {headline[verdict]}", f"bold {COLOURS[verdict]}")
+        legal = sorted(self._select("open"), key=lambda txn: txn.owner.start_ms if txn.owner else 0)
+        print_hang_table(target, [self._build_row(txn) for txn in hanging[:MAX_SHOWN]])
+        if len(hanging) > MAX_SHOWN:
+            print_labelled(
+                target, [("Blocked", f"and {len(hanging) - MAX_SHOWN:,} more in {_REST}")]
+            )
+        lists = {
+            "Unchecked": list(map(str, self._list_doubts())),
+            "Open": [
+                f"{self._introduce(txn)}. It is still running. {_advise_waiting(self._outlooks[txn])}"
+                for txn in legal
+            ],
+        }
+        for label, texts in lists.items():
+            print_labelled(target, [(label, text) for text in shorten(texts, MAX_SHOWN, _REST)])
+        if proof := self._proof:
+            print_line(target, proof.instruction, prefix=f"{COMMAND:9} ")
+            print_whole(target, f"{'':9} {proof.command}")
+        print_remedies(target, list(map(self._make_hang, hanging[:MAX_SHOWN])), self.address)
+        if verdict is Verdict.PASSED and not legal:
+            print_line(target, _NOTHING_HANGS, prefix=f"{COMMAND:9} ")
+            print_whole(target, f"{'':9} {self.launcher} explain consumer stuck")
+        print_labelled(target, [("Note", note) for note in self._list_notes()])
+        extent = (
+            f"{format_count(self._count_partitions(), 'partition')} of "
+            f"{format_count(len(self.visit.examined), 'topic')} on "
+            f"{format_count(len(self.visit.brokers), 'broker')}"
+        )
+        print_labelled(target, [("Checked", extent)])
+
+    @cached_property
+    def _proof(self) -> Step | None:
+        """The command that can decide what this one left open."""
+        unknown = [
+            txn
+            for txn, outlook in self._outlooks.items()
+            if outlook.txn.outcome is RecordOutcome.UNKNOWN
+        ]
+        audit = f"{self.launcher} {self.own_options} --output audit-output"
+        needs_markers = any(txn in self.records and txn.topic != OFFSETS_TOPIC for txn in unknown)
+        if needs_markers and not self.config.cluster.read_markers:
+            return Step(
+                "The markers in the blocked partition can often prove whether the records were committed. Before "
+                "you act on a transaction whose records are marked 'not known', run:",
+                f"{self.launcher} blocked {self.own_options} --read-markers",
+            )
+        # Where a lost commit is proven, only the batches are in doubt, and more history does not help.
+        if any(self._outlooks[txn].txn.basis is not Basis.PARTLY_LOST_COMMIT for txn in unknown):
+            return Step(
+                "Run a full audit. It reads the whole logs, so it may prove whether the records were committed:",
+                audit,
+            )
+        if self._select(UNACCOUNTED):
+            return Step(
+                "Run a full audit. It reads the whole logs, so it may tell whether a transaction hangs:",
+                audit,
+            )
+        return None
+
+    def _list_notes(self) -> list[str]:
+        notes = () if self.visit.may_miss_denied_topics else self.visit.notes
+        return [*notes, *self._list_unread()]
+
+    def _list_unread(self) -> list[str]:
+        return [f"{topic} could not be read: {cause}" for topic, cause in self.unread.items()]
+
+    def _build_row(self, txn: OpenTransaction) -> HangRow:
+        return HangRow(txn, self._outlooks[txn].txn.outcome, self._list_groups(txn))
+
+    def _make_hang(self, txn: OpenTransaction) -> Hang:
+        outlook = self._outlooks[txn]
+        return Hang(
+            outlook,
+            is_redacted=self.config.redact or ANY_CLUSTER in (outlook.txn.transactional_id or ""),
+            has_config=bool(self.config.cluster.command_config),
+            sasl_mechanism=self.visit.sasl_mechanism,
+            launcher=self.launcher,
+        )
+
+    def _list_groups(self, txn: OpenTransaction) -> list[str]:
+        return sorted({commit.group_id for commit in self._list_commits(txn)})
+
+    def _count_partitions(self) -> int:
+        return sum(map(len, self.visit.examined.values()))
+
+    def _select(self, *judgements: str) -> list[OpenTransaction]:
+        return [
+            txn for txn, outlook in self._outlooks.items() if outlook.txn.judgement in judgements
+        ]
+
+    def _introduce(self, txn: OpenTransaction) -> str:
+        text = f"{txn.topic}-{txn.partition}@{txn.first_offset}: producer {txn.producer_id}"
+        if txn.owner is not None:
+            text += f", transactional id {txn.owner.transactional_id}"
+        if groups := self._list_groups(txn):
+            text += f", offsets of group {join_some(groups)}"
+        return text
+
+    def _list_doubts(self) -> list[Doubt]:
+        by_reason = defaultdict(list)
+        for txn in self._select(UNACCOUNTED):
+            by_reason[self._outlooks[txn].txn.reason].append(txn)
+        undecided = (
+            Doubt(
+                DoubtKind.MAY_HANG,
+                f"{join_some(list(map(self._introduce, txns)), '; ')}. {_UNDECIDED.format(reason=reason)}",
+                frozenset((txn.topic, txn.partition) for txn in txns),
+            )
+            for reason, txns in by_reason.items()
+        )
+        # An audit looks for hidden topics in the coordinators' logs, so only here is that note a doubt.
+        notes = self.visit.notes if self.visit.may_miss_denied_topics else ()
+        hidden = (Doubt(DoubtKind.NO_ANSWER, note) for note in notes)
+        return [*undecided, *list_unanswered(self.visit), *hidden]
+
+    @cached_property
+    def _outlooks(self) -> dict[OpenTransaction, Outlook]:
+        return {txn: self._build_outlook(txn) for txn in self.visit.open_transactions}
+
+    def _build_outlook(self, txn: OpenTransaction) -> Outlook:
+        outlook = build_outlook(txn, self.visit, self.config, records=self.records.get(txn))
+        deadline_ms = _find_deadline(txn)
+        is_overdue = deadline_ms and deadline_ms + OVERDUE_MS < (self.config.now_ms or 0)
+        if outlook.txn.judgement == "open" and is_overdue:
+            return outlook._replace(
+                txn=outlook.txn._replace(judgement=UNACCOUNTED, reason=_OVERDUE)
+            )
+        return outlook
+
+    def _list_commits(self, txn: OpenTransaction) -> list[CommittedOffset]:
+        commits = self.pending[txn].commits if txn in self.pending else {}
+        return [
+            CommittedOffset(
+                copy=0,
+                offsets_partition=txn.partition,
+                record_offset=record_offset,
+                group_id=commit.group_id,
+                topic=commit.topic,
+                partition=commit.partition,
+                committed_offset=commit.offset,
+                commit_timestamp_ms=commit.commit_timestamp_ms,
+                producer_id=txn.producer_id,
+                producer_epoch=txn.producer_epoch,
+                is_transactional=True,
+                outcome="pending",
+            )
+            for record_offset, commit in commits.items()
+        ]
+
+    def _list_findings(self) -> list[Finding]:
+        oldest = {(txn.topic, txn.partition): txn for txn in reversed(self._outlooks)}
+        completed = []
+        for txn, outlook in self._outlooks.items():
+            for code, finding in self._describe(txn, txn is oldest[txn.topic, txn.partition]):
+                finding = findings.complete_finding(code, finding, txn.broker)
+                advice = (
+                    finding.advice.fill_address(*self.address) if self.address else finding.advice
+                )
+                if finding.severity == INFO:
+                    advice = Advice(_advise_waiting(outlook))
+                completed.append(
+                    replace(finding, advice=advice, refuted_by=_REFUTED_BY, status="new")
+                )
+        return findings.sort_by_severity(completed)
+
+    def _describe(self, txn: OpenTransaction, is_oldest: bool) -> Iterator[tuple[str, Finding]]:
+        outlook = self._outlooks[txn]
+        if outlook.txn.judgement in HANGING:
+            finding = hanging_transaction.describe_hanging(self._make_hang(txn))
+            if finding.record_outcome == RecordOutcome.UNKNOWN and (proof := self._proof):
+                finding = replace(
+                    finding,
+                    explanation=f"{finding.explanation} {proof.instruction} {proof.command}",
+                )
+            yield hanging_transaction.CODE, finding
+        if is_oldest:
+            yield lso_pinned.CODE, _describe_pin(txn, outlook)
+        for commit in self._list_commits(txn):
+            yield committed_offset.CODE, committed_offset.describe_blocked(commit, outlook)
+
+
+def _advise_waiting(outlook: Outlook) -> str:
+    template = _LEGAL if outlook.txn.judgement == "open" else _UNDECIDED
+    return f"{template.format(deadline=outlook.deadline, reason=outlook.txn.reason)} {outlook.rescue}".rstrip()
+
+
+def _find_deadline(txn: OpenTransaction) -> int | None:
+    owner = txn.owner
+    if owner is None or not owner.lists_partition or owner.timeout_ms == TWO_PHASE_TIMEOUT_MS:
+        return None
+    return owner.start_ms + owner.timeout_ms
+
+
+def _describe_pin(seen: OpenTransaction, outlook: Outlook) -> Finding:
+    txn, lso = outlook.txn, max(seen.first_offset, seen.log_start_offset)
+    severity, certainty = rate_open_transaction(txn.judgement)
+    title, holder = lso_pinned.introduce_pin(txn, lso, seen.high_watermark)
+    return txn.describe_data(
+        label="pinned",
+        severity=severity,
+        certainty=certainty,
+        title=title,
+        explanation=f"{holder}. {outlook.deadline}",
+        advice=Advice(lso_pinned.END_IT),
+        places=[txn.cite(txn.first_offset, "first batch of the open transaction")],
+        producer_epoch=seen.producer_epoch,
+        until_ms=None,
+    )

@@ -1,0 +1,1 @@
+"""Answers about topics, partitions and single records."""

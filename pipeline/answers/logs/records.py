@@ -1,0 +1,408 @@
+"""Explains what happened to the record at one offset."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pyarrow.compute as pc
+
+from pipeline.answers.answer import Cause, Fact, NextStep, Part, decide, weigh
+from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES, LogStart
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.expired_rows import EXPIRED, READ_AGAIN
+from pipeline.answers.logs.contents import Content, Contents, count_contents
+from pipeline.answers.logs.partitions import (
+    describe_high_watermark,
+    find_contradiction,
+    find_replicated_end,
+    find_stable_range,
+    name_marker,
+)
+from pipeline.answers.logs.record_ledger import describe_consumers, describe_inputs
+from pipeline.answers.producers.endings import (
+    describe_end,
+    describe_timeout_effect,
+    explain_marker,
+    name_outcome,
+)
+from pipeline.answers.producers.transactions import (
+    advise_on_open,
+    describe_open,
+    name_offsets,
+    name_owner,
+)
+from pipeline.model.advice import CONSOLE_CONSUMER, format_option, make_command
+from pipeline.model.text import format_count
+from pipeline.replay.markers.reasons import Reason
+from pipeline.report.words import Row, name_partition
+from schemas import bronze, silver
+from schemas.codes import INTERNAL_TOPICS, ControlType
+
+_GAP_CAUSES: tuple[Cause[bool], ...] = (
+    Cause(
+        "compaction",
+        "Compaction removed it. It removes aborted records, markers and the older values of a key.",
+        condition=lambda is_cleaned: decide(proven=is_cleaned),
+    ),
+    Cause(
+        "not_copied",
+        "Its segment was not copied.",
+        "Copy the whole directory of the partition, and audit again.",
+    ),
+)
+"""The evidence is whether the offset lies below the cleaner's checkpoint."""
+
+
+def find_batch(copy: CopyTables, replica: Row, offset: int) -> Row | None:
+    """Returns the batch whose range of offsets includes this one."""
+    includes = (pc.field("base_offset") <= offset) & (pc.field("last_offset") >= offset)
+    return next(copy.read(bronze.BATCH, includes, replica_id=[replica["replica_id"]]), None)
+
+
+def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]:
+    """Says what happened to the record at an offset. The label of the first fact is the outcome."""
+    place = f"{name_partition(replica)}@{offset}"
+    log_start = replica["log_start_offset"] or 0
+    key, batch = (replica["topic"], replica["partition"]), find_batch(copy, replica, offset)
+    if offset < log_start:
+        text = f"{place} is no longer in the log, which starts at offset {log_start}."
+        yield Fact("REMOVED", text, "below_start")
+        yield from _describe_earlier_night(copy, replica, batch)
+        yield from describe_consumers(copy, replica, offset)
+        yield weigh("the offset was removed", BELOW_START_CAUSES, LogStart(is_known=True))
+    elif copy.find_start(replica) <= offset < copy.get_kept_offset(key):
+        yield from _describe_expired(copy, replica, offset)
+    elif batch is None or offset < copy.find_start(replica):
+        yield from _describe_absence(copy, replica, offset)
+        yield from _describe_earlier_night(copy, replica, batch)
+    elif batch["is_control"]:
+        yield from _describe_marker(copy, replica, batch)
+    elif batch["records_count"] == 0:
+        text = f"{place} was removed by compaction. Only the header of its batch is left."
+        yield Fact("REMOVED", text, "compacted")
+    else:
+        if batch["is_transactional"]:
+            yield from _describe_transactional(copy, replica, batch, offset)
+        else:
+            producer_id = batch["producer_id"]
+            writer = "" if producer_id in (None, -1) else f" by producer {producer_id}"
+            yield Fact("WRITTEN", f"{place} was written{writer} without a transaction.")
+            yield from _describe_readers(copy, replica, batch, offset)
+            yield from describe_consumers(copy, replica, offset)
+        if _is_compacted(batch):
+            yield Fact(
+                "Note",
+                f"Compaction left {format_count(batch['records_count'], 'record')} of offsets {batch['base_offset']} "
+                f"to {batch['last_offset']}. The batch header does not show whether this is one of them.",
+            )
+    yield from find_contradiction(copy, replica)
+
+
+def _describe_expired(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]:
+    name, key = name_partition(replica), (replica["topic"], replica["partition"])
+    text = (
+        f"This output no longer shows what {name}@{offset} holds. The runs that stored {name} before offset "
+        f"{copy.get_kept_offset(key)} have expired."
+    )
+    yield Fact("UNKNOWN", text, EXPIRED)
+    if (blocker := copy.blockers.get(key)) and blocker["last_stable_offset"] <= offset:
+        yield from _describe_wait(copy, blocker)
+    yield NextStep(
+        "read_again",
+        f"{READ_AGAIN} To keep more nights in the future, raise the setting keep_runs.",
+    )
+
+
+def _describe_earlier_night(copy: CopyTables, replica: Row, batch: Row | None) -> Iterator[Fact]:
+    """Says what an earlier run stored of a batch that the copied log no longer has."""
+    key = replica["topic"], replica["partition"]
+    if batch is None or not copy.is_from_earlier_night(key, batch["base_offset"]):
+        return
+    text = "An earlier run read this offset."
+    if batch["is_control"]:
+        text += f" It was {name_marker(batch)}."
+    elif not batch["is_transactional"]:
+        text += " Its batch was written without a transaction."
+    elif txn := find_partition_txn(copy, batch):
+        end = "is still open." if txn["is_open"] else f"was {describe_end(txn)}"
+        text += f" Its batch belonged to a transaction of {name_owner(copy, txn)}, which {end}"
+    yield Fact("Earlier", text, "earlier_night")
+
+
+def _is_compacted(batch: Row) -> bool:
+    count = batch["records_count"]
+    return count is not None and 0 <= count <= batch["last_offset"] - batch["base_offset"]
+
+
+def _describe_absence(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]:
+    """Answers for an offset that no batch holds."""
+    place, first = f"{name_partition(replica)}@{offset}", copy.first_offsets[replica["replica_id"]]
+    if offset >= replica["log_end_offset"]:
+        yield _describe_beyond_end(copy, replica, offset)
+    elif offset < (replica["local_log_start_offset"] or 0):
+        text = f"{place} is older than the local log, and tiered storage was not read."
+        yield Fact("UNKNOWN", text, "tiered")
+    elif replica["topic"] in INTERNAL_TOPICS:
+        yield Fact(
+            "INTERNAL", f"{place} is in a log of Kafka itself. Ask for a transactional id or group."
+        )
+    elif replica["is_damaged"]:
+        yield Fact(
+            "UNKNOWN",
+            f"{place} is in no batch that could be read, and the log is damaged.",
+            "damaged",
+        )
+    elif copy.is_fetched_whole(replica) and (
+        copy.find_start(replica) <= offset < replica["history_start_offset"]
+    ):
+        text = (
+            f"{place} is in a gap of the broker's own log, such as compaction leaves. No consumer can read it, "
+            "and its outcome is unknown."
+        )
+        yield Fact("REMOVED", text, "not_served")
+    elif offset < first and offset >= (replica["cleaner_offset"] or 0):
+        text = f"{place} is before the copied log, which begins at offset {first}."
+        yield Fact("UNKNOWN", text, "before_copy")
+        yield weigh("the offset is missing", BELOW_START_CAUSES, LogStart(is_known=False))
+    else:
+        is_cleaned = offset < (replica["cleaner_offset"] or 0)
+        explanation = weigh("the offset is missing", _GAP_CAUSES, is_cleaned)
+        text = f"{place} is in a gap of the log, so its outcome is unknown."
+        if explanation.is_proven:
+            text += f" The log was compacted up to offset {replica['cleaner_offset']}."
+        yield (
+            Fact("REMOVED", text, "compacted")
+            if explanation.is_proven
+            else Fact("UNKNOWN", text, "gap")
+        )
+        yield explanation
+
+
+def _describe_beyond_end(copy: CopyTables, replica: Row, offset: int) -> Fact:
+    name, end = name_partition(replica), replica["log_end_offset"]
+    beyond = f"{name}@{offset} is not in the copied log, whose log end offset is {end}."
+    if offset < (replica["high_watermark"] or 0):
+        text = (
+            f"{beyond} It was written, because the high watermark is {replica['high_watermark']}. Copy {name} "
+            "again to see it."
+        )
+        return Fact("UNKNOWN", text, "not_copied")
+    for other in copy.replicas:
+        if name_partition(other) == name and offset < other["log_end_offset"]:
+            text = f"{beyond} An outdated replica in {other['log_dir']} is longer."
+            return Fact("UNKNOWN", text, "in_outdated_replica")
+    if replica["is_damaged"]:
+        return Fact("UNKNOWN", f"{beyond} The log is damaged and may have been longer.", "damaged")
+    if replica["is_one_instant"]:
+        text = f"{beyond} The brokers did not have this offset when they stopped or when their logs were fetched."
+        return Fact("UNWRITTEN", text, "beyond_end" if offset > end else "at_end")
+    return Fact(
+        "UNKNOWN", f"{beyond} It may have been written after the logs were copied.", "after_copy"
+    )
+
+
+def _describe_marker(copy: CopyTables, replica: Row, batch: Row) -> Iterator[Part]:
+    offset = batch["base_offset"]
+    text = (
+        f"{name_partition(replica)}@{offset} is {name_marker(batch)}, not a record. It takes up an offset, but a "
+        "client library does not hand it to the application."
+    )
+    yield Fact("MARKER", text, "marker")
+    if ended := find_partition_txn(copy, batch):
+        yield Fact(
+            "Ended", f"The transaction of {name_owner(copy, ended)} was {describe_end(ended)}"
+        )
+        yield from explain_marker(copy, ended)
+    yield from _describe_stretch(copy, replica, offset)
+    yield NextStep(
+        "check_library",
+        "If a consumer received this offset as an empty or unreadable message, its client library does not "
+        "filter out markers. Update or replace the library.",
+    )
+
+
+def describe_next_data(replica: Row, offset: int, contents: Contents) -> str:
+    """Says how far the markers and aborted records reach that begin at an offset, and what follows them."""
+    stop, content = contents.next_data or (replica["log_end_offset"], None)
+    text = (
+        f"Offsets {offset} to {stop - 1} hold nothing for a read_committed consumer. "
+        if stop - offset > 1
+        else ""
+    )
+    if content is None:
+        return f"{text}No record follows up to the log end offset, {stop}."
+    if content is Content.READABLE:
+        return f"{text}The next readable record is at offset {stop}."
+    return f"{text}At offset {stop} follows a {content.value[0]}."
+
+
+def _describe_stretch(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]:
+    """Tells a reader that stands on a marker or an aborted record where it can continue."""
+    stable, replica_id = find_stable_range(copy, replica, offset), replica["replica_id"]
+    if offset not in stable:
+        if blocker := copy.blockers.get((replica["topic"], replica["partition"])):
+            yield from _describe_wait(copy, blocker)
+        return
+    contents = count_contents(copy, {replica_id: stable})[replica_id]
+    stop = contents.next_data[0] if contents.next_data else replica["log_end_offset"]
+    if _count_missing(copy, replica, offset, stop):
+        text = "A later part of the log is missing or unreadable, so the next readable record is not known."
+        yield Fact("Following", text, "unknown_stretch")
+        return
+    yield Fact("Following", describe_next_data(replica, offset, contents), "stretch")
+    text = (
+        "If a consumer does not get past this offset, check that it keeps polling after an empty poll. It must "
+        "not seek back, or expect a record at every offset."
+    )
+    if stop in stable or stop == stable.stop:
+        text += f" You can also move it to offset {stop}, which skips no readable record."
+    yield NextStep("pass_stretch", text)
+
+
+def _describe_aborted(copy: CopyTables, replica: Row, txn: Row, offset: int) -> Iterator[Part]:
+    text = (
+        "The broker sends aborted records to every consumer. With read_committed, the client library must filter "
+        "them out. With read_uncommitted, the application receives them."
+    )
+    is_indexed = any(
+        copy.scan(
+            bronze.SIDECAR,
+            replica_id=[replica["replica_id"]],
+            entry_kind=["aborted_txn"],
+            producer_id=[txn["producer_id"]],
+            last_offset=[txn["marker_offset"]],
+        )
+    )
+    if is_indexed:
+        text += " The broker's transaction index lists this abort, so the broker tells clients about it."
+    yield Fact("Readers", text, "aborted")
+    transaction = copy.find_transaction(txn)
+    if transaction and transaction["cause"] == "timeout":
+        yield from describe_timeout_effect(copy.applications.find(transaction["transactional_id"]))
+    yield from explain_marker(copy, txn)
+    application = copy.applications.find(txn["transactional_id"] or "")
+    if application.is_guess or not application.framework.is_streams:
+        text = "If you need this record, check whether the application sent it again. Kafka does not do that."
+        yield NextStep("send_again", text)
+    yield NextStep(
+        "check_library",
+        "If a consumer received this record, check that it sets isolation.level=read_committed. The default of "
+        "the Java client is read_uncommitted. If it does, compare with Kafka's own consumer. If that one skips "
+        "the record, your client library is at fault:",
+        make_command(
+            CONSOLE_CONSUMER,
+            format_option("--topic", replica["topic"]),
+            f"--partition {replica['partition']} --offset {offset} --isolation-level read_committed",
+            "--property print.offset=true --max-messages 1 --timeout-ms 10000",
+        ).command,
+    )
+    yield from _describe_stretch(copy, replica, offset)
+
+
+def find_partition_txn(copy: CopyTables, batch: Row) -> Row | None:
+    """Returns the partition transaction that a data batch belongs to, or that a marker ends."""
+    offset, marker = batch["base_offset"], pc.field("marker_offset")
+    includes = (pc.field("first_offset") <= offset) & (marker.is_null() | (marker > offset))
+    rows = copy.read(
+        silver.PARTITION_TXN,
+        marker == offset if batch["is_control"] else includes,
+        replica_id=[batch["replica_id"]],
+        producer_id=[batch["producer_id"]],
+    )
+    return next(rows, None)
+
+
+def _describe_transactional(
+    copy: CopyTables, replica: Row, batch: Row, offset: int
+) -> Iterator[Part]:
+    place = f"{name_partition(replica)}@{offset}"
+    partition_txn = find_partition_txn(copy, batch)
+    if (
+        partition_txn is None
+        or partition_txn["reason_code"] == Reason.BROKEN_LOG
+        or _count_missing(
+            copy,
+            replica,
+            batch["last_offset"] + 1,
+            partition_txn["marker_offset"] or replica["log_end_offset"],
+        )
+    ):
+        text = (
+            f"{place} was written in a transaction of producer {batch['producer_id']}. A later part of the log is "
+            "missing or unreadable, and the marker of the transaction may be in that part."
+        )
+        yield Fact("UNKNOWN", text, "marker_not_read")
+        return
+    marker_type = partition_txn["marker_type"]
+    if partition_txn["is_open"]:
+        yield Fact("OPEN", f"{place} belongs to {describe_open(copy, partition_txn)}")
+        text = "read_committed consumers do not receive the record while its transaction is open."
+        yield Fact("Readers", text, "held_back")
+        yield from advise_on_open(copy, [partition_txn])
+    else:
+        yield Fact(
+            name_outcome(partition_txn, "marker_type"),
+            f"{place} belongs to a transaction of {name_owner(copy, partition_txn)}. "
+            f"It was {describe_end(partition_txn)}",
+            partition_txn["alignment"],
+        )
+        if marker_type == ControlType.COMMIT:
+            yield from _describe_readers(copy, replica, batch, offset)
+        elif marker_type == ControlType.ABORT:
+            yield from _describe_aborted(copy, replica, partition_txn, offset)
+    lowest, highest = partition_txn["min_epoch"], partition_txn["max_epoch"]
+    epochs = f"epoch {highest})."
+    if lowest not in (highest, None):
+        epochs = f"epochs {lowest} to {highest}). This record has epoch {batch['producer_epoch']}."
+    yield Fact(
+        "Records",
+        f"In this partition, the transaction has {format_count(partition_txn['record_count'], 'record')} "
+        f"within {name_offsets(partition_txn)} "
+        f"(producer {partition_txn['producer_id']}, {epochs}",
+    )
+    yield from describe_inputs(copy, partition_txn)
+    if marker_type == ControlType.COMMIT:
+        yield from describe_consumers(copy, replica, offset)
+
+
+def _count_missing(copy: CopyTables, replica: Row, start: int, end: int) -> int:
+    """Counts the offsets from `start` to before `end` that were not read.
+
+    Gaps that the cleaner made do not count: it keeps a marker as long as a record of its transaction is left.
+    """
+    if not replica["is_damaged"]:
+        start = max(start, copy.find_cleaned_end(replica))
+        end = min(end, replica["history_start_offset"])
+    missing = end - start
+    if missing > 0:
+        between = (pc.field("base_offset") >= start) & (pc.field("base_offset") < end)
+        for piece in copy.scan(bronze.BATCH, between, replica_id=[replica["replica_id"]]):
+            deltas = pc.subtract(piece["last_offset"], piece["base_offset"])
+            missing -= pc.sum(deltas, min_count=0).as_py() + piece.num_rows
+    return max(missing, 0)
+
+
+def _describe_wait(copy: CopyTables, blocker: Row) -> Iterator[Part]:
+    text = (
+        f"read_committed consumers cannot read this far yet. They wait at offset {blocker['last_stable_offset']} "
+        f"for {describe_open(copy, blocker)}"
+    )
+    yield Fact("Readers", text, "held_back")
+    yield from advise_on_open(copy, [blocker])
+
+
+def _describe_readers(copy: CopyTables, replica: Row, batch: Row, offset: int) -> Iterator[Part]:
+    """Says whether consumers can read a record that is committed or needs no commit."""
+    blocker = copy.blockers.get((replica["topic"], replica["partition"]))
+    if blocker is not None and blocker["last_stable_offset"] <= offset:
+        yield from _describe_wait(copy, blocker)
+    elif offset >= find_replicated_end(copy, replica):
+        text = f"It may not be readable yet. {describe_high_watermark(replica)}"
+        yield Fact("Readers", text, "not_replicated")
+    elif _is_compacted(batch) or copy.may_be_cleaned(
+        (replica["topic"], replica["partition"]), offset
+    ):
+        text = "read_committed consumers can read it if compaction kept it."
+        yield Fact("Readers", text, "readable_if_kept")
+    else:
+        yield Fact("Readers", "read_committed consumers can read it.", "readable")

@@ -1,0 +1,1 @@
+"""Answers about transactional ids, producers and their transactions."""

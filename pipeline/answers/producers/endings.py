@@ -1,0 +1,171 @@
+"""How a transaction ended, and why it was aborted."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from pipeline.answers.answer import Cause, Explanation, Fact, Status, decide, weigh
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.producers.transactions import format_at
+from pipeline.model.text import format_span
+from pipeline.replay.application import Application, Framework
+from pipeline.report.words import Row
+from schemas import silver
+from schemas.codes import TXN_TOPIC, ControlType
+
+OUTCOMES = {ControlType.ABORT: "aborted", ControlType.COMMIT: "committed"}
+_SUBJECT = "the transaction"
+_BY_COORDINATOR = frozenset({"client", "timeout", "fence"})
+_WITHOUT_DECISION = {
+    "not_copied": f"Its partition of {TXN_TOPIC} is not in the copy.",
+    "context": "The logs are not complete that far back.",
+    "in_flight": "The copy of the coordinator's log ends before that marker.",
+}
+_AGAINST_DECISION = {
+    "torn": "Its coordinator decided the opposite.",
+    "wrong_outcome": "Its coordinator decided the opposite.",
+    "unexpected": "No coordinator decided that.",
+    "manual_abort": "No coordinator decided that.",
+}
+
+
+class _Abort(NamedTuple):
+    """The names of the causes that fit the rows of an abort."""
+
+    fitting: frozenset[str]
+
+    def check(self, name: str) -> Status:
+        return decide(proven=self.fitting == {name}, refuted=name not in self.fitting)
+
+
+def _define(name: str, text: str, remedy: str) -> Cause[_Abort]:
+    return Cause(name, text, remedy, lambda abort: abort.check(name))
+
+
+_ABORT_CAUSES = (
+    _define(
+        "fence",
+        "A newer producer called initTransactions with the same transactional id. That fenced the old producer "
+        "and aborted its open transaction.",
+        "A fence is normal at a restart. If there was none, look for a second instance with the same transactional.id.",
+    ),
+    _define(
+        "abort_before_restart",
+        "The application aborted the transaction and started a new producer at once. With transaction version 2, "
+        "that leaves the same records as a fence.",
+        "",
+    ),
+    _define(
+        "timeout",
+        "The transaction was open for longer than {timeout}, so its coordinator aborted it.",
+        "Find out why the producer stopped or was slow. A longer transaction.timeout.ms helps only a producer that "
+        "would still have committed this transaction.",
+    ),
+    _define(
+        "client",
+        "The application aborted the transaction itself.",
+        "Look in the application's log for an error just before the abort.",
+    ),
+    _define(
+        "operator",
+        "An operator aborted the transaction by hand, for example with kafka-transactions.sh.",
+        "",
+    ),
+    _define(
+        "stray_marker",
+        "The partition got an ABORT marker that does not belong to this transaction.",
+        "",
+    ),
+)
+
+
+def name_outcome(row: Row, column: str) -> str:
+    """Returns the label COMMITTED, ABORTED or UNKNOWN for a column that holds the type of a marker."""
+    return OUTCOMES.get(row[column], "unknown").upper()
+
+
+def _list_fitting(transaction: Row) -> frozenset[str]:
+    cause = transaction["cause"]
+    if cause == "fence" and transaction["transaction_version"] >= 2:
+        # A client's abort raises the epoch by one too. Only a fence raises it by two (KAFKA-19367).
+        is_certain = transaction["prepare_epoch"] == transaction["producer_epoch"] + 2
+        return frozenset({"fence"} if is_certain else {"fence", "abort_before_restart"})
+    name = "client" if cause == "client_abort" else cause
+    return frozenset({name}) if name in _BY_COORDINATOR else _BY_COORDINATOR
+
+
+def _weigh_abort(
+    fitting: frozenset[str], timeout_ms: int | None = None, subject: str = _SUBJECT
+) -> Explanation:
+    timeout = "its timeout" if timeout_ms is None else f"its timeout of {format_span(timeout_ms)}"
+    return weigh(f"{subject} was aborted", _ABORT_CAUSES, _Abort(fitting), timeout=timeout)
+
+
+def explain_decision(transaction: Row, subject: str = _SUBJECT) -> list[Explanation]:
+    """Explains why the coordinator aborted a transaction. A commit needs no explanation."""
+    if transaction["outcome"] != ControlType.ABORT:
+        return []
+    return [_weigh_abort(_list_fitting(transaction), transaction["txn_timeout_ms"], subject)]
+
+
+def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
+    """Explains why a partition transaction got an ABORT marker."""
+    alignment = partition_txn["alignment"]
+    if partition_txn["marker_type"] != ControlType.ABORT:
+        return []
+    if alignment == "manual_abort":
+        return [_weigh_abort(frozenset({"operator"}))]
+    if alignment in _AGAINST_DECISION:
+        return [_weigh_abort(frozenset({"operator", "stray_marker"}))]
+    transaction = copy.find_transaction(partition_txn)
+    if transaction is not None and transaction["outcome"] == ControlType.ABORT:
+        return explain_decision(transaction)
+    fitting: set[str] = set()
+    # An ambiguous marker belongs to one of this producer's aborts. So all of them must be known.
+    if alignment == "ambiguous" and not copy.has_expired(TXN_TOPIC):
+        for row in copy.read(
+            silver.TRANSACTION,
+            producer_id=[partition_txn["producer_id"]],
+            outcome=[ControlType.ABORT],
+        ):
+            fitting |= _list_fitting(row)
+    return [_weigh_abort(frozenset(fitting) or _BY_COORDINATOR | {"operator"})]
+
+
+def describe_end(partition_txn: Row) -> str:
+    """Says how and when a marker ended a partition transaction. The text follows "It was"."""
+    marker_type, alignment = partition_txn["marker_type"], partition_txn["alignment"]
+    when = f"{format_at(partition_txn['marker_ms'])} (marker at offset {partition_txn['marker_offset']})."
+    if marker_type not in OUTCOMES:
+        return f"ended{when} The input does not show whether that marker is a COMMIT or an ABORT."
+    remarks = _AGAINST_DECISION | (_WITHOUT_DECISION if marker_type == ControlType.ABORT else {})
+    return f"{OUTCOMES[marker_type]}{when} {remarks.get(alignment, '')}".rstrip()
+
+
+def summarise_end(copy: CopyTables, partition_txn: Row) -> str:
+    """Works like `describe_end` and adds the proven cause, for an entry of a list."""
+    causes = map(Explanation.summarise, explain_marker(copy, partition_txn))
+    return " ".join([describe_end(partition_txn), *causes])
+
+
+def describe_timeout_effect(application: Application) -> Iterator[Fact]:
+    """Says what an application does about records that a timeout aborted, if that is known."""
+    if application.framework is Framework.FLINK:
+        text = (
+            "If this is a Flink job that was later restored from a checkpoint that includes these records, they "
+            "are lost."
+        )
+        yield Fact("Effect", text, "lost_by_flink")
+    elif application.framework.is_streams and not application.is_guess:
+        text = "Kafka Streams processes their input again when it continues from its committed offsets."
+        yield Fact("Effect", text, "processed_again")
+    elif application.group_ids:
+        text = "The application processes their input again if it continues from its committed offsets."
+        yield Fact("Effect", text, "processed_again")
+    elif application.framework.is_streams:
+        text = (
+            "The logs show no offset commits in the transactions of this id. So nothing shows that the input is "
+            "read again, and the records may be lost."
+        )
+        yield Fact("Effect", text, "may_be_lost")

@@ -1,0 +1,147 @@
+"""What happened to a transactional id between its transactions: new producers, new producer ids, and expiry."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from pipeline.answers.answer import Cause, Explanation, Fact, Part, decide, weigh
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.producers.transactions import format_at, is_flink
+from pipeline.answers.texts.mentions import Writer
+from pipeline.model.text import format_count
+from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
+from pipeline.report.words import MAX_NAMED, Row, join_some
+from schemas import silver
+from schemas.codes import TXN_TOPIC, ControlType
+
+
+class _Change(NamedTuple):
+    """The coordinator's last record with a producer id, and its next record for the same transactional id."""
+
+    last: Row | None
+    following: Row | None
+
+    @property
+    def is_expiry(self) -> bool:
+        return self.following is not None and self.following["state"] is None
+
+    @property
+    def is_at_last_epoch(self) -> bool:
+        return self.last is not None and self.last["producer_epoch"] >= MAX_EPOCH - 1
+
+
+_CHANGE_CAUSES: tuple[Cause[_Change], ...] = (
+    Cause(
+        "epoch_exhausted",
+        "The epochs of producer id {producer_id} ran out, so the coordinator gave the transactional id a new "
+        "producer id. That is normal. Nothing expired, and committed records do not have to be written again.",
+        condition=lambda change: decide(proven=change.is_at_last_epoch, refuted=change.is_expiry),
+    ),
+    Cause(
+        "id_expired",
+        "The transactional id was unused for longer than transactional.id.expiration.ms, so the coordinator "
+        "removed it.",
+        condition=lambda change: decide(proven=change.is_expiry),
+    ),
+)
+
+
+def _list_owners(copy: CopyTables, writer: Writer) -> list[Row]:
+    named = {"transactional_id": writer.transactional_id, "producer_id": writer.producer_id}
+    only = {column: [value] for column, value in named.items() if value is not None}
+    return sorted(copy.read(silver.OWNER, None, **only), key=lambda row: -row["producer_id"])
+
+
+def _explain_change(copy: CopyTables, owner: Row) -> tuple[Fact, Explanation]:
+    name, producer_id = owner["transactional_id"], owner["producer_id"]
+    steps = copy.read_last(
+        silver.COORDINATOR_STEP, ["offset"], 1, transactional_id=[name], producer_id=[producer_id]
+    )
+    last = steps[0] if steps else None
+    following = last and copy.read_next(
+        silver.COORDINATOR_STEP, "offset", last["offset"], transactional_id=[name]
+    )
+    if last and last["offset"] < copy.get_kept_offset((TXN_TOPIC, owner["coordinator_partition"])):
+        following = None  # The true next record may have expired.
+    change = _Change(last, following)
+    if following is None:
+        fact = Fact("Id", f"{name} no longer has producer id {producer_id}.", "id_changed")
+    elif change.is_expiry:
+        text = f"The coordinator removed {name} with producer id {producer_id}{format_at(following['append_ms'])}."
+        fact = Fact("Expired", text, "id_removed")
+    else:
+        text = (
+            f"The producer id of {name} changed from {producer_id} to "
+            f"{following['producer_id']}{format_at(following['append_ms'])}."
+        )
+        fact = Fact("Id", text, "id_changed")
+    effect = f"{name} lost producer id {producer_id}"
+    return fact, weigh(effect, _CHANGE_CAUSES, change, producer_id=producer_id)
+
+
+def _list_changes(copy: CopyTables, owners: list[Row]) -> list[tuple[Fact, Explanation]]:
+    former = [row for row in owners if not row["is_current"]]
+    return [_explain_change(copy, row) for row in former[:MAX_NAMED]]
+
+
+def describe_id_history(copy: CopyTables, writer: Writer) -> Iterator[Part]:
+    """Names the former producer ids of a writer. For a whole id it adds the restarts, and the groups it commits for."""
+    owners = _list_owners(copy, writer)
+    for change in _list_changes(copy, owners):
+        yield from change
+    if writer.producer_epoch is not None or writer.transactional_id is None:
+        return
+    only = {"transactional_id": [writer.transactional_id], "cause": ["init_again"]}
+    if count := copy.count_values(silver.COORDINATOR_STEP, "cause", **only).total():
+        (last,) = copy.read_last(silver.COORDINATOR_STEP, ["offset"], 1, **only)
+        text = (
+            f"A producer initialised this id again {format_count(count, 'time')}, most "
+            f"recently{format_at(last['append_ms']) or ' at an unknown time'}. Each time, any older producer with "
+            "this id was fenced."
+        )
+        yield Fact("Restarts", text)
+    producer_ids = {row["producer_id"] for row in owners}
+    if groups := copy.count_values(silver.COMMITTED_OFFSET, "group_id", producer_id=producer_ids):
+        yield Fact(
+            "Groups", f"Its transactions commit offsets for group {join_some(sorted(groups))}."
+        )
+
+
+def trace_writer(copy: CopyTables, writer: Writer) -> tuple[set[str], bool]:
+    """Returns the names of the causes that ended an epoch or a producer id of a writer.
+
+    The second value says whether that rules out other causes. It does for one epoch, and for a complete history.
+    It never does if rows of the coordinator have expired.
+    """
+    owners = _list_owners(copy, writer)
+    shown = {
+        cause.name
+        for _, explanation in _list_changes(copy, owners)
+        if explanation.is_proven
+        for cause in explanation.causes
+    }
+    only = {
+        column: {row[column] for row in owners} for column in ("transactional_id", "producer_id")
+    }
+    epoch = writer.producer_epoch
+    of_epoch = only if epoch is None else only | {"producer_epoch": {epoch}}
+    aborts = list(copy.read(silver.TRANSACTION, None, cause=["timeout", "fence"], **of_epoch))
+    shown.update(row["cause"] for row in aborts)
+    # A producer that starts after a timeout fences nobody: the timeout has done that already.
+    ended = {(row["producer_id"], row["prepare_epoch"]) for row in aborts}
+    if any(
+        (row["producer_id"], row["previous_producer_epoch"]) not in ended
+        and epoch in (None, row["previous_producer_epoch"])
+        for row in copy.read(silver.COORDINATOR_STEP, None, cause=["init_again"], **only)
+    ):
+        shown.add("fence")
+    # Only a framework like Flink repeats an earlier commit. Without its epoch, that cannot be ruled out.
+    may_repeat = any(is_flink(copy, row) for row in owners)
+    logs = [(TXN_TOPIC, row["coordinator_partition"]) for row in owners]
+    if epoch is None:
+        return shown, not may_repeat and all(map(copy.has_all_rows, logs))
+    last = copy.read_last(silver.TRANSACTION, ["first_step_offset"], 1, **of_epoch)
+    if may_repeat and last and last[0]["outcome"] == ControlType.COMMIT:
+        shown.add("already_committed")
+    return shown, not any(map(copy.get_kept_offset, logs))

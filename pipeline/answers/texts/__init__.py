@@ -1,0 +1,1 @@
+"""Reads and answers the texts that people paste."""

@@ -1,0 +1,349 @@
+"""Finds partitions, offsets and ids in pasted text: logs of clients and brokers, and the tables of Kafka's tools."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from itertools import zip_longest
+from typing import NamedTuple
+
+from pipeline.answers.texts.tool_tables import Cells, split_tables
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+
+MAX_DIRECTORIES = 10
+_PARTITION = r"(?<![\w.-])([\w.-]{1,249})-(\d{1,9})(?![\w-]|\.\w)"
+_NUMBER = r"(\d{1,3}(?:[,._'\u00a0\u2009\u202f]\d{3}){1,5}|\d{1,18})\b(?![,.']\d| \d{3}\b)"
+"""An offset, with or without thousands separators. It never matches only a part of a number."""
+_AT_OFFSET = r"(?: ?@ ?|[,:]? (?i:(?:at )?offset)[ =:]{1,3})"
+_PLACE = re.compile(rf"{_PARTITION}(?:{_AT_OFFSET}{_NUMBER})?", re.ASCII)
+_BRACKETED_PARTITION = re.compile(rf"(?<=\w) ?\[(\d{{1,9}})\](?={_AT_OFFSET}-?\d)", re.ASCII)
+"""librdkafka and kcat write `orders [3] at offset 12`."""
+_COLOUR = re.compile(r"\x1b\[[0-9;:]*[mK]")
+_CONNECT_TASK = re.compile(r"\[([^\[\]|]+)\|task(-\d+)[\]|]|SourceTask\{id=([^{}]+)\}")
+_NAMED_PARTITION = re.compile(
+    rf"(?i:partitions?|record\(s\) for|offset [\d,._]{{1,23}} (?:in|of))[ =:\['\"]{{1,3}}{_PARTITION}",
+    re.ASCII,
+)
+_TOPIC_AND_PARTITION = re.compile(
+    r"(?i)\btopic[ =:'\"]{1,4}([\w.-]{1,249})[ ,'\"-]{1,4}partition[ =:\"]{1,3}(\d{1,9})\b",
+    re.ASCII,
+)
+_PARTITION_OF_TOPIC = re.compile(
+    r"(?i)\bpartition (\d{1,9}),? (?:of|in|on|for) (topic )?['\"]?([\w.-]{0,248}\w)", re.ASCII
+)
+_LOOSE_PARTITION = re.compile(
+    r"(?<![\w.-])([\w.-]{1,249})(?:[-/:]| ?\[|,? (?i:partition)[ =:]{1,3})(\d{1,9})(?![\w-]|\.\w)",
+    re.ASCII,
+)
+"""Much else looks like this, so it counts only for a partition of the run."""
+_OFFSETS = re.compile(
+    rf"(?i)(?:offsets?(?: is| was| number)?[ =:\"'#]{{1,4}}|\brecord #?|(?<=\d) ?@ ?){_NUMBER}"
+    rf"(?:(?:, |,? and | or | to | ?- ?|\.\.){_NUMBER}(?! ?(?:records?|messages?|times|ms)\b))*",
+    re.ASCII,
+)
+_OFFSET_OF = re.compile(rf"(?i)offset {_NUMBER} (?:in|of|for partition) {_PARTITION}", re.ASCII)
+_TERSE_PLACE = re.compile(rf"{_PARTITION}[:#/]{_NUMBER}(?! ?ms\b)", re.ASCII)
+_SPARK_PLACE = re.compile(
+    r"(records? for \S+) ([\w.-]{1,249})[- ](\d{1,9}) "
+    r"(?:even after seeking to offset (\d+)(?: got offset \d+)?|(\d+)(?= after polling))"
+)
+"""Spark names the partition and the offset that it could not read without any label."""
+_BROKER_ID = re.compile(r"\btransactionalId:? (?=[^\s=:'\"]+ (?:due to|with|and)\b)")
+"""A broker writes no `=` before the id."""
+_WRAPPED_NUMBER = re.compile(r"\b(offsets?|epoch|partition) ?\r?\n[> ]*(?=\d+\b(?![-:/]))")
+_ANY_OFFSET = re.compile(r"(?i)offsets?[ =:\"'#]{1,4}(\d(?:[\w,.']| (?=\d{3}\b)){0,30})")
+_RANGE = re.compile(r"(\d{1,18})(?: to | ?- ?|\.\.)(\d{1,18})\b", re.ASCII)
+_PRODUCER = re.compile(
+    r"(?i)\b(?:producer(?:[ _-]?id)?(?: set to)?|PID\{Id)[ =:\"]{1,4}(\d{1,18})\b", re.ASCII
+)
+_EPOCH = re.compile(
+    r"(?i)(?<!leader[ .-])(?<!coordinator )(?<!member )(?<!group )(?<!seen )(?<!current )(?<!\], )(?<!empty, )"
+    r"\b(?:producer_?)?epoch(?:(?: of producer \d+)? at offset \d+ in \S+)?(?: is| was)?[ =:\"]{1,4}(\d{1,5})\b",
+    re.ASCII,
+)
+"""The epoch of a producer. After `], ` stands that of a leader, as in `LeaderAndEpoch{leader=Optional[1], epoch=5}`."""
+_PRODUCER_REFUSED = re.compile(r"(?i)producer(?:(?:Id)? \d+|'s epoch) at offset")
+_VALUE = r"(?:['\"]? ?[=:] ?| (?=['\"]))(?:'([^']+)'|\"([^\"]+)\"|([^\s,\]})'\"]*[^\s,\]})'\":;.]))"
+_TRANSACTIONAL_ID = re.compile(rf"(?i)\btransactional[._ -]?id{_VALUE}")
+_GROUP = re.compile(rf"(?i)\bgroup[._-]?id{_VALUE}")
+_FAILURE = re.compile(r"ERROR|FATAL|Exception|is out of range")
+_WRITER = re.compile(r"(?:(.+?) )??(?:producer (\d{1,18}) ?)?(?:epoch (\d{1,5}))?", re.ASCII)
+_DUMP_LINE = re.compile(
+    r"\b(?:baseOffset|offset): \d+ (?:lastOffset|position|producerId|count|CreateTime|LogAppendTime|endTxnMarker): "
+)
+_TYPOGRAPHY = (
+    dict.fromkeys([*range(0x2010, 0x2016), 0x2212], "-")
+    | dict.fromkeys([0x2018, 0x2019], "'")
+    | dict.fromkeys([0x201C, 0x201D, 0x201E], '"')
+    | dict.fromkeys([*range(0x200B, 0x2010), 0x2060, 0xAD, 0xFEFF, *b"`*"], "")
+    | {code: chr(code - 0xFEE0) for code in range(0xFF01, 0xFF5F)}
+)
+"""What editors and chats make of dashes and quotes, what they add, and the full-width forms of ASCII."""
+_ODD_BLANK = re.compile(r"&nbsp;|(?<!\d)[^\S \t\r\n]|[^\S \t\r\n](?!\d{3}\b)")
+
+
+class Writer(NamedTuple):
+    """A transactional id or a producer id, narrowed by whatever else was named."""
+
+    transactional_id: str | None
+    producer_id: int | None = None
+    producer_epoch: int | None = None
+
+    def __str__(self) -> str:
+        parts = zip(("", "producer ", "epoch "), self)
+        return " ".join(f"{word}{value}" for word, value in parts if value is not None)
+
+
+def parse_writer(text: str) -> Writer:
+    """Reads `ID`, `ID epoch 3`, `producer 7 epoch 3` or `ID producer 7 epoch 3`."""
+    match = _WRITER.fullmatch(text)
+    if match is None or not (match[1] or match[2]):
+        return Writer(text)
+    return Writer(
+        match[1], *(None if number is None else int(number) for number in match.group(2, 3))
+    )
+
+
+class MentionedPlace(NamedTuple):
+    """A partition, or an offset in it."""
+
+    topic: str
+    partition: int
+    offset: int | None
+
+
+def clean_text(text: str) -> str:
+    """Undoes what terminals, editors and chats do to a text. Blanks that group digits stay."""
+    return _ODD_BLANK.sub(" ", _COLOUR.sub("", text).translate(_TYPOGRAPHY))
+
+
+def _normalise(line: str) -> str:
+    line = _BROKER_ID.sub("transactionalId=", re.sub(r"[ \t]+", " ", line))
+    line = _SPARK_PLACE.sub(r"partition \2-\3 offset \4\5", line)
+    return _BRACKETED_PARTITION.sub(r"-\1", line)
+
+
+def _parse_offset(number: str) -> int:
+    return int(re.sub(r"\D", "", number))
+
+
+def parse_place(text: str) -> MentionedPlace | None:
+    """Reads `orders-3`, `orders-3@1200`, `orders-3 offset 1,200` or `orders [3] at offset 1200`."""
+    match = _PLACE.fullmatch(_normalise(clean_text(text)))
+    if match is None:
+        return None
+    return MentionedPlace(match[1], int(match[2]), _parse_offset(match[3]) if match[3] else None)
+
+
+@dataclass
+class Mentions:
+    """What a text names, in its order and in the form that `show` takes.
+
+    Attributes:
+        places: Partitions, with `@offset` where the text shows which partition an offset belongs to.
+        transactional_ids: Values that the text calls transactional ids, with their producer id and epoch.
+        groups: Values that it calls groups.
+        producers: Producer ids of lines that name no record and no transactional id.
+        connect_tasks: Tasks of Kafka Connect, as `CONNECTOR-NUMBER`.
+        failed: The places, tasks and transactional ids that are in a line with an error.
+        words: All its words. Some of them may be names that occur in the tables.
+        unused: Offsets and epochs that could not be read, or not be assigned to anything.
+        rows: The rows of tables of Kafka's tools.
+        dump_lines: The lines of kafka-dump-log.sh.
+    """
+
+    places: list[str] = field(default_factory=list)
+    transactional_ids: list[str] = field(default_factory=list)
+    groups: list[str] = field(default_factory=list)
+    producers: list[str] = field(default_factory=list)
+    connect_tasks: list[str] = field(default_factory=list)
+    failed: set[str] = field(default_factory=set)
+    words: list[str] = field(default_factory=list)
+    unused: list[str] = field(default_factory=list)
+    rows: list[Cells] = field(default_factory=list)
+    dump_lines: list[str] = field(default_factory=list)
+
+    def list_subjects(self) -> list[str]:
+        """Returns all that the text clearly names, each once, beginning with what its errors name."""
+        subjects = dict.fromkeys(
+            self.places + self.transactional_ids + self.groups + self.producers
+        )
+        return sorted(subjects, key=lambda subject: subject not in self.failed)
+
+    def advise_copy(self, answered: Collection[str] = ()) -> str:
+        """Names the directories that hold the missing answers. The text is empty if none is missing."""
+        missing = set(self.list_subjects()).difference(answered)
+        if not missing:
+            return ""
+        partitions = list(
+            dict.fromkeys(place.partition("@")[0] for place in self.places if place in missing)
+        )
+        names = (
+            partitions[:MAX_DIRECTORIES] if self.places else ["the partitions that the client uses"]
+        )
+        if partitions[MAX_DIRECTORIES:]:
+            names.append(f"{len(partitions) - MAX_DIRECTORIES:,} more that the text names")
+        if missing.intersection(self.groups):
+            names.append(f"{OFFSETS_TOPIC}-*")
+        names.append(f"then {TXN_TOPIC}-*" if names else f"{TXN_TOPIC}-*")
+        return f"Copy these directories from the brokers' log.dirs: {', '.join(names)}."
+
+
+def find_mentions(
+    text: str, partitions: Collection[str] = (), ids: Collection[str] = ()
+) -> Mentions:
+    """Reads a pasted text. The partitions and transactional ids of a run are recognised without a label too."""
+    mentions, text = Mentions(), _WRAPPED_NUMBER.sub(r"\1 ", clean_text(text))
+    lines: list[str] = []
+    offsets: list[int] = []
+    epochs: list[int] = []
+    for item in split_tables(text):
+        if not isinstance(item, str):
+            mentions.rows.append(item)
+        elif _DUMP_LINE.search(item) or item.startswith("Dumping "):
+            mentions.dump_lines.append(item)
+            mentions.producers += [f"producer {number}" for number in _PRODUCER.findall(item)]
+            continue
+        line = _normalise(item) if isinstance(item, str) else _label_cells(item)
+        places, loose_offsets = _find_places(line, partitions, mentions.unused)
+        writers, loose_epochs = _find_writers(line, ids)
+        lines.append(line)
+        offsets += loose_offsets
+        epochs += loose_epochs
+        _add_line(mentions, line, places, writers)
+    if not mentions.places:  # A form has topic and partition on lines of their own.
+        mentions.places = list(map("-".join, _TOPIC_AND_PARTITION.findall(" ".join(lines))))
+    mentions.words = _list_words(text)
+    if epochs and not mentions.transactional_ids:
+        mentions.transactional_ids = [word for word in mentions.words if word in ids]
+    _assign_loose(mentions, offsets, epochs)
+    return mentions
+
+
+def _list_words(text: str) -> list[str]:
+    return list(dict.fromkeys(word.rstrip(".") for word in re.findall(r"[\w.-]+", text)))
+
+
+def _find_values(pattern: re.Pattern[str], line: str) -> list[str]:
+    return [name for name in map("".join, pattern.findall(line)) if name != "null"]
+
+
+def _label_cells(row: Cells) -> str:
+    """Writes a row as a log would. After a decision, its epoch may be that of the next transaction."""
+    names = ["topic", "partition", "offset", "transactionalId", "groupId", "partitions"]
+    if row.get("state", "Ongoing") == "Ongoing" and "topic" not in row:
+        names += ["producerId", "epoch"]
+    elif "transactionalId" not in row:
+        names.append("producerId")
+    return " ".join(f'{name}="{row[name]}"' for name in names if name in row)
+
+
+def _add_line(mentions: Mentions, line: str, places: list[str], writers: list[Writer]) -> None:
+    ids = [str(writer) for writer in writers if writer.transactional_id]
+    tasks = ["".join(parts) for parts in _CONNECT_TASK.findall(line)]
+    if _FAILURE.search(line):
+        mentions.failed.update(places, ids, tasks)
+    mentions.connect_tasks += tasks
+    mentions.places += places
+    mentions.transactional_ids += ids
+    mentions.groups += _find_values(_GROUP, line)
+    has_record = any("@" in place for place in places)
+    mentions.producers += [
+        str(writer)
+        for writer in writers
+        if not writer.transactional_id and (writer.producer_epoch is not None or not has_record)
+    ]
+
+
+def _find_partitions(line: str, known: Collection[str]) -> list[str]:
+    named = _NAMED_PARTITION.findall(line) + _TOPIC_AND_PARTITION.findall(line)
+    loose = _LOOSE_PARTITION.findall(line) if known else []
+    for number, label, topic in _PARTITION_OF_TOPIC.findall(line):
+        (named if label else loose).append((topic, number))
+    return list(
+        dict.fromkeys(
+            [*map("-".join, named), *(name for name in map("-".join, loose) if name in known)]
+        )
+    )
+
+
+def _find_places(
+    line: str, known: Collection[str], unused: list[str]
+) -> tuple[list[str], list[int]]:
+    """Returns the places of a line, and its offsets without a partition. Adds to `unused` what it cannot use."""
+    offsets = []
+    for match in _OFFSETS.finditer(line):
+        offsets += [_parse_offset(number) for number in re.findall(_NUMBER, match[0], re.ASCII)]
+        unused += [
+            f"the offsets between {first} and {last}"
+            for first, last in _RANGE.findall(match[0])
+            if int(last) > int(first) + 1
+        ]
+    unused += [
+        f"offset {match[1]}"
+        for match in _ANY_OFFSET.finditer(line)
+        if not _OFFSETS.match(line, match.start())
+    ]
+    pairs = [
+        (f"{topic}-{number}", _parse_offset(offset))
+        for topic, number, offset in _PLACE.findall(line)
+        if offset
+    ]
+    pairs += [
+        (f"{topic}-{number}", _parse_offset(offset))
+        for offset, topic, number in _OFFSET_OF.findall(line)
+    ]
+    pairs += [
+        (name, _parse_offset(offset))
+        for topic, number, offset in _TERSE_PLACE.findall(line)
+        if (name := f"{topic}-{number}") in known
+    ]
+    names = list(dict.fromkeys([*(name for name, _ in pairs), *_find_partitions(line, known)]))
+    if _PRODUCER_REFUSED.search(line):
+        unused += [f"offset {offset} (a refused batch would have had it)" for offset in offsets]
+        return names, []
+    if len(names) == 1:
+        pairs += [(names[0], offset) for offset in offsets]
+    paired = {part for pair in pairs for part in pair}
+    places = [f"{name}@{offset}" for name, offset in pairs] + [
+        name for name in names if name not in paired
+    ]
+    return places, [offset for offset in offsets if offset not in paired]
+
+
+def _find_writers(line: str, known: Collection[str]) -> tuple[list[Writer], list[int]]:
+    """Returns the writers of a line, and its epochs without a writer."""
+    ids = _find_values(_TRANSACTIONAL_ID, line)
+    producers, epochs = (list(map(int, pattern.findall(line))) for pattern in (_PRODUCER, _EPOCH))
+    if epochs and not ids:
+        ids = [word for word in _list_words(line) if word in known]
+    if len(set(ids)) <= 1 and len(set(producers)) <= 1 and (ids or producers):
+        writer = Writer(next(iter(ids), None), next(iter(producers), None))
+        if "ProducerId set to" in line and ids:  # This epoch is only the first of the producer.
+            return [
+                Writer(ids[0]),
+                *(writer._replace(producer_epoch=epoch) for epoch in epochs),
+            ], []
+        return [writer._replace(producer_epoch=epoch) for epoch in epochs] or [writer], []
+    if (ids or producers) and len({len(ids), len(producers), len(epochs)} - {0}) == 1:
+        return [Writer(*values) for values in zip_longest(ids, producers, epochs)], []
+    return [*map(Writer, ids), *(Writer(None, number) for number in producers)], epochs
+
+
+def _assign_loose(mentions: Mentions, offsets: list[int], epochs: list[int]) -> None:
+    """Gives offsets and epochs of other lines to the only partition or writer of the text."""
+    partitions = {place.partition("@")[0] for place in mentions.places}
+    if offsets and len(partitions) == 1:
+        mentions.places[:0] = [f"{name}@{offset}" for name in partitions for offset in offsets]
+    else:
+        mentions.unused += [f"offset {offset}" for offset in offsets]
+    subjects = mentions.transactional_ids or mentions.producers
+    if (
+        epochs
+        and len(set(subjects)) == 1
+        and (writer := parse_writer(subjects[0])).producer_epoch is None
+    ):
+        subjects[:] = [str(writer._replace(producer_epoch=epoch)) for epoch in epochs]
+    else:
+        mentions.unused += [f"epoch {epoch}" for epoch in epochs]

@@ -1,0 +1,37 @@
+"""What a pasted table or dump shows by itself, without an audit."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from pipeline.answers.answer import Answer, Fact, NextStep
+from pipeline.answers.texts.mentions import Mentions
+from pipeline.answers.texts.tool_tables import describe_rows
+from pipeline.model.installation import get_launcher
+from pipeline.report.words import join_some
+from pipeline.wire.dump_text.shortened import DUMP_COMMAND, describe_transactions
+
+
+def describe_pasted(mentions: Mentions, audited: Collection[str] = ()) -> Answer:
+    """The answer is empty for a text without a table or a dump.
+
+    Args:
+        audited: The partitions that a run has answered. Their lag gets no possible causes here.
+    """
+    answer = Answer().add(describe_rows(mentions.rows, audited))
+    if not all(line.startswith("Dumping ") for line in mentions.dump_lines):
+        transactions = join_some(describe_transactions(mentions.dump_lines), "; ")
+        shown = (
+            f"These lines show the following transactions: {transactions}. " if transactions else ""
+        )
+        answer.add(
+            [
+                Fact(
+                    "Dump",
+                    f"{shown}A verdict needs the whole output of the tool, with all columns.",
+                ),
+                NextStep("dump", "Dump the whole segment:", f"{DUMP_COMMAND} > dump.txt"),
+                NextStep("audit", "Audit the dump:", f"{get_launcher()} --input dump.txt"),
+            ]
+        )
+    return answer

@@ -1,0 +1,163 @@
+"""Answers a pasted text from a run: each subject that it names, and then each error that it holds."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
+
+from pipeline.answers import questions
+from pipeline.answers.answer import Answer, Fact, NextStep, Part
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.errors.client_errors import find_errors
+from pipeline.answers.errors.error_page import Clues
+from pipeline.answers.expired_rows import EXPIRED, describe_expired
+from pipeline.answers.logs.partitions import cite_finding
+from pipeline.answers.producers.id_history import trace_writer
+from pipeline.answers.texts.absent_names import answer_absent
+from pipeline.answers.texts.mentions import Mentions, parse_place, parse_writer
+from pipeline.answers.texts.pasted import describe_pasted
+from pipeline.model.escaping import quote_words
+from pipeline.model.installation import get_launcher
+from pipeline.report.words import MAX_NAMED, join_some, name_partition
+
+MAX_QUESTIONS = 10
+"""How many subjects of a pasted text are answered."""
+
+
+def answer_text(copies: Sequence[CopyTables], text: str) -> list[Answer]:
+    """Returns nothing if the run knows nothing about any subject of the text."""
+    mentions = questions.read_text(copies, text)
+    subjects = questions.list_questions(copies, mentions)
+    answers = {
+        subject: questions.answer(copies, subject) or _answer_absent(copies, subject, mentions)
+        for subject in subjects[:MAX_QUESTIONS]
+    }
+    if not any(answers.values()):
+        return []
+    _add_findings(copies[0], answers)
+    result = questions.answer_timeouts(copies, subjects)
+    for answer in chain.from_iterable(sorted(answers.values(), key=_is_ordinary)):
+        # The total above includes the timeouts of each id, and a step needs to be given only once.
+        earlier_steps = [step for earlier in result for step in earlier.steps]
+        is_totalled = any(fact.label == "Timeouts" for earlier in result for fact in earlier.facts)
+        answer.facts = [
+            fact for fact in answer.facts if not (is_totalled and fact.label == "Timeouts")
+        ]
+        answer.steps = [
+            step
+            for step in answer.steps
+            if step not in earlier_steps
+            and (step.kind != "ask_group" or step.question not in answers)
+        ]
+        result.append(answer)
+    result += answer_errors(text, _collect_clues(copies[0], answers, mentions))
+    pasted = describe_pasted(mentions, set(map(name_partition, copies[0].partitions.values())))
+    if pasted:
+        note = "The pasted text may be older or newer than the audit. By itself, it shows the following."
+        pasted.facts.insert(0, Fact("Note", note))
+    rest = Answer().add(_list_unanswered(copies[0], mentions, subjects, answers))
+    return [*result, *filter(None, (pasted, rest))]
+
+
+def answer_errors(text: str, clues: Clues | None = None) -> list[Answer]:
+    """Returns an answer for each error in a text. Without clues from a run, only the text can refute a cause."""
+    clues = (clues or Clues())._replace(text=text.lower())
+    return [
+        Answer(
+            [Fact("Error", f"{error.names[0]}: {error.happened}", error.names[0])],
+            [error.explain(clues)] if error.causes else [],
+            [
+                NextStep(
+                    "explain",
+                    "Read what this error means for your records, and how to continue:",
+                    f"{get_launcher()} explain {quote_words(error.names[0])}",
+                )
+            ],
+        )
+        for error in find_errors(text)
+    ]
+
+
+def _is_ordinary(answers: Iterable[Answer]) -> bool:
+    """Whether the answers about a subject show nothing unusual. Such subjects are printed last."""
+    labels = {fact.label for answer in answers for fact in answer.facts if fact.label.isupper()}
+    return labels <= {"CLEAR", "WRITTEN"}
+
+
+def _answer_absent(copies: Sequence[CopyTables], subject: str, mentions: Mentions) -> list[Answer]:
+    is_group = subject in mentions.groups
+    name = subject if is_group else parse_writer(subject).transactional_id
+    if (
+        name is None
+        or copies[0].is_redacted
+        or not (is_group or subject in mentions.transactional_ids)
+    ):
+        return []
+    answer = Answer().add(answer_absent(copies[0], name, is_group=is_group))
+    return [answer] if answer else []
+
+
+def _add_findings(copy: CopyTables, answers: Mapping[str, list[Answer]]) -> None:
+    """Names the findings about each subject that no answer names yet, and leads to their details."""
+    cited = {
+        fact.finding_id
+        for subject_answers in answers.values()
+        for answer in subject_answers
+        for fact in answer.facts
+    }
+    for subject in filter(answers.get, answers):
+        answer = answers[subject][0]
+        exact, related = questions.match_findings(copy.findings, subject)
+        findings = [finding for finding in exact + related if finding.finding_id not in cited]
+        answer.add(cite_finding("Finding", finding) for finding in findings[:MAX_NAMED])
+        cited.update(finding.finding_id for finding in findings)
+        asked = {step.question for step in answer.steps}
+        answer.add(
+            NextStep(
+                "read_finding", "Read the details and the advice of the finding:", question=id_[:12]
+            )
+            for fact in answer.facts
+            if (id_ := fact.finding_id) and id_[:12] not in asked
+        )
+        if findings[MAX_NAMED:]:
+            text = f"List all {len(exact + related):,} findings about {subject}:"
+            answer.add([NextStep("list_findings", text, question=subject)])
+
+
+def _collect_clues(
+    copy: CopyTables, answers: Mapping[str, list[Answer]], mentions: Mentions
+) -> Clues:
+    """Collects what the logs show about the subjects of the lines with an error, or else about all subjects."""
+    shown: set[str] = set()
+    is_conclusive = True
+    failed = [subject for subject in answers if subject in mentions.failed]
+    for subject in failed or answers:
+        place, writer = parse_place(subject), parse_writer(subject)
+        if writer.transactional_id in copy.transactional_ids or writer.producer_id is not None:
+            names, is_whole = trace_writer(copy, writer)
+            shown |= names
+            is_conclusive &= is_whole
+        elif subject in copy.groups or (place and place.offset is not None):
+            shown.update(fact.kind for answer in answers[subject][:1] for fact in answer.facts)
+    return Clues(shown=frozenset(shown), is_conclusive=is_conclusive and EXPIRED not in shown)
+
+
+def _list_unanswered(
+    copy: CopyTables,
+    mentions: Mentions,
+    subjects: Sequence[str],
+    answers: Mapping[str, list[Answer]],
+) -> Iterator[Part]:
+    if rest := subjects[MAX_QUESTIONS:]:
+        yield Fact("More", f"The text also names {join_some(rest)}. Ask for them by name.")
+    if absent := [subject for subject, subject_answers in answers.items() if not subject_answers]:
+        yield Fact("UNKNOWN", f"The run has nothing about {', '.join(absent)}.", "not_in_run")
+        yield from describe_expired(copy, copy.expired_partitions)
+        if advice := mentions.advise_copy(answered=set(subjects).difference(absent)):
+            yield NextStep("copy", f"Include them in a new audit. {advice}")
+    if unused := list(dict.fromkeys(mentions.unused)):
+        text = (
+            f"These parts of the text were not used: {join_some(unused)}. Ask for TOPIC-PARTITION@OFFSET, or for "
+            "TRANSACTIONAL_ID epoch N."
+        )
+        yield Fact("Warning", text, "unused")

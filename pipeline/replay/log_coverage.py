@@ -1,0 +1,208 @@
+"""Describes how far each log was read, which decides whether a missing record is evidence.
+
+An absence counts only where the file that would hold it was read to a point provably later than the event. Every rule
+that reports a missing record uses the tuples of this module.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from pipeline.replay.coordinator_activity import CoordinatorActivity, compute_known_until_ms
+from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
+from pipeline.wire.sidecars.visit_file import OpenTransaction
+from schemas.codes import LONG_SCAN_MS
+
+NEVER = -(2**62)
+"""A time before every event: history is complete."""
+ALWAYS = 2**62
+"""A time after every event: nothing can have followed, the broker was stopped."""
+
+
+class Tolerances(NamedTuple):
+    """The configured time limits (`conf/audit.yaml`)."""
+
+    marker_grace_ms: int = 30_000
+    clock_skew_ms: int = 1_000
+    transaction_max_timeout_ms: int = 900_000
+    late_buffer_ms: int = 300_000
+    abort_scan_ms: int = LONG_SCAN_MS
+    copy_started_ms: int | None = None
+    as_of_ms: int | None = None
+
+    @property
+    def patience_ms(self) -> int:
+        """Grace plus clock skew: how much later a file has to reach before an absence in it counts."""
+        return self.marker_grace_ms + self.clock_skew_ms
+
+    def was_read_beyond(self, event_ms: int, *until_ms: int) -> bool:
+        """Whether a file that reaches the latest of these times would hold what follows an event."""
+        return event_ms + self.patience_ms <= max(until_ms)
+
+
+class CoordinatorCoverage(NamedTuple):
+    """One partition of `__transaction_state` (or all of them together, for an unknown owner).
+
+    Attributes:
+        read_until_ms: The time that the log certainly reaches, for rules that need the clock skew to pass after an
+            event; `ALWAYS` for a copy of one instant.
+        frontier_ms: Its history is complete from this time on; `NEVER` if it is complete from offset 0.
+        alive: Coordinator epoch -> how long that coordinator provably lived.
+        is_read: The newest replica of the partition, or of all partitions, was copied.
+        settled_until_ms: Like `read_until_ms`, for rules that need grace and clock skew to pass.
+        lacks_segment: A segment before `frontier_ms` is missing or damaged. The cleaner keeps the last record of each
+            id, but such a segment may have held it.
+        copied_ms: See `PartitionCoverage`, also for `is_current`.
+        has_unread_records: A record could not be decoded, which leaves no hole in the offsets.
+        begins_ms: The time of its first record.
+        is_proven_incomplete: Of all partitions together: a marker shows that the copy lacks one of them.
+    """
+
+    read_until_ms: int
+    frontier_ms: int
+    alive: dict[int, CoordinatorActivity]
+    is_read: bool
+    settled_until_ms: int
+    lacks_segment: bool = False
+    copied_ms: int = NEVER
+    is_current: bool = True
+    has_unread_records: bool = False
+    begins_ms: int = NEVER
+    is_proven_incomplete: bool = False
+
+
+class EarlierEnd(NamedTuple):
+    """Where a partition ended in an earlier copy: what lies below was written before that copy was done.
+
+    Attributes:
+        offset: All replicas had the data below this offset.
+        copied_ms: Newest time that a broker stamped in that copy.
+    """
+
+    offset: int
+    copied_ms: int
+
+
+class ProducerState(NamedTuple):
+    """What the brokers knew at an offset from which the log is unbroken.
+
+    Attributes:
+        entries: The producers whose open transaction begins below the complete history.
+        disputed: The first offsets of those that only some replicas hold open.
+    """
+
+    offset: int
+    entries: tuple[SnapshotEntry, ...] = ()
+    disputed: frozenset[int] = frozenset()
+
+    def holds_open(self, first_offset: int) -> bool:
+        return any(entry.current_txn_first_offset == first_offset for entry in self.entries)
+
+
+class PartitionVisit(NamedTuple):
+    """What the running cluster said while a partition was fetched. All else below `end_offset` had ended by then."""
+
+    end_offset: int
+    open_transactions: tuple[OpenTransaction, ...]
+    transaction_version: int
+
+    def find_open(self, producer_id: int, offset: int) -> OpenTransaction | None:
+        """Returns the open transaction to which a producer's batch belongs."""
+        own = (txn for txn in self.open_transactions if txn.producer_id == producer_id)
+        return next((txn for txn in own if txn.first_offset <= offset), None)
+
+
+class PartitionCoverage(NamedTuple):
+    """The replica that stands for a data partition.
+
+    Attributes:
+        history_start_offset: Retention, cleaning or damage cut the history below it, which is therefore not judged.
+        read_until_ms: The latest time that a broker stamped in it; `ALWAYS` for a copy of one instant.
+        is_one_instant: All brokers were stopped cleanly before the copy, and its broker was among the last.
+        is_copied: The copy has a replica of the partition.
+        is_crash_image: Its broker died, whereas other brokers of the copy were stopped cleanly.
+        stamps: Times from the other logs of its broker, if that was stopped cleanly so that all its logs end together.
+        may_end_early: The copy may lack the end of the log, so a late copy proves nothing.
+        broker_until_ms: The newest time in any log of its broker.
+        earlier: Where it ended in an earlier copy, if that is known.
+        quiet_since_ms: Its newest time by any clock, where a checkpoint shows that all of it was written before the
+            copied logs of the coordinators end; else None.
+        copied_ms: A replica that was current at this time was copied after it, so it counts as read until then.
+        is_current: A copied replica is shown to have been in sync when the copy was taken.
+        seen_ms: The log was probably copied after this time. That is enough for a doubt, but not for a finding.
+        unbroken_offset: The files hold every batch from here on, also below the log start.
+        state: Its newest producer snapshot, if its history is cut.
+        is_end_lost: The log went on after the last batch that was read, and that part is damaged or missing.
+        open_at_stop: If so, the first offsets of the transactions that were read whole, and that its producer
+            snapshot held open when the whole cluster was stopped.
+    """
+
+    history_start_offset: int
+    read_until_ms: int
+    is_one_instant: bool
+    is_copied: bool = True
+    is_crash_image: bool = False
+    stamps: tuple[int, ...] = ()
+    may_end_early: bool = False
+    broker_until_ms: int = NEVER
+    earlier: EarlierEnd | None = None
+    quiet_since_ms: int | None = None
+    copied_ms: int = NEVER
+    is_current: bool = True
+    seen_ms: int = NEVER
+    unbroken_offset: int = 0
+    state: ProducerState | None = None
+    visit: PartitionVisit | None = None
+    is_end_lost: bool = False
+    open_at_stop: frozenset[int] = frozenset()
+
+
+NOT_COPIED = PartitionCoverage(0, NEVER, False, False)
+NO_COORDINATOR = CoordinatorCoverage(NEVER, ALWAYS, {}, False, NEVER)
+
+
+class Coverage(NamedTuple):
+    """How far all logs were read.
+
+    Attributes:
+        partitions: (copy, topic, partition) -> its replayed replica.
+        coordinators: (copy, partition of `__transaction_state`) -> coverage.
+        everything: copy -> all coordinator partitions together.
+    """
+
+    partitions: dict[tuple[int, str, int], PartitionCoverage]
+    coordinators: dict[tuple[int, int], CoordinatorCoverage]
+    everything: dict[int, CoordinatorCoverage]
+    tolerances: Tolerances
+
+
+class CoordinatorLog(NamedTuple):
+    """What the replay has to know of one replica of `__transaction_state`."""
+
+    copy: int
+    partition: int
+    partition_count: int | None
+    frontier_offset: int
+    is_complete: bool
+
+
+def compute_certain_until(
+    until_ms: int, times: NDArray[np.int64], stamps: tuple[int, ...], margin_ms: int
+) -> int:
+    """Returns the time that a file certainly reaches, allowing for one jump of its broker's clock.
+
+    Args:
+        until_ms: Newest time in it, or `ALWAYS`.
+        times: The times of its records in offset order.
+        stamps: Other times of its broker that count for it.
+        margin_ms: So much time has to follow an event before the file counts as read beyond it.
+    """
+    if until_ms == ALWAYS:
+        return ALWAYS
+    if stamps:
+        times = np.sort(np.concatenate((times, np.array(stamps, np.int64))))
+    proven_ms = compute_known_until_ms(times, margin_ms)
+    return NEVER if proven_ms is None else min(until_ms, proven_ms)

@@ -1,0 +1,1 @@
+"""The replay of `__transaction_state`."""

@@ -1,0 +1,123 @@
+"""Says over which part of each log the ledger can count records."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from pipeline.coverage.night import NightLog
+from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.inputs.inventory import LOG, Plan, Replica
+from pipeline.replay.log_coverage import ALWAYS, NEVER
+from pipeline.replay.markers.partition import Key
+from pipeline.silver.facts import Facts
+
+
+class Lifetime(NamedTuple):
+    """What `__cluster_metadata` says about the topic to which a copied log belongs.
+
+    Attributes:
+        known_from_ms: The topic existed from this time on.
+        other_before_ms: Before this time, its name belonged to another topic.
+        deleted_ms: When it was deleted.
+    """
+
+    known_from_ms: int = ALWAYS
+    other_before_ms: int = NEVER
+    deleted_ms: int = ALWAYS
+
+
+class LedgerLog(NamedTuple):
+    """The replayed replica of a partition.
+
+    Attributes:
+        start_offset: The partition is known to have no record below this offset.
+        unbroken_offset: The files hold every batch from here on, unchanged by the cleaner.
+        cleaner_offset: The cleaner's checkpoint, or 0.
+        lacks_records: The copy lacks records that the partition still has, so not every hole is due to compaction.
+        has_unread_records: Records of an internal topic could not be decoded, which leaves no hole.
+        has_true_end: Nothing suggests that the partition was longer when it was copied.
+        night: Where an incremental audit began in it; None in other audits.
+    """
+
+    replica_id: int
+    start_offset: int
+    unbroken_offset: int
+    end_offset: int
+    cleaner_offset: int
+    lacks_records: bool
+    has_unread_records: bool
+    has_true_end: bool
+    lifetime: Lifetime
+    night: NightLog | None = None
+
+
+def describe_logs(facts: Facts) -> dict[Key, LedgerLog]:
+    """Describes each partition that was copied."""
+    folders = {folder.replica_id: folder for folder in facts.plan.replicas}
+    first_bases: dict[int, int] = {}
+    for segment in facts.segments:
+        lowest = first_bases.get(segment.replica_id, segment.base_offset)
+        first_bases[segment.replica_id] = min(lowest, segment.base_offset)
+    lifetimes = _list_lifetimes(facts.plan)
+    logs = {}
+    for replica in facts.replicas:
+        if not replica.is_replayed:
+            continue
+        key = replica.copy, replica.topic, replica.partition
+        coverage, folder = facts.coverage.partitions[key], folders[replica.replica_id]
+        first_base = first_bases[replica.replica_id]
+        start = _find_log_start(facts.plan, replica, folder, first_base)
+        cleaner_offset = replica.cleaner_offset or 0
+        # `lacks_segment` also holds for a log whose first segments were removed by retention.
+        has_gap = replica.lacks_segment and coverage.unbroken_offset > max(start, cleaner_offset)
+        log_dir = facts.plan.log_dir_by_path[replica.log_dir]
+        # The checkpoint of a running broker is normally ahead of a log that was copied before it.
+        is_short = coverage.may_end_early or (replica.may_end_early and log_dir.is_clean_shutdown)
+        logs[key] = LedgerLog(
+            replica_id=replica.replica_id,
+            start_offset=start,
+            unbroken_offset=coverage.unbroken_offset,
+            end_offset=replica.log_end_offset,
+            cleaner_offset=cleaner_offset,
+            lacks_records=replica.is_damaged
+            or bool(folder.lost_segments)
+            or first_base > start
+            or (has_gap and log_dir.fetch is None),
+            has_unread_records=replica.has_unread_records,
+            has_true_end=coverage.is_current and not is_short,
+            lifetime=lifetimes.get((replica.copy, replica.topic, replica.topic_id), Lifetime()),
+            night=facts.night.logs[replica.replica_id] if facts.night else None,
+        )
+    return logs
+
+
+def _find_log_start(plan: Plan, replica: ReplicaFacts, folder: Replica, first_base: int) -> int:
+    """Tells retention apart from first segments that were not copied.
+
+    The checkpoint omits a log that starts with its first segment (Kafka: `LogManager.checkpointLogStartOffsetsInDir`).
+    But `leader-epoch-checkpoint` is cut whenever the log start moves (`LeaderEpochFileCache.truncateFromStart`).
+    """
+    listed, log_dir = replica.log_start_offset or 0, plan.log_dir_by_path[replica.log_dir]
+    if log_dir.fetch or replica.local_log_start_offset is not None:
+        return listed
+    if folder.leader_epochs:
+        return max(listed, min(first_base, folder.leader_epochs[0][1]))
+    is_whole_folder = folder.source == LOG and log_dir.has_checkpoints and not folder.lost_segments
+    return max(listed, first_base) if is_whole_folder else listed
+
+
+def _list_lifetimes(plan: Plan) -> dict[tuple[int, str, str | None], Lifetime]:
+    """Returns the lifetimes by copy, name and topic id. Without an id, a name stands for its last topic."""
+    lifetimes: dict[tuple[int, str, str | None], Lifetime] = {}
+    for copy, history in plan.histories.items():
+        for topic in history.topics:
+            may_follow_other = (copy, topic.topic, None) in lifetimes or history.complete_since_ms
+            is_new = may_follow_other and not topic.is_snapshot
+            lifetime = Lifetime(
+                known_from_ms=topic.timestamp_ms if may_follow_other else NEVER,
+                other_before_ms=topic.timestamp_ms if is_new else NEVER,
+                deleted_ms=topic.deleted_ms or ALWAYS,
+            )
+            lifetimes[copy, topic.topic, topic.topic_id] = lifetime
+            lifetimes[copy, topic.topic, None] = lifetime
+    return lifetimes

@@ -1,0 +1,1 @@
+"""The replay of `__consumer_offsets`."""

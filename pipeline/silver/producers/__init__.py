@@ -1,0 +1,1 @@
+"""The replay of data partitions: sequences, epochs and markers."""

@@ -1,0 +1,414 @@
+"""Applies the rules of `pipeline.replay.markers` to one data partition, and makes its rows of silver.
+
+Arrays settle the ordinary cases. Only unusual markers and partition transactions become Python objects.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cached_property
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.coordinator.transaction_state import COMPLETE
+from pipeline.replay.log_coverage import Coverage
+from pipeline.replay.markers.alignment import ABORT
+from pipeline.replay.markers.clock import is_crowded
+from pipeline.replay.markers.evidence import is_late_by_order
+from pipeline.replay.markers.expected_markers import ExpectedMarker
+from pipeline.replay.markers.intervals import (
+    NONE,
+    OPEN_END,
+    ExpectedMarkers,
+    take_or_none,
+    to_optional,
+)
+from pipeline.replay.markers.partition import Key, Partition, PartitionTransactions
+from pipeline.replay.markers.reasons import Reason
+from pipeline.replay.markers.torn import find_foreign_markers
+from pipeline.replay.markers.txn_judgement import (
+    ClosingMarker,
+    Judgement,
+    OwnerState,
+    PartitionTransaction,
+)
+from pipeline.replay.markers.unmatched_markers import UnmatchedMarker
+from pipeline.replay.markers.visit_judgement import judge_with_visit
+from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.arrow_arrays import build_batch, to_longs
+from pipeline.storage.parquet import TableRows
+from schemas import silver
+from schemas.table import Table
+
+_OUTPUT_ROWS = 1 << 15
+"""Rows that are put together at a time. A busy partition has millions."""
+_SCHEMAS = {table.name: build_arrow_schema(table) for table in silver.TABLES}
+
+
+class Judged(NamedTuple):
+    """What the rules say about the rows of one partition.
+
+    Attributes:
+        txn_columns: The computed columns of `silver.partition_txn`.
+        expected_columns: Those of `silver.transaction_partition`.
+        matches: For each partition transaction, the row of the expected marker that ended it, or -1.
+        partition: None if the partition has seen no transaction.
+    """
+
+    txn_columns: dict[str, Any]
+    expected_columns: dict[str, Any]
+    matches: Longs
+    partition: Partition | None = None
+
+
+def judge(key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage) -> Judged:
+    """Judges a partition's partition transactions, with their owners, and the transactions that list it."""
+    has_markers = txns["marker_offset"].null_count < len(txns)
+    if not (len(expected) or has_markers or pc.any(txns["is_transactional"]).as_py()):
+        # Most partitions of a cluster see no transaction, and matching has a fixed cost.
+        return Judged({"alignment": ["none"] * len(txns)}, {}, np.full(len(txns), -1))
+    partition = _align(key, txns, expected, coverage)
+    txn_columns, matches = _TxnJudge(partition, txns).judge(expected["transactional_id"])
+    markers, first_marker = partition.markers, partition.alignment.first_marker
+    expected_columns = {
+        "marker_offset": _to_nullable(take_or_none(markers.offset, first_marker)),
+        "marker_type": _to_nullable(take_or_none(markers.type, first_marker)),
+        "marker_epoch": _to_nullable(take_or_none(markers.producer_epoch, first_marker)),
+        "marker_ms": _to_nullable(take_or_none(markers.ms, first_marker)),
+        "marker_count": partition.alignment.marker_count,
+        "status": partition.statuses,
+        "reason": partition.reasons,
+    }
+    return Judged(txn_columns, expected_columns, matches, partition)
+
+
+def describe_open_transaction(
+    key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage, producer_id: int
+) -> PartitionTransaction | None:
+    """Returns the facts by which `judge` would judge the open transaction of one producer."""
+    partition = _align(key, txns, expected, coverage)
+    rows = np.flatnonzero(
+        (partition.txns.producer_id == producer_id) & (partition.txns.is_open > 0)
+    )
+    return _TxnJudge(partition, txns).describe_txn(int(rows[0]), -1) if len(rows) else None
+
+
+def _align(key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage) -> Partition:
+    ids = expected["transactional_id"]
+    arrays = PartitionTransactions(
+        *(to_longs(txns[name], NONE) for name in PartitionTransactions._fields)
+    )
+    return Partition(key, arrays, _read_expected(expected), lambda row: ids[row].as_py(), coverage)
+
+
+def _read_expected(rows: pa.Table) -> ExpectedMarkers:
+    columns = {name: to_longs(rows[name], NONE) for name in ExpectedMarkers._fields[:-1]}
+    is_complete = np.isin(columns["state"], COMPLETE) & (columns["complete_ms"] != NONE)
+    return ExpectedMarkers(
+        **columns, end_ms=np.where(is_complete, columns["complete_ms"], OPEN_END)
+    )
+
+
+def _to_nullable(values: Longs) -> pa.Array:
+    return pa.array(values, mask=values == NONE)
+
+
+def build_rows(
+    table: Table, key: Key, rows: pa.Table, computed: Mapping[str, Any], only: Mask | None = None
+) -> Iterator[TableRows]:
+    """Yields the rows of one partition in the schema of a table, with some computed columns. A mask selects rows."""
+    schema = _SCHEMAS[table.name]
+    for start in range(0, len(rows), _OUTPUT_ROWS):
+        part = rows.slice(start, _OUTPUT_ROWS)
+        columns = dict(zip(part.column_names, part.columns, strict=True))
+        columns |= {name: values[start : start + len(part)] for name, values in computed.items()}
+        for name, value in zip(("copy", "topic", "partition"), key, strict=True):
+            columns[name] = pa.repeat(pa.scalar(value, schema.field(name).type), len(part))
+        batch = build_batch(schema, columns, len(part))
+        is_wanted = None if only is None else only[start : start + len(part)]
+        yield table, batch if is_wanted is None or is_wanted.all() else batch.filter(is_wanted)
+
+
+class _ProducerTimeline:
+    """Finds the few transactions of one producer that a rule needs, because it may have a million.
+
+    Attributes:
+        first: The transaction that listed the partition first, if any.
+    """
+
+    def __init__(self, expected: ExpectedMarkers, rows: Longs) -> None:
+        added_ms = expected.added_ms[rows]
+        listed_ms = np.where(added_ms == NONE, expected.prepare_ms[rows], added_ms)
+        rows = rows[np.argsort(listed_ms, kind="stable")][np.count_nonzero(listed_ms == NONE) :]
+        self.first: list[int] = rows[:1].tolist()
+        rows = rows[expected.added_ms[rows] != NONE]
+        is_decided = expected.prepare_ms[rows] != NONE
+        self._undecided, self._decided = rows[~is_decided], rows[is_decided]
+        self._added_ms = expected.added_ms[self._decided]
+        self._latest_prepare_ms = np.maximum.accumulate(expected.prepare_ms[self._decided])
+
+    def find_ongoing(self, earliest_ms: int, latest_ms: int) -> list[int]:
+        """Returns the transactions that may have been ongoing between two times."""
+        start = np.searchsorted(self._latest_prepare_ms, earliest_ms)
+        end = np.searchsorted(self._added_ms, latest_ms, side="right")
+        return [*self._undecided, *self._decided[start:end]]
+
+
+class _TxnJudge:
+    """Classifies the markers of a partition, and then its partition transactions."""
+
+    def __init__(self, partition: Partition, rows: pa.Table) -> None:
+        self._partition, self._rows = partition, rows
+        self._timelines: dict[int, _ProducerTimeline] = {}
+        self._matches = partition.alignment.matches.copy()
+        self._alignments = np.full(len(self._matches), None)
+        self._classify_markers()
+        self._foreign_markers = [
+            foreign
+            for foreign in find_foreign_markers(partition, self._alignments)
+            if not (foreign.reason is Reason.SKIPPED and self._was_only_way_out(foreign.marker))
+        ]
+        for foreign in self._foreign_markers:
+            self._alignments[foreign.marker] = foreign.alignment
+            self._matches[foreign.marker] = foreign.transaction
+
+    def judge(self, transactional_ids: pa.ChunkedArray) -> tuple[dict[str, Any], Longs]:
+        """Returns the computed columns of `silver.partition_txn`, and `Judged.matches`."""
+        partition, txns = self._partition, self._partition.txns
+        marker_of = np.full(len(self._rows), -1)
+        marker_of[partition.txn_of_marker] = np.arange(len(self._matches))
+        alignments = np.append(self._alignments, "none")[marker_of]
+        matches = np.append(self._matches, -1)[marker_of]
+        transaction_epoch = take_or_none(partition.expected.producer_epoch, matches)
+
+        is_unusual = (txns.is_open > 0) | np.isin(alignments, ("manual_abort", "unexpected"))
+        is_unusual |= (txns.min_epoch != txns.max_epoch) | (transaction_epoch > txns.max_epoch)
+        if not partition.is_offsets:
+            is_unusual |= txns.first_append_ms != NONE
+        judgements: dict[int, Judgement] = {}
+        for txn in np.flatnonzero(is_unusual & (txns.is_transactional > 0)).tolist():
+            described = self.describe_txn(txn, marker_of[txn])
+            judgements[txn] = judge_with_visit(described, txns.producer_id[txn])
+        for foreign in self._foreign_markers:
+            txn = int(partition.txn_of_marker[foreign.marker])
+            judgements[txn] = judgements.get(txn, Judgement()).with_reason(foreign.reason)
+        columns: dict[str, Any] = {}
+        if judgements:
+            positions = np.full(len(self._rows), NONE)
+            positions[list(judgements)] = np.arange(len(judgements))
+            indices = _to_nullable(positions)
+            for name, values in zip(Judgement._fields, zip(*judgements.values()), strict=True):
+                columns[name] = pa.array(values, _SCHEMAS["partition_txn"].field(name).type).take(
+                    indices
+                )
+        matched_ids = transactional_ids.take(pa.array(matches, mask=matches < 0))
+        return columns | {
+            "transactional_id": pc.coalesce(self._rows["transactional_id"], matched_ids),
+            "transaction_offset": _to_nullable(
+                take_or_none(partition.expected.transaction_offset, matches)
+            ),
+            "transaction_epoch": _to_nullable(transaction_epoch),
+            "alignment": alignments,
+            "before_ms": _to_nullable(partition.before_ms),
+            "after_ms": _to_nullable(partition.after_ms),
+        }, matches
+
+    def _was_only_way_out(self, marker: int) -> bool:
+        """Whether an operator aborted records that no commit could end any more, as the advice for them says.
+
+        The fault is then the missing marker, which has its own finding.
+        """
+        owner = self._get_owner(self._partition.txn_of_marker[marker])
+        if self._alignments[marker] != "manual_abort" or owner is None or owner.is_current:
+            return False
+        has_expired = owner.state is None
+        return not has_expired or (owner.append_ms or 0) <= self._partition.markers.ms[marker]
+
+    def _get_owner(self, txn: int) -> OwnerState | None:
+        if not self._rows["transactional_id"][txn].is_valid:
+            return None
+        return OwnerState(
+            *(self._rows[f"owner_{name}"][txn].as_py() for name in OwnerState._fields)
+        )
+
+    def _classify_markers(self) -> None:
+        alignment, alignments = self._partition.alignment, self._alignments
+        is_matched, is_first = self._matches >= 0, np.zeros(len(alignments), np.bool_)
+        is_first[alignment.first_marker[alignment.first_marker >= 0]] = True
+        has_other_clock = alignment.is_untimed & self._partition.is_evidence
+        alignments[is_first] = "aligned"
+        alignments[alignment.is_ambiguous] = "ambiguous"
+        alignments[has_other_clock] = "other_clock"
+        alignments[is_matched & ~is_first] = "resent"
+        self._compare_with_decisions(np.flatnonzero(is_first))
+        for marker in np.flatnonzero(~is_matched & ~alignment.is_ambiguous & ~has_other_clock):
+            alignments[marker] = self._classify_unmatched(int(marker))
+
+    def _compare_with_decisions(self, first_markers: Longs) -> None:
+        """Flags first markers whose type, epoch or time contradicts what the coordinator wrote."""
+        partition, rows = self._partition, self._matches[first_markers]
+        markers, expected, alignment = partition.markers, partition.expected, partition.alignment
+        marker_type, outcome = markers.type[first_markers], expected.outcome[rows]
+        is_wrong_outcome = (marker_type != outcome) & (marker_type != NONE) & (outcome != NONE)
+        is_wrong_epoch = markers.producer_epoch[first_markers] != expected.prepare_epoch[rows]
+        self._alignments[first_markers[is_wrong_epoch]] = "wrong_epoch"
+        self._alignments[first_markers[is_wrong_outcome]] = "wrong_outcome"
+
+        is_late = partition.is_late(first_markers) & ~alignment.is_untimed[first_markers]
+        is_late &= ~is_wrong_outcome & ~is_wrong_epoch
+        # An earlier marker may have been cut away, unless the history covers the time of the decision.
+        is_late &= expected.prepare_ms[rows] - alignment.skew_ms > partition.whole_from_ms
+        # An operator who aborts the records of a lost ABORT writes just the marker that was missing.
+        is_repair = is_late & (marker_type == ABORT)
+        is_repair &= partition.txns.first_offset[partition.txn_of_marker[first_markers]] != NONE
+        late_ms = markers.ms[first_markers] - expected.end_ms[rows]
+        is_by_hand = is_repair & (late_ms > partition.tolerances.patience_ms)
+        self._alignments[first_markers[is_by_hand & ~is_crowded(is_late)]] = "manual_abort"
+        is_late &= ~is_repair
+        if not is_late.any():
+            return
+        # A crowd of late markers is due to the clock of one of the two brokers.
+        brokers = (
+            markers.leader_epoch[first_markers],
+            markers.coordinator_partition[first_markers],
+        )
+        for group in group_row_numbers(*brokers):
+            is_late[group] &= ~is_crowded(is_late[group])
+        has_rival = is_late & alignment.has_rival(rows)
+        self._alignments[first_markers[has_rival]] = "ambiguous"
+        is_late &= ~has_rival
+        # After a stop nothing follows that could prove it. For running brokers, a later copy will.
+        is_sure = bool(partition.coverage.stamps) | is_late_by_order(
+            alignment, first_markers, is_late
+        )
+        self._alignments[first_markers[is_late & is_sure]] = "early_completion"
+        self._alignments[first_markers[is_late & ~is_sure]] = "other_clock"
+
+    def _classify_unmatched(self, marker: int) -> str:
+        partition, markers = self._partition, self._partition.markers
+        txn, coordinator_time = (
+            partition.txn_of_marker[marker],
+            partition.get_coordinator_time(marker),
+        )
+        producer_id, producer_epoch = markers.producer_id[marker], markers.producer_epoch[marker]
+        rows = []
+        if partition.is_evidence[marker]:
+            timeline = self._get_timeline(producer_id)
+            rows = timeline.first + timeline.find_ongoing(*coordinator_time)
+            rows += partition.awaiting_commit.get((producer_id, producer_epoch), [])[:1]
+        label = UnmatchedMarker(
+            ms=to_optional(markers.ms[marker]),
+            type=to_optional(markers.type[marker]),
+            producer_epoch=to_optional(producer_epoch),
+            coordinator_time=coordinator_time,
+            is_below_history=markers.offset[marker] < partition.coverage.history_start_offset,
+            has_data=partition.txns.first_offset[txn] != NONE,
+            before_ms=to_optional(partition.before_ms[txn]),
+            whole_from_ms=partition.whole_from_ms,
+            transactions=self._list_transactions(rows),
+            coordinator=partition.get_coordinator(markers.coordinator_partition[marker]),
+            tolerances=partition.tolerances,
+        ).classify()
+        is_fault = label in ("torn", "unexpected", "early_completion")
+        return "in_flight" if is_fault and not partition.is_provable[marker] else label
+
+    def describe_txn(self, txn: int, marker: int) -> PartitionTransaction:
+        """Returns the facts around a partition transaction. `marker` is -1 if it is open."""
+        partition, txns = self._partition, self._partition.txns
+        producer_id = txns.producer_id[txn]
+        closing = None if marker < 0 else self._describe_marker(marker)
+        if closing is None:
+            # A producer has at most one open partition transaction, so all its transactions can be scanned.
+            own = partition.select_by_producer(producer_id)
+            rows = list(
+                own[(partition.alignment.first_marker[own] < 0) | ~partition.is_surely_marked[own]]
+            )
+        else:
+            rows = self._find_unmarked_near(txn)
+            if partition.alignment.matches[marker] < 0:
+                rows += self._get_timeline(producer_id).find_ongoing(*closing.coordinator_time)
+        return PartitionTransaction(
+            first_offset=int(txns.first_offset[txn]),
+            min_epoch=int(txns.min_epoch[txn]),
+            max_epoch=int(txns.max_epoch[txn]),
+            max_epoch_before=to_optional(txns.max_epoch_before[txn]),
+            first_append_ms=None
+            if partition.is_offsets
+            else to_optional(txns.first_append_ms[txn]),
+            before_ms=to_optional(partition.before_ms[txn]),
+            after_ms=to_optional(partition.after_ms[txn]),
+            last_ms=partition.last_ms,
+            marker=closing,
+            transactions=self._list_transactions(rows),
+            owner=self._get_owner(txn),
+            partition=partition.coverage,
+            coordinator=partition.get_coordinator(txns.coordinator_partition[txn]),
+            tolerances=partition.tolerances,
+            previous=self._describe_previous_marker(txn) if rows else None,
+            do_clocks_agree=partition.do_clocks_agree(txns.first_offset[txn]),
+            batch_count=self._rows["batch_count"][txn].as_py(),
+        )
+
+    def _describe_previous_marker(self, txn: int) -> ClosingMarker | None:
+        """The partition transactions of a producer follow each other."""
+        txns, markers = self._partition.txns, self._partition.markers
+        if not txn or txns.producer_id[txn - 1] != txns.producer_id[txn]:
+            return None
+        return self._describe_marker(int(markers.offset.searchsorted(txns.marker_offset[txn - 1])))
+
+    def _describe_marker(self, marker: int) -> ClosingMarker:
+        partition, row, alignment = self._partition, self._matches[marker], self._alignments[marker]
+        if alignment == "manual_abort" and not partition.is_provable[marker]:
+            # The clocks can show a manual abort, but not that no transaction had begun.
+            alignment = "in_flight"
+        return ClosingMarker(
+            alignment,
+            to_optional(partition.markers.ms[marker]),
+            partition.get_coordinator_time(marker),
+            partition.get_expected_marker(row) if row >= 0 else None,
+        )
+
+    def _find_unmarked_near(self, txn: int) -> list[int]:
+        """Returns transactions that may lack their marker, and may have written an ended partition transaction.
+
+        Of each epoch and outcome, those are the two that ended last before its first batch and first after it.
+        """
+        partition, txns = self._partition, self._partition.txns
+        earliest_ms = partition.before_ms[txn] - partition.tolerances.clock_skew_ms
+        by_epoch = self._unmarked.get(txns.producer_id[txn], {})
+        rows: list[int] = []
+        for epoch in range(txns.min_epoch[txn], txns.max_epoch[txn] + 2) if by_epoch else ():
+            for same in by_epoch.get(epoch, {}).values():
+                position = bisect_left(same, earliest_ms, key=partition.expected.end_ms.item)
+                rows += same[max(position - 1, 0) : position + 1]
+        return rows
+
+    @cached_property
+    def _unmarked(self) -> dict[int, dict[int, dict[int, list[int]]]]:
+        """Producer id -> epoch -> outcome -> the transactions that may lack their marker, by the time of their end."""
+        expected = self._partition.expected
+        rows = np.flatnonzero(~self._partition.is_surely_marked)
+        unmarked: dict[int, dict[int, dict[int, list[int]]]] = defaultdict(dict)
+        for row in sorted(rows.tolist(), key=expected.end_ms.item):
+            by_outcome = unmarked[expected.producer_id[row]].setdefault(
+                expected.producer_epoch[row], {}
+            )
+            by_outcome.setdefault(expected.outcome[row], []).append(row)
+        return unmarked
+
+    def _get_timeline(self, producer_id: int) -> _ProducerTimeline:
+        if producer_id not in self._timelines:
+            rows = self._partition.select_by_producer(producer_id)
+            self._timelines[producer_id] = _ProducerTimeline(self._partition.expected, rows)
+        return self._timelines[producer_id]
+
+    def _list_transactions(self, rows: Iterable[int]) -> list[ExpectedMarker]:
+        offsets = self._partition.expected.transaction_offset
+        in_order = sorted(set(rows), key=lambda row: (offsets[row], row))
+        return list(map(self._partition.get_expected_marker, in_order))

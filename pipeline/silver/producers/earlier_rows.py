@@ -1,0 +1,85 @@
+"""Gives the stage of the producers the rows of earlier nights that the saved state does not hold."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
+
+from pipeline.model.query import Span
+from pipeline.silver.producers import expected_markers
+from pipeline.silver.producers.partitions import REPLICAS, Partitions
+from pipeline.silver.run import Run
+from pipeline.tables.spark_reader import make_local_frame, map_scans
+from schemas import silver
+from schemas.codes import TXN_TOPIC
+
+
+def read_earlier_expected(run: Run, partitions: Partitions) -> DataFrame | None:
+    """Returns the expected markers of earlier nights for the partitions that are read in full, by replica.
+
+    The coordinators' logs are not read again for such a partition, because the kept runs hold their transactions.
+    """
+    night = run.night
+    if night is None or night.previous_run_id is None:
+        return None
+    replicas = [
+        replica
+        for replica in partitions.list_replicas()
+        if night.logs[replica[0]].reason and replica[2] != TXN_TOPIC
+    ]
+    if not replicas:
+        return None
+    topics = pa.array(sorted({replica[2] for replica in replicas}))
+
+    def combine(pieces: Iterator[pa.Table]) -> Iterator[pa.RecordBatch]:
+        for rows in expected_markers.combine_by_partition(pieces, is_carried=True):
+            yield rows.filter(pc.is_in(rows["topic"], topics))
+
+    scan = run.tables.scan(silver.TRANSACTION, Span.NIGHTS, expected_markers.TRANSACTION_COLUMNS)
+    earlier = scan._replace(parts=scan.parts[:-1])
+    combined = map_scans(run.spark, combine, earlier, ddl=expected_markers.COMBINED)
+    wanted = make_local_frame(run.spark, replicas, REPLICAS)
+    return combined.join(wanted.hint("broadcast"), expected_markers.PARTITION_KEY)
+
+
+def carry_sequence_events(run: Run) -> DataFrame | None:
+    """Returns the previous run's irregular steps that a full audit would still find, so that their findings stay."""
+    if (events := run.read_previous(silver.SEQUENCE_EVENT)) is None:
+        return None
+    logs = run.read(silver.REPLICA, ("replica_id", "history_start_offset", "is_complete"))
+    return (
+        events.join(logs.hint("broadcast"), "replica_id")
+        .where(
+            "if(kind = 'epoch_regressed', `offset`, coalesce(other_offset, previous_offset, `offset`))"
+            " >= history_start_offset"
+        )
+        .where("kind <> 'first' OR is_complete")
+        .select(*silver.SEQUENCE_EVENT.names)
+    )
+
+
+def limit_to_kept_rows(run: Run, replica: DataFrame) -> DataFrame:
+    """Lets the history of each replica begin where the rows of the kept runs begin."""
+    if (offsets := _list_offsets(run)) is None:
+        return replica
+    start = F.greatest("history_start_offset", "kept_offset")
+    return replica.join(offsets, "replica_id").withColumn("history_start_offset", start)
+
+
+def select_new_events(run: Run, events: DataFrame) -> DataFrame:
+    """Leaves out the steps that earlier runs have found."""
+    if (offsets := _list_offsets(run)) is None:
+        return events
+    return events.join(offsets, "replica_id").where("`offset` >= start_offset")
+
+
+def _list_offsets(run: Run) -> DataFrame | None:
+    if run.night is None or run.night.previous_run_id is None:
+        return None
+    rows = [(key, log.start_offset, log.kept_offset) for key, log in run.night.logs.items()]
+    ddl = "replica_id bigint, start_offset bigint, kept_offset bigint"
+    return make_local_frame(run.spark, rows, ddl).hint("broadcast")

@@ -1,0 +1,59 @@
+"""Makes the partition transactions of one replica from its batches. This needs no Spark, so `blocked` uses it too."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import numpy as np
+import pyarrow as pa
+
+from pipeline.replay.columns import Longs
+from pipeline.replay.log_coverage import NOT_COPIED, PartitionCoverage
+from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
+from pipeline.silver.producers.open_at_snapshot import restore_open
+from pipeline.storage.arrow_arrays import to_longs
+
+
+def build_partition_txns(
+    steps: Iterable[pa.RecordBatch],
+    history_start_offset: int,
+    is_offsets: bool,
+    log: PartitionCoverage = NOT_COPIED,
+) -> dict[str, pa.Array]:
+    """Returns the columns of one replica's partition transactions, not judged yet, from batches in offset order."""
+    builder = PartitionTransactionBuilder(history_start_offset, is_offsets)
+    for batches in steps:
+        add_batches(builder, batches)
+    return convert_partition_txns(list_partition_txns(builder, log))
+
+
+def add_batches(builder: PartitionTransactionBuilder, batches: pa.RecordBatch | pa.Table) -> None:
+    """Gives the builder the next rows of `bronze.batch`."""
+    builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
+
+
+def list_partition_txns(
+    builder: PartitionTransactionBuilder, log: PartitionCoverage
+) -> dict[str, Longs]:
+    """Returns the builder's arrays after the last batches, with the open transactions of the producer snapshot."""
+    return restore_open(
+        builder.finish(), log.state.entries if log.state else (), log.unbroken_offset
+    )
+
+
+def convert_partition_txns(txns: dict[str, Longs]) -> dict[str, pa.Array]:
+    """Turns those arrays into the columns that `build_partition_txns` returns."""
+    arrays = dict(txns)
+    txn_first, data_first = arrays.pop("txn_first_offset"), arrays.pop("data_first_offset")
+    arrays["first_offset"] = np.where(txn_first != HIGH, txn_first, data_first)
+    arrays["max_epoch_before"][arrays["max_epoch_before"] < 0] = LOW
+    is_transactional = arrays.pop("is_transactional") > 0
+    return {
+        # It may equal `HIGH`, and is never null.
+        "producer_id": pa.array(arrays.pop("producer_id")),
+        "is_transactional": pa.array(is_transactional),
+        "is_open": pa.array(is_transactional & (arrays.pop("has_marker") == 0)),
+    } | {
+        name: pa.array(values, mask=(values == LOW) | (values == HIGH))
+        for name, values in arrays.items()
+    }

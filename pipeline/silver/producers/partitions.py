@@ -1,0 +1,176 @@
+"""Replays one data partition into `silver.partition_txn`, `transaction_partition`, `lso` and `producer_epoch`.
+
+Its batches, the owners of its producer ids and the transactions that list it meet in one task, which matches them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
+
+from pipeline.replay.columns import Mask
+from pipeline.replay.log_coverage import NOT_COPIED, Coverage
+from pipeline.replay.markers.partition import Key
+from pipeline.replay.producer.arrays import INPUT, PartitionTransactionBuilder
+from pipeline.silver.facts import Facts
+from pipeline.silver.producers import expected_markers
+from pipeline.silver.producers.alignment import Judged, build_rows, judge
+from pipeline.silver.producers.open_at_snapshot import read_producer_states
+from pipeline.silver.producers.partition_txns import (
+    add_batches,
+    convert_partition_txns,
+    list_partition_txns,
+)
+from pipeline.silver.producers.producer_state import DERIVED
+from pipeline.silver.stateful import select_columns
+from pipeline.storage.arrow import parse_ddl
+from pipeline.storage.arrow_arrays import to_batch
+from pipeline.storage.parquet import TableRows
+from schemas import bronze, silver
+from schemas.codes import OFFSETS_TOPIC
+
+_OWNER = {
+    "is_current": "owner_is_current",
+    "append_ms": "owner_append_ms",
+    "transactional_id": "transactional_id",
+    "coordinator_partition": "coordinator_partition",
+    "state": "owner_state",
+    "producer_epoch": "owner_producer_epoch",
+    "transaction_version": "owner_transaction_version",
+}
+"""Columns of an owner, in the order in which they rank the owners of one producer id, and their new names."""
+
+SOURCES = [select_columns(bronze.BATCH, INPUT)]
+_NO_STATE = "only `NightlyPartitionReplay` has a state"
+REPLICAS = "replica_id bigint, copy int, topic string, partition int"
+PRODUCERS = "replica_id bigint, producer_id bigint"
+
+
+class Partitions:
+    """What the driver knows about the replayed partitions.
+
+    Attributes:
+        keys: The partition of each replayed replica, by its id.
+        coverage: How far each log was read, with the open transactions of its producer snapshot.
+    """
+
+    def __init__(self, facts: Facts) -> None:
+        self.keys: Mapping[int, Key] = {
+            replica.replica_id: (replica.copy, replica.topic, replica.partition)
+            for replica in facts.replicas
+            if replica.is_replayed
+        }
+        states = read_producer_states(facts)
+        logs = {
+            key: log._replace(state=states.get(key, log.state))
+            for key, log in facts.coverage.partitions.items()
+        }
+        self.coverage: Coverage = facts.coverage._replace(partitions=logs)
+
+    def list_replicas(self) -> list[tuple[int, int, str, int]]:
+        """Returns the replayed replicas as `REPLICAS`."""
+        return [(replica_id, *key) for replica_id, key in self.keys.items()]
+
+    def list_restored_producers(self) -> list[tuple[int, int]]:
+        """Returns as `PRODUCERS` those that have an open transaction in a snapshot, and perhaps no batch."""
+        return [
+            (replica_id, entry.producer_id)
+            for replica_id, key in self.keys.items()
+            if (state := self.coverage.partitions[key].state)
+            for entry in state.entries
+        ]
+
+
+def find_owners(
+    *, batch: DataFrame, restored: DataFrame, owner: DataFrame, replicas: DataFrame
+) -> DataFrame:
+    """Gives each producer of a replica the transactional id that still holds its id, or else the last that did."""
+    producers = (
+        batch.where("producer_id >= 0")
+        .select(restored.columns)
+        .union(restored)
+        .join(replicas.select("replica_id", "copy").hint("broadcast"), "replica_id")
+        .distinct()
+    )
+    best = owner.groupBy("copy", "producer_id").agg(F.max(F.struct(*_OWNER)).alias("best"))
+    return producers.join(best, ["copy", "producer_id"]).selectExpr(
+        "replica_id",
+        "producer_id",
+        *(f"best.{name} AS {new_name}" for name, new_name in _OWNER.items()),
+    )
+
+
+class PartitionReplay:
+    """The `LogReplay` of a data partition. It has rows only at the end, because matching needs all markers.
+
+    Args:
+        attached: The rows of `find_owners`, and those of `expected_markers.address_to_replicas`.
+    """
+
+    state_type: Any = None
+
+    def __init__(self, partitions: Partitions, replica_id: int, attached: pa.Table) -> None:
+        is_owner = attached["producer_id"].is_valid()
+        self._owners = attached.select(["producer_id", *_OWNER.values()]).filter(is_owner)
+        combined = attached.select(parse_ddl(expected_markers.COMBINED).names)
+        combined = combined.filter(pc.invert(is_owner))
+        self._expected = expected_markers.unpack(combined)
+        self._coverage, self._replica_id = partitions.coverage, replica_id
+        if replica_id in partitions.keys:
+            self._key = partitions.keys[replica_id]
+        else:
+            copy, topic, partition = combined.select(expected_markers.PARTITION_KEY).columns
+            self._key = copy[0].as_py(), topic[0].as_py(), partition[0].as_py()
+        self._log = self._coverage.partitions.get(self._key, NOT_COPIED)
+        self._builder = PartitionTransactionBuilder(
+            self._log.history_start_offset, is_offsets=self._key[1] == OFFSETS_TOPIC
+        )
+
+    def restore(self, state: Iterable[Any]) -> None:
+        # An incremental audit uses `NightlyPartitionReplay`, so this replay has no state.
+        raise NotImplementedError(_NO_STATE)
+
+    def save(self) -> Iterable[Any]:
+        # An incremental audit uses `NightlyPartitionReplay`, so this replay has no state.
+        raise NotImplementedError(_NO_STATE)
+
+    def apply(self, rows: pa.Table) -> Iterable[TableRows]:
+        has_producer = rows["producer_id"].to_numpy() >= 0
+        add_batches(self._builder, rows if has_producer.all() else rows.filter(has_producer))
+        return ()
+
+    def finish(self) -> Iterator[TableRows]:
+        txns = self._add_owners(
+            convert_partition_txns(list_partition_txns(self._builder, self._log))
+        )
+        yield from self._build_rows(txns, judge(self._key, txns, self._expected, self._coverage))
+
+    def _add_owners(self, txns: dict[str, pa.Array]) -> pa.Table:
+        owners = to_batch(self._owners)
+        owners = owners.take(pc.index_in(txns["producer_id"], owners["producer_id"]))
+        txns |= {name: owners[name] for name in _OWNER.values()}
+        txns["replica_id"] = pa.repeat(self._replica_id, len(owners))
+        return pa.table(txns)
+
+    def _build_rows(
+        self,
+        txns: pa.Table,
+        judged: Judged,
+        is_txn_due: Mask | None = None,
+        is_expected_due: Mask | None = None,
+    ) -> Iterator[TableRows]:
+        """Yields the rows of all four tables. The masks select some of them."""
+        key, expected = self._key, self._expected
+        yield from build_rows(silver.PARTITION_TXN, key, txns, judged.txn_columns, is_txn_due)
+        yield from build_rows(
+            silver.TRANSACTION_PARTITION, key, expected, judged.expected_columns, is_expected_due
+        )
+        if is_txn_due is not None and not is_txn_due.all():
+            txns = txns.filter(is_txn_due)
+        for table, derive in DERIVED.items() if len(txns) else ():
+            yield from build_rows(table, key, derive(txns), {})

@@ -1,0 +1,86 @@
+"""Makes `silver.sequence_event`: runs the window functions of `history` on the producers that have irregular steps.
+
+The query never looks ahead, so it gets a producer's batches only up to its last irregular one. That matters after
+retention, where the first batch of nearly every producer is irregular.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
+
+from pipeline.model.query import Query
+from pipeline.silver.facts import Facts
+from pipeline.silver.producers import sequence_windows as history
+from schemas.codes import OFFSETS_TOPIC
+
+OVERLAPS = "segment_id bigint, keep_from bigint"
+"""The first offset that counts, for each segment that overlaps the one before it."""
+_PRODUCER = ["replica_id", "producer_id"]
+_LAST = "last_irregular_offset"
+
+
+class _Irregular(NamedTuple):
+    replica_id: int
+    txn_count: int
+    last_offset: int
+
+
+_IRREGULAR = Query(
+    _Irregular,
+    f"""SELECT replica_id, count(*) AS txn_count, max({_LAST}) AS last_offset
+    FROM {{partition_txn}} WHERE {_LAST} IS NOT NULL GROUP BY replica_id""",
+    needs=("partition_txn",),
+)
+
+
+def count_irregular_txns(facts: Facts) -> dict[int, int]:
+    """Returns the number of partition transactions with an irregular step, for each replica that has a new one."""
+    return {
+        row.replica_id: row.txn_count
+        for row in facts.select(_IRREGULAR)
+        if row.last_offset >= facts.get_night_log(row.replica_id).start_offset
+    }
+
+
+def derive_sequence_event(
+    *,
+    batch: DataFrame,
+    partition_txn: DataFrame,
+    replica: DataFrame,
+    overlaps: DataFrame,
+    join_hint: str = "broadcast",
+) -> DataFrame:
+    """Returns the rows of the table. The hint says how the irregular producers meet their batches."""
+    producers = (
+        partition_txn.where(f"{_LAST} IS NOT NULL")
+        .groupBy(_PRODUCER)
+        .agg(F.max(_LAST).alias(_LAST))
+    )
+    logs = replica.selectExpr(
+        "replica_id",
+        "copy",
+        "topic",
+        "partition",
+        "history_start_offset",
+        f"topic = '{OFFSETS_TOPIC}' AS is_offsets",
+    ).hint("broadcast")
+    batches = (
+        batch.join(producers.hint(join_hint), _PRODUCER)
+        .join(overlaps.hint("broadcast"), "segment_id", "left")
+        .where(f"base_offset <= {_LAST} AND (keep_from IS NULL OR base_offset >= keep_from)")
+        .join(logs, "replica_id")
+    )
+    return find_steps(batches).join(logs, "replica_id")
+
+
+def find_steps(batches: DataFrame) -> DataFrame:
+    """Runs `history.SEQUENCE_EVENTS` and collects what each step repeats into one list."""
+    columns = (*history.REPLICA_COLUMNS, *history.BATCH_COLUMNS)
+    rows = batches.sparkSession.sql(history.SEQUENCE_EVENTS, batches=batches.select(*columns))
+    repeat = F.struct(*(F.col(column).alias(name) for name, column in history.REPEATED.items()))
+    repeats = F.collect_list(F.when(F.col("other_offset").isNotNull(), repeat))
+    step_columns = [name for name in rows.columns if name not in history.REPEATED.values()]
+    return rows.groupBy(*step_columns).agg(F.sort_array(repeats).alias("repeated"))

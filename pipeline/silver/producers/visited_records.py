@@ -1,0 +1,166 @@
+"""Replays what `blocked` has read about hanging transactions. It uses the audit's own code, but no Spark."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+import pyarrow as pa
+
+from pipeline.cluster.hang_logs import HangLogs, History, LogPart
+from pipeline.coverage.visits import build_snapshot_entry
+from pipeline.replay.coordinator.state_machine import IdReplay, Owner
+from pipeline.replay.coordinator.transaction import Transaction
+from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
+from pipeline.replay.log_coverage import (
+    ALWAYS,
+    CoordinatorCoverage,
+    CoordinatorLog,
+    Coverage,
+    PartitionCoverage,
+    ProducerState,
+    Tolerances,
+)
+from pipeline.replay.markers.intervals import ExpectedMarkers
+from pipeline.replay.markers.outcome import RecordOutcome, Records, decide_outcome
+from pipeline.replay.markers.txn_judgement import OwnerState
+from pipeline.replay.markers.visit_judgement import describe_visited
+from pipeline.replay.producer.arrays import INPUT
+from pipeline.silver.producers.alignment import describe_open_transaction
+from pipeline.silver.producers.partition_txns import build_partition_txns
+from pipeline.wire.sidecars.visit_file import OpenTransaction
+from schemas.codes import OFFSETS_TOPIC
+
+WINDOWS = (100, 10_000)
+"""So many offsets are read before and after the first batch of a hang. The second try follows only if it is needed."""
+_OPTIONAL = ("control_type", "coordinator_epoch")
+_EXPECTED = pa.schema(
+    [("transactional_id", pa.string()), *((name, pa.int64()) for name in ExpectedMarkers._fields)]
+)
+
+
+def replay_hangs(
+    logs: HangLogs, tolerances: Tolerances, *, reads_user_topics: bool
+) -> dict[OpenTransaction, Records]:
+    """Returns what the logs say about each hang whose coordinator's log could be read."""
+    results = {}
+    producers: dict[int, _Producer] = {}
+    for txn, histories in logs.read_histories().items():
+        if not logs.has_time():
+            break
+        if txn.producer_id not in producers:
+            producers[txn.producer_id] = _Producer(txn.producer_id, histories)
+        replay = _HangReplay(txn, producers[txn.producer_id], tolerances)
+        records = replay.describe_records(LogPart([], txn.high_watermark, txn.high_watermark))
+        can_read = reads_user_topics or txn.topic == OFFSETS_TOPIC
+        for offset_count in WINDOWS if can_read else ():
+            is_known = decide_outcome(records).outcome is not RecordOutcome.UNKNOWN
+            if is_known or (part := logs.read_around(txn, offset_count)) is None:
+                break
+            records = replay.describe_records(part) or records
+        if records is not None:
+            results[txn] = records
+    return results
+
+
+class _Producer:
+    """The history of one producer id, as if it were one coordinator log.
+
+    Attributes:
+        transactions: For each partition, those that list it, each with its transactional id.
+        owner: The transactional id that holds the producer id, or else the last that did.
+    """
+
+    def __init__(self, producer_id: int, histories: Sequence[History]) -> None:
+        self.transactions: dict[str, list[tuple[str, Transaction]]] = defaultdict(list)
+        self.owner: tuple[str, Owner] | None = None
+        self.coverage = CoordinatorCoverage(
+            read_until_ms=ALWAYS,
+            frontier_ms=max(history.frontier_ms for history in histories),
+            alive={},
+            is_read=True,
+            settled_until_ms=ALWAYS,
+            begins_ms=min(history.begins_ms for history in histories),
+        )
+        for history in histories:
+            log = CoordinatorLog(0, 0, None, history.frontier_offset, is_complete=False)
+            for transactional_id, records in history.records.items():
+                if any(record.producer_id == producer_id for record in records):
+                    self._replay(
+                        producer_id, transactional_id, IdReplay(transactional_id, log), records
+                    )
+
+    def _replay(
+        self, producer_id: int, transactional_id: str, replay: IdReplay, records: list[TxnRecord]
+    ) -> None:
+        settled = replay.replay(records)[1]
+        last, owners = replay.finish()
+        for txn in settled + last:
+            for name in txn.partitions if txn.producer_id == producer_id else ():
+                self.transactions[name].append((transactional_id, txn))
+        for owner in owners:
+            if owner.producer_id == producer_id and not (self.owner and self.owner[1].is_current):
+                self.owner = transactional_id, owner
+
+
+class _HangReplay:
+    """One hang as a small copy: a part of its partition, and the history of its producer."""
+
+    def __init__(self, seen: OpenTransaction, producer: _Producer, tolerances: Tolerances) -> None:
+        self._seen, self._producer, self._tolerances = seen, producer, tolerances
+        self._expected = pa.Table.from_pylist(list(self._list_expected()), _EXPECTED)
+
+    def _list_expected(self) -> Iterator[dict[str, object]]:
+        name = f"{self._seen.topic}{PARTITION_SEPARATOR}{self._seen.partition}"
+        for transactional_id, txn in self._producer.transactions[name]:
+            leader_epoch = txn.prepare_leader_epoch
+            yield {field: getattr(txn, field, None) for field in _EXPECTED.names} | {
+                "transactional_id": transactional_id,
+                "coordinator_partition": 0,
+                "transaction_offset": txn.first_step_offset,
+                "partition_count": len(txn.partitions),
+                "leader_epoch": txn.ongoing_leader_epoch if leader_epoch is None else leader_epoch,
+                "added_ms": txn.partitions[name],
+            }
+
+    def describe_records(self, part: LogPart) -> Records | None:
+        """Returns None if the part shows that the transaction has ended since the visit."""
+        seen, start_offset = self._seen, part.unbroken_offset
+        entries = (build_snapshot_entry(seen),) if seen.first_offset < start_offset else ()
+        log = PartitionCoverage(
+            history_start_offset=start_offset,
+            read_until_ms=ALWAYS,
+            is_one_instant=True,
+            unbroken_offset=start_offset,
+            state=ProducerState(part.end_offset, entries),
+        )
+        txns = build_partition_txns(
+            _list_batches(part), start_offset, seen.topic == OFFSETS_TOPIC, log
+        )
+        transactional_id, owner = self._producer.owner or (None, None)
+        of_owner = {f"owner_{name}": getattr(owner, name, None) for name in OwnerState._fields}
+        of_owner |= {"coordinator_partition": 0, "transactional_id": transactional_id}
+        is_other = txns["producer_id"].to_numpy() != seen.producer_id
+        own_row = pa.array(np.zeros(len(is_other), np.int64), mask=is_other)
+        txns |= {name: pa.array([value]).take(own_row) for name, value in of_owner.items()}
+        key = (0, seen.topic, seen.partition)
+        coverage = Coverage({key: log}, {(0, 0): self._producer.coverage}, {}, self._tolerances)
+        txn = describe_open_transaction(
+            key, pa.table(txns), self._expected, coverage, seen.producer_id
+        )
+        if txn is None or txn.first_offset != seen.first_offset:
+            return None
+        return describe_visited(txn, seen, part.end_offset)
+
+
+def _list_batches(part: LogPart) -> Iterator[pa.RecordBatch]:
+    """Yields the batches of producers as `bronze.batch` has them."""
+    for batches in (chunk.arrays for chunk in part.chunks):
+        columns = {name: getattr(batches, name)[batches.producer_id >= 0] for name in INPUT}
+        yield pa.record_batch(
+            {
+                name: pa.array(values, mask=values < 0 if name in _OPTIONAL else None)
+                for name, values in columns.items()
+            }
+        )

@@ -1,0 +1,1 @@
+"""The changelogs and state stores of Kafka Streams."""
