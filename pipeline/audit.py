@@ -12,7 +12,7 @@ from pipeline.run.handover import StepRecord, write_ingest, write_record
 from pipeline.run.publish import AuditResult
 from pipeline.run.resume import extract_state, resume_run
 from pipeline.run.start import start_run
-from pipeline.run.step import Progress, Step, ignore_progress, open_step
+from pipeline.run.step import AuditStep, ReportProgress, ignore_progress, open_step
 from pipeline.settings.config import Config
 from pipeline.silver.run import Run
 from pipeline.stages.applications import write_ledger
@@ -33,7 +33,7 @@ __all__ = ["VERSION", "AuditResult", "run"]
 def run(
     spark: SparkSession,
     config: Config,
-    progress: Progress = ignore_progress,
+    progress: ReportProgress = ignore_progress,
     earlier: StepRecord | None = None,
 ) -> AuditResult:
     """Audits the input up to `config.stage`. With the record of an `earlier` step, it continues that step's run.
@@ -55,7 +55,7 @@ def run(
         return finish_run(current, reach_verdict(current, record.origin, detected), step)
 
 
-def _ingest(step: Step) -> tuple[Run, StepRecord]:
+def _ingest(step: AuditStep) -> tuple[Run, StepRecord]:
     """Writes the bronze tables, and what later steps need to know of the input."""
     started = start_run(step)
     ingested, night_reader = ingest_input(step, started)
@@ -63,7 +63,7 @@ def _ingest(step: Step) -> tuple[Run, StepRecord]:
     return run, write_ingest(started.origin, started.config, extract_state(run))
 
 
-def _replay(run: Run, step: Step) -> None:
+def _replay(run: Run, step: AuditStep) -> None:
     """Writes the silver tables. Independent stages overlap, so that Spark plans one while it runs another."""
     step.begin_stage("replaying coordinators and offsets")
     write_replicas(run)

@@ -37,7 +37,7 @@ _PREFIX = struct.Struct(">qiib")
 """Offset, length, leader epoch and magic. The formats before 2 have their checksum in place of the epoch."""
 
 
-class Batch(NamedTuple):
+class FetchedBatch(NamedTuple):
     """Identifies a batch. Of a compressed entry in a format before 2, both offsets are the last one."""
 
     base_offset: int
@@ -51,7 +51,7 @@ class Piece(NamedTuple):
     """Consecutive whole batches, at least one, and the high watermark when they were read."""
 
     data: memoryview
-    batches: list[Batch]
+    batches: list[FetchedBatch]
     high_watermark: int
 
 
@@ -110,7 +110,7 @@ def explain_error(error: Refusal | Unreachable) -> NotFetched:
     return NotFetched(cause, may_pass=error.is_retriable or error.name == "FENCED_LEADER_EPOCH")
 
 
-def split_batches(data: bytes) -> Iterator[tuple[Batch, int]]:
+def split_batches(data: bytes) -> Iterator[tuple[FetchedBatch, int]]:
     """Yields each whole batch of an answer with the position of its end."""
     at = 0
     while at + _PREFIX.size <= len(data):
@@ -120,9 +120,9 @@ def split_batches(data: bytes) -> Iterator[tuple[Batch, int]]:
             return
         if magic == 2:
             crc, _, delta, _, timestamp_ms = HEADER.unpack_from(data, at)[4:9]
-            yield Batch(offset, offset + delta, epoch, crc, timestamp_ms), end
+            yield FetchedBatch(offset, offset + delta, epoch, crc, timestamp_ms), end
         else:
-            yield Batch(offset, offset, -1, epoch, -1), end
+            yield FetchedBatch(offset, offset, -1, epoch, -1), end
         at = end
 
 
@@ -158,7 +158,7 @@ class BatchReader:
         start_offset: int,
         end_offset: int,
         *,
-        after: Batch | None = None,
+        after: FetchedBatch | None = None,
         follower: int | None = None,
     ) -> Iterator[Piece]:
         """Yields the batches that hold the offsets of a range. It ends only if the log has no further batch in it.
@@ -330,7 +330,7 @@ class BatchReader:
         return partition
 
 
-def _verify(expected: Batch, answer: Fetched) -> None:
+def _verify(expected: FetchedBatch, answer: Fetched) -> None:
     """The cleaner removes a batch, or rewrites it with the same offsets and leader epoch."""
     batch = next((batch for batch, _ in split_batches(answer.records)), None)
     if batch is None or batch.base_offset > expected.last_offset:
@@ -344,7 +344,7 @@ def _verify(expected: Batch, answer: Fetched) -> None:
 
 def _cut_piece(answer: Fetched, start_offset: int, end_offset: int) -> Piece | None:
     """Leaves out what lies beyond the range. The first batch of an answer is whole, unless the log is damaged."""
-    batches: list[Batch] = []
+    batches: list[FetchedBatch] = []
     size, is_damaged = 0, True
     for batch, end in split_batches(answer.records):
         is_damaged = not start_offset <= batch.last_offset < answer.high_watermark

@@ -16,8 +16,8 @@ import google_crc32c
 from pydantic import BaseModel, ValidationError
 
 from pipeline.cluster.fetch_batches import (
-    Batch,
     BatchReader,
+    FetchedBatch,
     LogChanged,
     LogStartMoved,
     NotFetched,
@@ -75,7 +75,7 @@ class LogTask(NamedTuple):
         return store.join(root, f"broker-{self.broker}", str(self.partition.key))
 
 
-class Segment(NamedTuple):
+class FetchedSegment(NamedTuple):
     base_offset: int
     end_offset: int
     size_bytes: int
@@ -94,13 +94,13 @@ class LogState(BaseModel):
     topic_id: str | None
     has_payloads: bool
     end_offset: int
-    segments: list[Segment] = []
-    last_batch: Batch | None = None
+    segments: list[FetchedSegment] = []
+    last_batch: FetchedBatch | None = None
     named_topics: list[str] = []
     searched_offset: int = 0
     has_holes: bool = False
 
-    def name_file(self, segment: Segment) -> str:
+    def name_file(self, segment: FetchedSegment) -> str:
         return f"{segment.base_offset:020d}.log{'' if self.has_payloads else HEADERS_SUFFIX}"
 
     def list_files(self) -> dict[str, int]:
@@ -232,7 +232,7 @@ class _LogWriter:
         if self._whole_from is not None and next_offset > max(self._next_offset, self._whole_from):
             raise LogChanged("compacted")
 
-    def _has_stored_hole(self, segment: Segment) -> bool:
+    def _has_stored_hole(self, segment: FetchedSegment) -> bool:
         file = _LoadedFile(store.join(self._folder, self._log.state.name_file(segment)))
         batches = (piece.arrays for piece in scan_file(file) if isinstance(piece, Chunk))
         offset_count = sum(int((each.last_offset - each.base_offset + 1).sum()) for each in batches)
@@ -292,7 +292,9 @@ class _LogWriter:
         state, files = self._log.state, {}
         if state.topic_id and not state.segments:
             files[PARTITION_METADATA] = f"version: 0\ntopic_id: {state.topic_id}".encode()
-        state.segments.append(Segment(self._base_offset, self._next_offset, len(self._content)))
+        state.segments.append(
+            FetchedSegment(self._base_offset, self._next_offset, len(self._content))
+        )
         state.last_batch = self._last_batch
         files[state.name_file(state.segments[-1])] = bytes(self._content)
         files[LOG_STATE] = state.model_dump_json().encode()

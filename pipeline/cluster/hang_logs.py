@@ -47,7 +47,7 @@ class LogPart(NamedTuple):
     end_offset: int
 
 
-class History(NamedTuple):
+class HangHistory(NamedTuple):
     """The records of some transactional ids in one partition of `__transaction_state`.
 
     Attributes:
@@ -78,7 +78,7 @@ class HangLogs:
         self._left_bytes, self._deadline = MOST_BYTES, time.monotonic() + MOST_SECONDS
         self.failures: dict[str, str] = {}
 
-    def read_histories(self) -> dict[OpenTransaction, list[History]]:
+    def read_histories(self) -> dict[OpenTransaction, list[HangHistory]]:
         """Returns the partition of each owner. A producer id without an owner may have lived in any partition."""
         count = sum(key.topic == TXN_TOPIC for key in self._partitions)
         if not count:
@@ -108,7 +108,7 @@ class HangLogs:
             min(middle + offset_count, txn.high_watermark),
         )
 
-    def _read_newest(self, numbers: Iterable[int]) -> dict[int, History]:
+    def _read_newest(self, numbers: Iterable[int]) -> dict[int, HangHistory]:
         keys = [TopicPartition(TXN_TOPIC, number) for number in numbers]
         starts, ends = self._list_offsets(keys, EARLIEST), self._list_offsets(keys, LATEST)
         # What a short partition leaves of its share goes to the longer ones.
@@ -168,7 +168,7 @@ class HangLogs:
         if self._left_bytes < 0 or time.monotonic() > self._deadline:
             raise NotFetched(_LIMITS)
 
-    def _decode(self, part: LogPart) -> History | None:
+    def _decode(self, part: LogPart) -> HangHistory | None:
         """Decodes only the ids that have, or once had, the producer id of a hang."""
         producer_ids = {txn.producer_id.to_bytes(8, signed=True) for txn in self._hangs}
         keys: set[bytes | None] = set()
@@ -192,7 +192,7 @@ class HangLogs:
                 if entry is not None:
                     records[entry.transactional_id].append(_to_record(entry, offset, chunk, index))
         begins_ms = int(part.chunks[0].arrays.max_timestamp_ms[0]) if part.chunks else ALWAYS
-        return History(records, part.unbroken_offset, frontier_ms, begins_ms)
+        return HangHistory(records, part.unbroken_offset, frontier_ms, begins_ms)
 
 
 def _verify_batches(data: bytes) -> list[Chunk]:

@@ -20,7 +20,7 @@ from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import Plan, Skipped
 from pipeline.model.query import Query, Select
-from pipeline.model.summary import Coverage, RemoteHistory, parse_summary
+from pipeline.model.summary import CoverageSummary, RemoteHistory, parse_summary
 from pipeline.model.text import format_count
 from pipeline.replay import log_coverage
 from pipeline.settings.config import Config
@@ -138,7 +138,7 @@ def find_as_of_ms(facts: ReadLogs) -> int | None:
     )
 
 
-def summarise_coverage(facts: ReadLogs) -> Coverage:
+def summarise_coverage(facts: ReadLogs) -> CoverageSummary:
     """Counts what was read and what was skipped, for `coverage` in the summary."""
     short_logs = [piece.what for piece in _select_missing_pieces(facts) if not piece.is_certain]
     missing = find_missing_brokers(facts.plan, facts.config.selection.topics)
@@ -205,8 +205,8 @@ def describe_skipped(skipped: Iterable[Skipped]) -> list[str]:
 
 
 def add_lost_brokers(
-    read: Coverage, plan: Plan, earlier_runs: Sequence[dict[str, Any]]
-) -> Coverage:
+    read: CoverageSummary, plan: Plan, earlier_runs: Sequence[dict[str, Any]]
+) -> CoverageSummary:
     """Adds the brokers that the last run with logs had to those that the metadata log shows to be missing."""
     brokers = {log_dir.broker_id for log_dir in plan.log_dirs}
     for row in reversed(earlier_runs):

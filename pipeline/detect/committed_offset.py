@@ -31,7 +31,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from pipeline.detect.common.detector import Cause, Detector, Ending, Need
+from pipeline.detect.common.detector import CausedBy, Detector, Ending, Need
 from pipeline.detect.common.open_transactions import (
     HANGING,
     Outlook,
@@ -428,7 +428,7 @@ DETECTOR = Detector(
     page=__doc__,
     fixed_in=FIXED_IN,
     classes=CLASSES,
-    caused_by=Cause("hanging_transaction", _is_blocking),
+    caused_by=CausedBy("hanging_transaction", _is_blocking),
     ending=Ending(
         silver.COMMITTED_OFFSET,
         "outcome <> 'pending'",

@@ -31,7 +31,7 @@ from pipeline.detect.common.detector import Detector, Ending, Need
 from pipeline.detect.common.rows import (
     UNUSUAL_MARKERS,
     UNUSUAL_OWNERS,
-    Owner,
+    OwnerRow,
 )
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
@@ -198,7 +198,7 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
         )
 
 
-def _describe_shared(owners: list[Owner]) -> Finding:
+def _describe_shared(owners: list[OwnerRow]) -> Finding:
     first, last = owners[0], owners[-1]
     return Finding(
         copy=first.copy,

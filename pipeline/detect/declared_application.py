@@ -34,9 +34,9 @@ from pipeline.detect.common.lasting import locate_commit
 from pipeline.detect.services.count_proofs import Behaviour, check_counts
 from pipeline.detect.services.declared_counts import (
     SEVERAL_GROUPS,
-    Count,
-    Reason,
+    DeclaredCount,
     Tally,
+    UncountedReason,
     count_applications,
 )
 from pipeline.detect.services.deleted_input import find_deleted_input
@@ -135,7 +135,9 @@ def find(facts: Facts) -> Iterator[Finding]:
             yield _describe(count, profile, tally, "counted", 0)
 
 
-def _describe(count: Count, profile: Profile, tally: Tally, label: str, records: int) -> Finding:
+def _describe(
+    count: DeclaredCount, profile: Profile, tally: Tally, label: str, records: int
+) -> Finding:
     group, outputs = profile.group_id, ", ".join(count.application.outputs)
     amount = format_count(records, "record")
     title, record_offset = {
@@ -190,7 +192,7 @@ def _describe(count: Count, profile: Profile, tally: Tally, label: str, records:
     )
 
 
-def _list_left_out(count: Count) -> list[str]:
+def _list_left_out(count: DeclaredCount) -> list[str]:
     parts = [
         f"{format_count(number, 'transaction')}, because {_explain(reason)}"
         for reason, number in sorted(count.left_out.items())
@@ -200,7 +202,7 @@ def _list_left_out(count: Count) -> list[str]:
     return parts
 
 
-def _explain(reason: Reason) -> str:
+def _explain(reason: UncountedReason) -> str:
     if reason.code == SEVERAL_GROUPS:
         return "the transaction also commits offsets of another group"
     if reason.is_of_input:
@@ -208,14 +210,14 @@ def _explain(reason: Reason) -> str:
     return OUTPUT_REASONS[OutputReason(reason.code)]
 
 
-def _list_absent_outputs(facts: Facts, count: Count) -> list[str]:
+def _list_absent_outputs(facts: Facts, count: DeclaredCount) -> list[str]:
     """A misspelt topic holds no output, which must not be taken for a loss."""
     copy = count.profile and count.profile.copy
     topics = {replica.topic for replica in facts.replicas if replica.copy == copy}
     return [topic for topic in count.application.outputs if topic not in topics]
 
 
-def _explain_unchecked(facts: Facts, count: Count) -> tuple[Obstacle, str] | None:
+def _explain_unchecked(facts: Facts, count: DeclaredCount) -> tuple[Obstacle, str] | None:
     """Says why the count cannot show that the application is right."""
     tally = count.counted
     if count.profile is None:

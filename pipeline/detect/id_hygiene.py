@@ -27,7 +27,7 @@ from typing import NamedTuple
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.lasting import locate_by_evidence
-from pipeline.detect.common.rows import UNUSUAL_OWNERS, Owner
+from pipeline.detect.common.rows import UNUSUAL_OWNERS, OwnerRow
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     INFO,
@@ -232,7 +232,7 @@ def _query_many_ids(pattern: str | None) -> Query[_ManyIds]:
     )
 
 
-def _list_replaced_owners(facts: Facts) -> list[Owner]:
+def _list_replaced_owners(facts: Facts) -> list[OwnerRow]:
     """Returns the producer ids of the transactional ids that have had several.
 
     An incremental audit needs only the ids of which an older producer id has written tonight.

@@ -40,7 +40,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.detect.common.detector import Cause, Detector, Ending, Need
+from pipeline.detect.common.detector import CausedBy, Detector, Ending, Need
 from pipeline.detect.common.lasting import locate_if_proof_is_compacted
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.detect.common.rows import (
@@ -447,7 +447,7 @@ DETECTOR = Detector(
     list_doubts=_list_untimed,
     more_exact={"wrong_outcome": "torn"},
     cause_rank=3,
-    caused_by=Cause("hanging_transaction", _lacks_marker),
+    caused_by=CausedBy("hanging_transaction", _lacks_marker),
     offset_elsewhere=("missing",),
     get_cause_key=_get_cause_key,
     kafka_issues={"missing": (8351, 13727, 14055), "early_completion": (17877,)},

@@ -31,7 +31,7 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.replay import version_bounds, version_times
-from pipeline.replay.version_bounds import Evidence, format_version
+from pipeline.replay.version_bounds import VersionEvidence, format_version
 from pipeline.replay.version_times import ClusterVersions
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
@@ -78,7 +78,7 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 
 def describe_versions(
-    formats: Sequence[Evidence], clusters: Mapping[int, ClusterVersions]
+    formats: Sequence[VersionEvidence], clusters: Mapping[int, ClusterVersions]
 ) -> Iterator[Finding]:
     """Yields what the formats and feature levels of each copy prove."""
     newest_leaders = version_bounds.find_greatest(version_bounds.find_leader_bounds(formats))
@@ -120,7 +120,7 @@ def describe_versions(
             )
 
 
-def _describe_record(record: Evidence, label: str, title: str, reason: str) -> Finding:
+def _describe_record(record: VersionEvidence, label: str, title: str, reason: str) -> Finding:
     topic, partition, offset = record.topic, record.partition, record.offset
     return Finding(
         copy=record.copy,

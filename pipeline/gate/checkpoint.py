@@ -21,7 +21,7 @@ from great_expectations.data_context.types.base import (
 from great_expectations.expectations import Expectation, ExpectColumnMaxToBeBetween
 
 from pipeline.gate.frames import Judged
-from pipeline.gate.profile import Profile, build_profile
+from pipeline.gate.profile import TablesProfile, build_profile
 from pipeline.gate.result import EVIDENCE_SHOWN, Checked, Outcome, Validation
 from pipeline.gate.suites import Expected, build_suites
 from pipeline.model.text import sanitise
@@ -87,7 +87,7 @@ def find_crash(result: Validation) -> str | None:
 
 
 def _check(
-    source: BatchDefinition[Any], expected: Expected, profile: Profile, run: Judged
+    source: BatchDefinition[Any], expected: Expected, profile: TablesProfile, run: Judged
 ) -> Checked:
     if expected.expectation is None:
         return Checked(expected.name, expected.promise, "not_asked")

@@ -7,7 +7,7 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from pipeline.gate.policy import is_failing
-from pipeline.gate.profile import Profile, Row, format_type
+from pipeline.gate.profile import Row, TablesProfile, format_type
 from pipeline.model.finding import Finding
 from pipeline.model.summary import Check
 from pipeline.model.text import format_span
@@ -47,7 +47,7 @@ class Judged(NamedTuple):
     earlier_checks: Sequence[Check] = ()
 
 
-def tabulate_columns(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_columns(layer: str, profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Yields the types, nulls and invalid values of each column in a layer."""
     for table, counts in profile.tables.items():
         if table.layer == layer:
@@ -61,14 +61,14 @@ def tabulate_columns(layer: str, profile: Profile, run: Judged) -> Iterator[Row]
                 }
 
 
-def tabulate_keys(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_keys(layer: str, profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Yields the number of duplicate keys of each table in a layer."""
     for name, count in run.duplicate_keys.items():
         if name.partition(".")[0] == layer:
             yield {"what": name, "duplicates": count}
 
 
-def tabulate_bronze_counts(profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_bronze_counts(profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Compares the rows of bronze with what the ingest counted in each segment."""
     batches, states = profile.tables[bronze.BATCH], profile.tables[bronze.TXN_STATE]
     for segment in profile.segments:
@@ -94,7 +94,7 @@ def tabulate_bronze_counts(profile: Profile, run: Judged) -> Iterator[Row]:
     yield _compare("batches of no segment", strays, 0)
 
 
-def tabulate_bytes(profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_bytes(profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Compares the size of each segment with the bytes that were read, or skipped with a reason.
 
     Damage without a size covers the rest of a file, which was unreadable or changed during the audit. A whole batch
@@ -108,7 +108,7 @@ def tabulate_bytes(profile: Profile, run: Judged) -> Iterator[Row]:
         )
 
 
-def tabulate_offsets(profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_offsets(profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Counts the offsets of each segment that are in no batch, unless the ingest reported a hole there."""
     by_segment = profile.tables[bronze.BATCH].by_segment
     yield {"what": "no segment", "missing": 0}
@@ -120,7 +120,7 @@ def tabulate_offsets(profile: Profile, run: Judged) -> Iterator[Row]:
             yield {"what": segment["file"], "missing": 0 if is_reported else missing}
 
 
-def tabulate_silver_counts(profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_silver_counts(profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Compares the rows of silver with the bronze rows that they were made from."""
     tables = profile.tables
 
@@ -151,12 +151,12 @@ def tabulate_silver_counts(profile: Profile, run: Judged) -> Iterator[Row]:
         )
 
 
-def tabulate_gold_counts(profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_gold_counts(profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Compares the rows of `gold.finding` with the number of findings."""
     yield _compare("gold.finding: rows", profile.tables[gold.FINDING].rows, len(run.findings))
 
 
-def tabulate_findings(gate: Gate, profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_findings(gate: Gate, profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Yields the effect of each finding on the gate, which is `fails` or else its status."""
     yield {"what": "no finding", "effect": "passes"}
     for finding in run.shown:
@@ -166,13 +166,13 @@ def tabulate_findings(gate: Gate, profile: Profile, run: Judged) -> Iterator[Row
         }
 
 
-def tabulate_doubts(profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_doubts(profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Yields everything in scope that could not be judged."""
     yield {"what": "everything else", "state": "judged"}
     yield from ({"what": reason, "state": "not judged"} for reason in run.doubts)
 
 
-def tabulate_age(limit_ms: int, profile: Profile, run: Judged) -> Iterator[Row]:
+def tabulate_age(limit_ms: int, profile: TablesProfile, run: Judged) -> Iterator[Row]:
     """Yields the age of the copy, if its time and the present time are known."""
     if run.as_of_ms is not None and run.now_ms is not None:
         age_ms = max(run.now_ms - run.as_of_ms, 0)

@@ -75,7 +75,7 @@ class TableCounts:
         return self.by_segment.get(segment["segment_id"], {}).get(name, 0)
 
 
-class Profile(NamedTuple):
+class TablesProfile(NamedTuple):
     """Everything that the suites know about the tables of a run.
 
     Attributes:
@@ -108,7 +108,7 @@ def map_shares(
     return zip((table for table, _ in shares), results, strict=True)
 
 
-def build_profile(tables: RunTables) -> Profile:
+def build_profile(tables: RunTables) -> TablesProfile:
     """Counts the tables of a run."""
     totals = {table: TableCounts() for table in TABLES}
     for table, counts in map_shares(_count_share, TABLES, tables):
@@ -126,7 +126,7 @@ def build_profile(tables: RunTables) -> Profile:
         for row in parse_details(piece):
             skipped_bytes[row["segment_id"]] += row["size_bytes"] or math.inf
     is_continued = any(tables.read(PROGRESS, ["previous_run_id"])[0].to_pylist())
-    return Profile(totals, stored_types, segments, skipped_bytes, is_continued)
+    return TablesProfile(totals, stored_types, segments, skipped_bytes, is_continued)
 
 
 def _read_types(table: Table, files: Sequence[DataFile]) -> dict[str, str]:

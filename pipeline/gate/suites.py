@@ -10,7 +10,7 @@ import great_expectations.expectations as gxe
 
 from pipeline.gate import frames
 from pipeline.gate.frames import Judged
-from pipeline.gate.profile import Profile, Row
+from pipeline.gate.profile import Row, TablesProfile
 from pipeline.gate.result import Outcome
 from pipeline.model.text import format_span
 from pipeline.settings.sections import Gate
@@ -30,7 +30,7 @@ class Expected(NamedTuple):
 
     name: str
     promise: str
-    tabulate: Callable[[Profile, Judged], Iterable[Row]]
+    tabulate: Callable[[TablesProfile, Judged], Iterable[Row]]
     expectation: gxe.Expectation | None
     on_failure: Outcome = "failed"
     layers: tuple[str, ...] = ()

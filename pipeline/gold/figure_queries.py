@@ -8,7 +8,7 @@ from typing import Any
 
 from pipeline.gold import partition_figures, transaction_figures
 from pipeline.gold.figures import Figures, store_figures
-from pipeline.gold.partition_figures import Replica
+from pipeline.gold.partition_figures import ReplayedLog
 from pipeline.model.query import Select
 from pipeline.silver.run import Run
 from pipeline.silver.totals import PARTITION_TOTALS
@@ -27,8 +27,8 @@ def write_figures(run: Run, map_measures: MapMeasures = map) -> None:
 
 def compute_figures(select: Select, tables: RunTables, map_measures: MapMeasures = map) -> Figures:
     """`select` answers for the same run. With the `map` of a thread pool, Spark works on several figures at once."""
-    rows = tables.read(silver.REPLICA, Replica._fields, {"is_replayed": [True]})
-    logs = [Replica(**row) for row in rows.to_pylist()]
+    rows = tables.read(silver.REPLICA, ReplayedLog._fields, {"is_replayed": [True]})
+    logs = [ReplayedLog(**row) for row in rows.to_pylist()]
     measures: dict[str, Measure] = {
         "transactions": lambda: transaction_figures.measure_transactions(select),
         "ids": lambda: transaction_figures.measure_ids(select),

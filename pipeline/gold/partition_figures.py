@@ -18,7 +18,7 @@ _MAX_TRANSACTIONS = 10_000
 _NO_OFFSET = 2**63
 
 
-class Replica(NamedTuple):
+class ReplayedLog(NamedTuple):
     """A replica that was replayed."""
 
     replica_id: int
@@ -62,7 +62,7 @@ class _Behind(NamedTuple):
 
 
 def measure_lag(
-    select: Select, partitions: Iterable[PartitionTotals], logs: Iterable[Replica]
+    select: Select, partitions: Iterable[PartitionTotals], logs: Iterable[ReplayedLog]
 ) -> Lag:
     """Measures the log end minus the last stable offset, before and after each marker and at the end of the copy."""
     log_ends = {(log.copy, log.topic, log.partition): log.log_end_offset for log in logs}
@@ -185,7 +185,7 @@ _RECORDS = Query(
 """Only batches tell this: silver has no plain records, and a segment's count includes markers, which may be empty."""
 
 
-def count_records(select: Select, logs: Iterable[Replica]) -> Records:
+def count_records(select: Select, logs: Iterable[ReplayedLog]) -> Records:
     """Counts the records of user topics."""
     user_logs = [(log.replica_id,) for log in logs if not log.topic.startswith("__")]
     return Records(**{row.name: row.value for row in select(_RECORDS, logs=user_logs)})

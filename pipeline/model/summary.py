@@ -32,7 +32,7 @@ class RemoteHistory(TypedDict, total=False):
     remote_history: list[str]
 
 
-class Coverage(FetchCoverage, RemoteHistory):
+class CoverageSummary(FetchCoverage, RemoteHistory):
     """What was read and what was skipped."""
 
     brokers: list[int]
@@ -237,7 +237,7 @@ class RunFacts(DoubtFacts, _Additions):
     detectors: dict[str, str]
     detector_extents: dict[str, str]
     unmet_needs: dict[str, str]
-    coverage: Coverage
+    coverage: CoverageSummary
     configuration: str
     application_pattern: NotRequired[str | None]
     input: Input
@@ -273,7 +273,7 @@ class PartialSummary(TypedDict, total=False):
     doubts: ReadOnly[list[StoredDoubt]]
     application_pattern: ReadOnly[str | None]
     input: ReadOnly[Input]
-    coverage: ReadOnly[Coverage]
+    coverage: ReadOnly[CoverageSummary]
     redaction: ReadOnly[Mapping[str, Any]]
     expectations: ReadOnly[list[Check]]
 

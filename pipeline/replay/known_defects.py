@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from pipeline.model.advice import Advice
-from pipeline.replay.version_bounds import Evidence, Leader, Version
+from pipeline.replay.version_bounds import Leader, Version, VersionEvidence
 
 
 class Defect(NamedTuple):
@@ -49,7 +49,9 @@ def is_fixed(issue: int, version: Version | None) -> bool:
     return version is not None and version >= DEFECTS[issue].since
 
 
-def find_fixed_leaders(formats: Iterable[Evidence], topic: str, issue: int) -> dict[Leader, int]:
+def find_fixed_leaders(
+    formats: Iterable[VersionEvidence], topic: str, issue: int
+) -> dict[Leader, int]:
     """Returns the leaders of a topic that are proven free of a defect, with the first offset of a proof."""
     needs_old_coordinator = DEFECTS[issue].needs_old_coordinator
     fixed: dict[Leader, int] = {}

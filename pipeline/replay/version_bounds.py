@@ -86,7 +86,7 @@ Both are defaults (`TransactionStateManager.DefaultAbortTimedOutTransactionsInte
 SHORT_SCAN_MS = 10_000
 
 
-class Evidence(NamedTuple):
+class VersionEvidence(NamedTuple):
     """The first record of a format that one leader of one partition wrote, or a feature level."""
 
     copy: int
@@ -112,7 +112,7 @@ class Bound(NamedTuple):
     """A version that brokers have at least, and what proves it."""
 
     version: Version
-    evidence: Evidence
+    evidence: VersionEvidence
 
 
 def parse_version(version: str | None) -> Version | None:
@@ -120,7 +120,7 @@ def parse_version(version: str | None) -> Version | None:
     return None if version is None else tuple(int(part) for part in version.split("."))
 
 
-def find_leader_bounds(formats: Iterable[Evidence]) -> dict[Leader, Bound]:
+def find_leader_bounds(formats: Iterable[VersionEvidence]) -> dict[Leader, Bound]:
     """Returns the greatest lower bound of each leader for which a version is proven."""
     bounds = [Bound(record.proves.leader, record) for record in formats if record.proves.leader]
     return {bound.evidence.leader: bound for bound in sorted(bounds, key=_rank_bound)}

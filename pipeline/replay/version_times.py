@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from pipeline.replay.log_coverage import ALWAYS, NEVER
-from pipeline.replay.version_bounds import ALL_NEW, Evidence, Version
+from pipeline.replay.version_bounds import ALL_NEW, Version, VersionEvidence
 from schemas.codes import METADATA_TOPIC
 
 METADATA_VERSION, TRANSACTION_VERSION = "metadata.version", "transaction.version"
@@ -56,7 +56,7 @@ class Proof(NamedTuple):
     version: Version
     from_ms: int
     until_ms: int
-    evidence: Evidence
+    evidence: VersionEvidence
 
 
 class ClusterVersions(NamedTuple):
@@ -94,7 +94,7 @@ class ClusterVersions(NamedTuple):
 def prove_versions(
     copy: int,
     levels: Sequence[Level],
-    formats: Iterable[Evidence],
+    formats: Iterable[VersionEvidence],
     *,
     has_all_levels: bool,
     has_all_states: bool,
@@ -130,7 +130,7 @@ def _prove_by_levels(copy: int, levels: Sequence[Level], skew_ms: int) -> list[P
         version = find_release(level.feature, level.level)
         if version is not None:
             name = f"{level.feature} {level.level}"
-            evidence = Evidence(
+            evidence = VersionEvidence(
                 copy, METADATA_TOPIC, 0, level.leader_epoch, name, level.offset, level.timestamp_ms
             )
             proofs.append(Proof(version, level.timestamp_ms - skew_ms, until, evidence))

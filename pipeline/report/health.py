@@ -21,7 +21,7 @@ _INTERNAL_TOPICS = "Are the internal topics replicated?"
 _NO_TRANSACTION: tuple[State, str] = ("unknown", "No transaction was read.")
 
 
-class Answer(NamedTuple):
+class HealthAnswer(NamedTuple):
     """One line of the checklist. The state `look` means that somebody should look into it."""
 
     question: str
@@ -37,7 +37,9 @@ CANNOT_SEE = (
 )
 
 
-def check_health(tables: ReportTables, findings: list[Finding], config: Config) -> list[Answer]:
+def check_health(
+    tables: ReportTables, findings: list[Finding], config: Config
+) -> list[HealthAnswer]:
     """Answers the checklist for a run."""
     figures = tables.figures or Figures()
     topics = TopicHealth(tables)
@@ -69,7 +71,7 @@ def check_health(tables: ReportTables, findings: list[Finding], config: Config) 
     }
     if tables.figures is None:
         answers |= dict.fromkeys(answers.keys() - {_INTERNAL_TOPICS}, ("unknown", NO_FIGURES))
-    return [Answer(question, *answer) for question, answer in answers.items()]
+    return [HealthAnswer(question, *answer) for question, answer in answers.items()]
 
 
 def _check_version(versions: list[Version]) -> tuple[State, str]:

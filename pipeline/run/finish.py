@@ -20,13 +20,13 @@ from pipeline.run.latest import update_latest
 from pipeline.run.publish import AuditResult, write_files, write_result, write_summary
 from pipeline.run.second_read import describe_needs
 from pipeline.run.start import open_segment_cache
-from pipeline.run.step import Step
+from pipeline.run.step import AuditStep
 from pipeline.run.step_text import StepResult
 from pipeline.silver.run import Run
 from pipeline.storage import store, unfinished
 
 
-def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
+def finish_run(run: Run, result: AuditResult, step: AuditStep) -> AuditResult:
     """Writes the reports and the row of `gold.run`, which makes the run complete."""
     step.begin_stage("writing the report")
     other_runs = [row for row in step.history if row["run_id"] != run.run_id]
@@ -50,7 +50,7 @@ def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
     return result
 
 
-def stop_early(run: Run, record: StepRecord, step: Step) -> StepResult:
+def stop_early(run: Run, record: StepRecord, step: AuditStep) -> StepResult:
     """Ends a step that stops before the detectors. Its summary says that it judged nothing."""
     reason = f"no detector ran, because the run was told to stop after {run.config.stage}"
     unmet_needs: dict[str, str | None] = {detector.code: reason for detector in DETECTORS}

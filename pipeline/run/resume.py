@@ -10,7 +10,7 @@ from pipeline.run.run_state import RunState
 from pipeline.run.second_read import find_lost_logs, hide_payloads
 from pipeline.run.selection import check_topics
 from pipeline.run.start import check_same_cluster, withdraw_result
-from pipeline.run.step import Step
+from pipeline.run.step import AuditStep
 from pipeline.settings.sections import Selection
 from pipeline.silver.run import Run
 from pipeline.tables.run_tables import RunTables
@@ -30,7 +30,7 @@ def extract_state(run: Run) -> RunState:
     )
 
 
-def resume_run(step: Step, earlier: StepRecord) -> tuple[Run, StepRecord]:
+def resume_run(step: AuditStep, earlier: StepRecord) -> tuple[Run, StepRecord]:
     """Returns the run of an earlier step, and its record with the logs that this step cannot read again.
 
     Raises:

@@ -16,7 +16,7 @@ from pipeline.gold.findings import is_selected
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.query import Span
-from pipeline.model.summary import Coverage
+from pipeline.model.summary import CoverageSummary
 from pipeline.model.text import sanitise
 from pipeline.report.words import format_utc
 from pipeline.settings.patterns import find_misspelt, find_unmatched, fits, split, suggest
@@ -123,7 +123,7 @@ def check_read_topics(selection: Selection, read_patterns: str, topics: Collecti
 def check(
     selection: Selection,
     tables: RunTables,
-    coverage: Coverage,
+    coverage: CoverageSummary,
     findings: Collection[Finding] = (),
 ) -> None:
     """Refuses a selection that selects nothing from a replayed run. It need not select a finding.

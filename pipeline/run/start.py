@@ -17,7 +17,7 @@ from pipeline.run import expiry, handover
 from pipeline.run.handover import Origin
 from pipeline.run.run_name import run_name
 from pipeline.run.selection import check_topics
-from pipeline.run.step import Step
+from pipeline.run.step import AuditStep
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.storage import unfinished
@@ -34,7 +34,7 @@ class StartedRun(NamedTuple):
     cache: segment_cache.SegmentCache | None
 
 
-def start_run(step: Step) -> StartedRun:
+def start_run(step: AuditStep) -> StartedRun:
     """Does everything that comes before the first table is written.
 
     Raises:
@@ -71,7 +71,7 @@ def start_run(step: Step) -> StartedRun:
     return StartedRun(origin, config, plan, redacting and redacting.names, cache)
 
 
-def withdraw_result(step: Step, origin: Origin) -> None:
+def withdraw_result(step: AuditStep, origin: Origin) -> None:
     """Makes sure that nobody takes an earlier result of the run for that of the tables which are about to be written.
 
     The output counts as unfinished until a step reaches a verdict, so that `gate` does not pass on an older run.
@@ -92,7 +92,7 @@ def withdraw_result(step: Step, origin: Origin) -> None:
     expiry.remove_results(output, run_id)
 
 
-def _find_input(step: Step) -> Plan:
+def _find_input(step: AuditStep) -> Plan:
     """Lists the files of a copy. A running cluster is fetched first."""
     config = step.config
     if config.cluster.bootstrap_server is None:

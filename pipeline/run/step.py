@@ -23,7 +23,7 @@ from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 
 
-class Progress(Protocol):
+class ReportProgress(Protocol):
     """Is called when a stage begins, with its name and the number of bytes that it will read."""
 
     def __call__(self, stage: str, size_bytes: int = 0, /) -> None:
@@ -34,7 +34,7 @@ def ignore_progress(stage: str, size_bytes: int = 0, /) -> None:
     """Reports no progress."""
 
 
-class Step:
+class AuditStep:
     """What the stages of one call share.
 
     Attributes:
@@ -44,7 +44,7 @@ class Step:
     """
 
     def __init__(
-        self, spark: SparkSession, config: Config, progress: Progress, cleanup: ExitStack
+        self, spark: SparkSession, config: Config, progress: ReportProgress, cleanup: ExitStack
     ) -> None:
         self.spark, self.config, self.cleanup = spark, config, cleanup
         self._progress = progress
@@ -81,13 +81,13 @@ class Step:
 
 
 @contextmanager
-def open_step(spark: SparkSession, config: Config, progress: Progress) -> Iterator[Step]:
+def open_step(spark: SparkSession, config: Config, progress: ReportProgress) -> Iterator[AuditStep]:
     """Yields a step. Inside the block, Spark's tasks also do the work of `workers.run_tasks`."""
     _check_gate_files(config)
     with commits.remember_listings(), workers.use_engine(SparkTasks(spark)):
         try:
             with ExitStack() as cleanup:
-                yield Step(spark, config, progress, cleanup)
+                yield AuditStep(spark, config, progress, cleanup)
         except InputReadError as error:
             raise (error if config.redact else error.name_file(error.path)) from None
 

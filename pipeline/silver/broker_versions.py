@@ -10,8 +10,8 @@ from pipeline.replay.log_coverage import Coverage
 from pipeline.replay.version_bounds import (
     SHORT_SCAN_MS,
     SHORT_SCAN_SINCE,
-    Evidence,
     Version,
+    VersionEvidence,
     parse_version,
 )
 from pipeline.replay.version_times import ClusterVersions, Level
@@ -22,15 +22,15 @@ Proven = Callable[[int, int | None], Version | None]
 """Copy and time (ms; None where unknown) -> the version that all brokers had at least then."""
 
 
-def find_formats(facts: Facts) -> list[Evidence]:
+def find_formats(facts: Facts) -> list[VersionEvidence]:
     """Returns the first record of each format that each leader of an internal topic wrote."""
     records = [(row.replica_id, *record) for row in facts.segments for record in row.formats]
-    first: dict[tuple[int, int, str], Evidence] = {}
+    first: dict[tuple[int, int, str], VersionEvidence] = {}
     for replica_id, leader_epoch, name, offset, time_ms in sorted(records):
         replica = facts.replica_by_id.get(replica_id)
         if replica is not None and replica.is_replayed:
             leader = (replica.copy, replica.topic, replica.partition, leader_epoch)
-            record = Evidence(*leader, name, offset, None if time_ms < 0 else time_ms)
+            record = VersionEvidence(*leader, name, offset, None if time_ms < 0 else time_ms)
             first.setdefault((replica_id, leader_epoch, name), record)
     return list(first.values())
 

@@ -37,7 +37,7 @@ from pipeline.model.text import sanitise
 from pipeline.run.night import NightReader
 from pipeline.run.previous_night import can_continue
 from pipeline.run.start import StartedRun
-from pipeline.run.step import Step
+from pipeline.run.step import AuditStep
 from pipeline.settings.config import Config
 from pipeline.silver.broker_versions import set_abort_scan
 from pipeline.silver.run import Run
@@ -52,7 +52,7 @@ _NO_PAST = Past()
 
 
 def find_coverage(
-    step: Step, started: StartedRun, ingested: Ingested, reader: NightReader | None
+    step: AuditStep, started: StartedRun, ingested: Ingested, reader: NightReader | None
 ) -> Run:
     """Measures the coverage of a new run, together with what its earlier nights know."""
     step.begin_stage("finding how far each log was read")

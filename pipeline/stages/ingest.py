@@ -24,12 +24,12 @@ from pipeline.inputs.inventory import Plan
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.run.night import NightReader
 from pipeline.run.start import StartedRun
-from pipeline.run.step import Step
+from pipeline.run.step import AuditStep
 from pipeline.tables import stored, writer
 from schemas import bronze
 
 
-def ingest_input(step: Step, started: StartedRun) -> tuple[Ingested, NightReader | None]:
+def ingest_input(step: AuditStep, started: StartedRun) -> tuple[Ingested, NightReader | None]:
     """Ingests everything. In an incremental audit, the returned reader has chosen what to ingest."""
     origin, config, plan, names, cache = started
     ingest = partial(

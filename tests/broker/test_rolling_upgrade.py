@@ -11,7 +11,7 @@ import pytest
 
 from pipeline.replay import version_bounds
 from pipeline.replay.log_coverage import NEVER
-from pipeline.replay.version_bounds import Evidence, Version
+from pipeline.replay.version_bounds import Version, VersionEvidence
 from pipeline.replay.version_times import ClusterVersions
 from pipeline.settings.config import Config
 from pipeline.silver import broker_versions
@@ -94,14 +94,14 @@ def _raise_features(lab: Lab, jars: Path) -> None:
     run_tool(jars, "org.apache.kafka.tools.FeatureCommand", command)
 
 
-def _read_proofs(folder: Path) -> tuple[list[Evidence], ClusterVersions]:
+def _read_proofs(folder: Path) -> tuple[list[VersionEvidence], ClusterVersions]:
     """Returns the first records of each format, and what is known of all brokers."""
     run: Any = harness.read(folder / "logs")
     (brokers,) = broker_versions.find_known(run).values()
     return broker_versions.find_formats(run), brokers
 
 
-def _list_lower_bounds(formats: list[Evidence], topic: str) -> set[Version]:
+def _list_lower_bounds(formats: list[VersionEvidence], topic: str) -> set[Version]:
     """Returns the lowest possible versions of the leaders of an internal topic."""
     leaders = version_bounds.find_leader_bounds(formats)
     return {bound.version for (_, led, _, _), bound in leaders.items() if led == topic}

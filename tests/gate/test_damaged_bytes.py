@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from pipeline.gate.frames import tabulate_bytes
-from pipeline.gate.profile import Profile
+from pipeline.gate.profile import TablesProfile
 from tests import harness
 from tests.recordings import recording
 from tests.shared_fixtures import shared_fixture
@@ -47,7 +47,9 @@ def test_every_byte_is_accounted_for(damaged_audit, name):
     segments = [segment._asdict() for segment in audit.segments]
 
     def list_unaccounted(damage):
-        rows = tabulate_bytes(Profile({}, {}, segments, [row._asdict() for row in damage]), None)
+        rows = tabulate_bytes(
+            TablesProfile({}, {}, segments, [row._asdict() for row in damage]), None
+        )
         return [row["what"] for row in rows if row["found"] != row["expected"]]
 
     sizes = {segment["file"]: segment["size_bytes"] for segment in segments}

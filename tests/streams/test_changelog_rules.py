@@ -10,7 +10,7 @@ from pipeline.replay.cluster_history import ClusterHistory, Setting, Topic
 from pipeline.settings.config import Config
 from pipeline.silver.streams.changelog_owners import (
     ChangelogOwners,
-    Evidence,
+    OwnerEvidence,
     _Consumption,
     _Membership,
     _Process,
@@ -37,12 +37,12 @@ def find_owners(rows, stores=()):
     return ChangelogOwners(facts, [SimpleNamespace(replica_id=1, copy=0, topic=TOPIC)])
 
 
-OF_SHOP = "shop", Evidence.ONLY_CANDIDATE
+OF_SHOP = "shop", OwnerEvidence.ONLY_CANDIDATE
 OWNERS = {
-    "two names fit": ([SHOP, PAID], ("shop-paid", Evidence.LONGEST_NAME)),
+    "two names fit": ([SHOP, PAID], ("shop-paid", OwnerEvidence.LONGEST_NAME)),
     "one writes it": ([SHOP, PAID, WRITER], OF_SHOP),
     "the other uses transactions": ([SHOP, PAID, _Consumption(0, "shop-paid", True, [])], OF_SHOP),
-    "topology": ([SHOP._replace(changelog_topics=[TOPIC]), PAID], ("shop", Evidence.LISTED)),
+    "topology": ([SHOP._replace(changelog_topics=[TOPIC]), PAID], ("shop", OwnerEvidence.LISTED)),
     "members are compacted away": ([WRITER], OF_SHOP),
     "ordinary members": ([SHOP._replace(is_streams=False), WRITER], None),
     "the id commits for another group": ([SHOP, WRITER._replace(group_id="relay")], None),

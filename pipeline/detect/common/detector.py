@@ -52,7 +52,7 @@ class Ending(NamedTuple):
     is_open_transaction: bool = False
 
 
-class Cause(NamedTuple):
+class CausedBy(NamedTuple):
     """A finding of another detector, about the same producer, that can explain a finding.
 
     Attributes:
@@ -122,7 +122,7 @@ class Detector(NamedTuple):
     get_fault_key: Callable[[Finding], Hashable | None] = lambda finding: None
     more_exact: Mapping[str, str] = MappingProxyType({})
     cause_rank: int = 100
-    caused_by: Cause | None = None
+    caused_by: CausedBy | None = None
     offset_elsewhere: tuple[str, ...] = ()
     get_cause_key: Callable[[Finding], Hashable | None] = lambda finding: None
     explain_skip: Callable[[Facts], str | None] = lambda facts: None

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from pipeline.detect.common.applications import select_applications
-from pipeline.detect.common.detector import Cause, Ending
+from pipeline.detect.common.detector import CausedBy, Ending
 from pipeline.detect.common.rows import (
     ONGOING_TRANSACTIONS,
     PartitionTxn,
@@ -161,7 +161,7 @@ def is_same_partition(finding: Finding, other: Finding) -> bool:
     return (finding.topic, finding.partition) == (other.topic, other.partition)
 
 
-INSIDE_HANGING_TRANSACTION = Cause(
+INSIDE_HANGING_TRANSACTION = CausedBy(
     "hanging_transaction",
     lambda hanging, write: is_same_partition(hanging, write) and contains_offset(hanging, write),
 )

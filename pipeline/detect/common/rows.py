@@ -201,7 +201,7 @@ ONGOING_TRANSACTIONS = Query(
 )
 
 
-class Owner(NamedTuple):
+class OwnerRow(NamedTuple):
     """A row of `silver.owner`.
 
     Attributes:
@@ -220,7 +220,7 @@ class Owner(NamedTuple):
 
 
 UNUSUAL_OWNERS = Query(
-    Owner,
+    OwnerRow,
     """SELECT * FROM (
         SELECT *, count(*) OVER (PARTITION BY producer_id, copy) AS id_count,
             count(*) OVER (PARTITION BY transactional_id, copy) AS producer_count,

@@ -11,7 +11,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.detect.services.declared_counts import Count, Tally, count_applications
+from pipeline.detect.services.declared_counts import DeclaredCount, Tally, count_applications
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
 
@@ -105,12 +105,12 @@ class Deviation(NamedTuple):
     others: OtherOutput = OtherOutput()
 
 
-def check_counts(facts: Facts) -> list[tuple[Count, list[Deviation]]]:
+def check_counts(facts: Facts) -> list[tuple[DeclaredCount, list[Deviation]]]:
     """Returns the count of each declaration, with its deviations."""
     counts = count_applications(facts)
     others = {row[:2]: row for row in facts.select(_OTHER_OUTPUT, logs=_list_logs(facts, counts))}
 
-    def list_deviations(count: Count, tally: Tally) -> Iterator[Deviation]:
+    def list_deviations(count: DeclaredCount, tally: Tally) -> Iterator[Deviation]:
         if count.missing_records:
             yield _check_missing(facts, count, tally, others.get(tally[:2], OtherOutput()))
         if tally.extra_records:
@@ -122,7 +122,9 @@ def check_counts(facts: Facts) -> list[tuple[Count, list[Deviation]]]:
     ]
 
 
-def _list_logs(facts: Facts, counts: Sequence[Count]) -> Iterator[tuple[int | str | None, ...]]:
+def _list_logs(
+    facts: Facts, counts: Sequence[DeclaredCount]
+) -> Iterator[tuple[int | str | None, ...]]:
     for count in counts:
         if (tally := count.counted) and count.missing_records:
             since_ms = (tally.short_since_ms or 0) - facts.config.clock_skew_ms
@@ -139,14 +141,16 @@ def _list_logs(facts: Facts, counts: Sequence[Count]) -> Iterator[tuple[int | st
                 )
 
 
-def _list_outputs(facts: Facts, count: Count, tally: Tally) -> list[ReplicaFacts]:
+def _list_outputs(facts: Facts, count: DeclaredCount, tally: Tally) -> list[ReplicaFacts]:
     logs = facts.replayed_logs.values()
     return [
         log for log in logs if log.copy == tally.copy and log.topic in count.application.outputs
     ]
 
 
-def _check_missing(facts: Facts, count: Count, tally: Tally, others: OtherOutput) -> Deviation:
+def _check_missing(
+    facts: Facts, count: DeclaredCount, tally: Tally, others: OtherOutput
+) -> Deviation:
     logs = _list_outputs(facts, count, tally)
     is_cut = any(log.history_start_offset or log.log_start_offset for log in logs)
     # Nothing shows how many plain records were removed, or were written after a log was copied.
@@ -172,7 +176,7 @@ def _check_missing(facts: Facts, count: Count, tally: Tally, others: OtherOutput
     return Deviation(True, count.missing_records if behaviour else missing, behaviour, others)
 
 
-def _explain_extra(count: Count, tally: Tally) -> Behaviour | None:
+def _explain_extra(count: DeclaredCount, tally: Tally) -> Behaviour | None:
     """Output that is ahead of its offset makes a later transaction short, when the committed offset passes it."""
     extra, most = tally.extra_records or 0, count.application.outputs_per_input.max or 0
     may_be_waiting = tally.lag_count is None or extra <= tally.lag_count * most
@@ -187,7 +191,7 @@ def _explain_extra(count: Count, tally: Tally) -> Behaviour | None:
     return next(filter(conditions.get, conditions), None) if most else None
 
 
-def may_hold_records(count: Count, tally: Tally) -> bool:
+def may_hold_records(count: DeclaredCount, tally: Tally) -> bool:
     """Whether records may wait in other topics. A dead letter does not come back, so no later transaction is long."""
     is_delayed = tally.has_short and tally.has_spare
     return bool(tally.looped_records or (tally.side_records and (count.is_streams or is_delayed)))

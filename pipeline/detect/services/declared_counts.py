@@ -24,7 +24,7 @@ _AT_THE_ENDS = (
 """The reasons of a group's first transactions, and of the newest ones in a copy of a running cluster."""
 
 
-class Reason(NamedTuple):
+class UncountedReason(NamedTuple):
     """Why some transactions were not counted: an `InputReason`, an `OutputReason` or `SEVERAL_GROUPS`."""
 
     is_of_input: bool
@@ -195,7 +195,7 @@ _TALLIES = Query(
 )
 
 
-class Count(NamedTuple):
+class DeclaredCount(NamedTuple):
     """What is known of one declared application in one copy.
 
     Attributes:
@@ -210,7 +210,7 @@ class Count(NamedTuple):
     application: Application
     profile: Profile | None
     counted: Tally | None
-    left_out: Counter[Reason]
+    left_out: Counter[UncountedReason]
     later_count: int
     initial_surplus: int | None = None
 
@@ -234,7 +234,7 @@ class Count(NamedTuple):
         return 0 if tally.looped_records and fits else tally.missing_records or 0
 
 
-def count_applications(facts: Facts) -> list[Count]:
+def count_applications(facts: Facts) -> list[DeclaredCount]:
     """Returns a count for each declaration and each copy that holds its group, or one without a profile."""
     applications = facts.config.applications
     if not applications:
@@ -264,13 +264,13 @@ def count_applications(facts: Facts) -> list[Count]:
     counts = []
     for number, application in enumerate(applications):
         if not profiles[application.group]:
-            counts.append(Count(application, None, None, Counter(), 0))
+            counts.append(DeclaredCount(application, None, None, Counter(), 0))
         for profile in profiles[application.group]:
             own = tallies[profile.copy, number]
             counted = next((row for row in own if row.reason is None), None)
             left_out = Counter(
                 {
-                    Reason(row.is_of_input, row.reason): row.transaction_count
+                    UncountedReason(row.is_of_input, row.reason): row.transaction_count
                     for row in own
                     if row.reason
                 }
@@ -278,8 +278,8 @@ def count_applications(facts: Facts) -> list[Count]:
             for row in own[:1]:
                 left_out += Counter(
                     {
-                        Reason(True, InputReason.COMMITS_COMPACTED): row.compacted_count,
-                        Reason(True, InputReason.COMMITS_MISSING): row.missing_count,
+                        UncountedReason(True, InputReason.COMMITS_COMPACTED): row.compacted_count,
+                        UncountedReason(True, InputReason.COMMITS_MISSING): row.missing_count,
                     }
                 )
             later_count = sum(row.later_count for row in own)
@@ -289,6 +289,6 @@ def count_applications(facts: Facts) -> list[Count]:
             firsts = (row.retained_surplus for row in own if row.reason == InputReason.FIRST_COMMIT)
             initial_surplus = next(firsts, 0) if is_from_start else None
             counts.append(
-                Count(application, profile, counted, left_out, later_count, initial_surplus)
+                DeclaredCount(application, profile, counted, left_out, later_count, initial_surplus)
             )
     return counts

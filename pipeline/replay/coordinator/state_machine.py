@@ -40,7 +40,7 @@ FENCE_FOLLOW_UP_MS = 30_000
 
 
 @dataclass(slots=True)
-class Step:
+class CoordinatorStep:
     """The columns of `silver.coordinator_step` that the replay adds to a record."""
 
     cause: str
@@ -52,7 +52,7 @@ class Step:
 
 
 @dataclass(slots=True)
-class Owner:
+class IdOwner:
     """A row of `silver.owner`: a producer id that the transactional id has or once had."""
 
     producer_id: int
@@ -98,7 +98,9 @@ class IdReplay:
         assert self.open is None
         self.last, self.previous_offset = complete, complete.offset
 
-    def replay(self, records: Iterable[TxnRecord]) -> tuple[list[Step], list[Transaction]]:
+    def replay(
+        self, records: Iterable[TxnRecord]
+    ) -> tuple[list[CoordinatorStep], list[Transaction]]:
         """Applies the next records in offset order.
 
         Returns:
@@ -120,7 +122,7 @@ class IdReplay:
         settled, self.ended = self.ended[:-1], self.ended[-1:]
         return steps, settled
 
-    def finish(self) -> tuple[list[Transaction], list[Owner]]:
+    def finish(self) -> tuple[list[Transaction], list[IdOwner]]:
         """Returns the remaining transactions and the id's producer ids at the end of the log."""
         remaining = self.ended
         if (last := self.open) is not None:
@@ -130,7 +132,7 @@ class IdReplay:
             remaining.append(last)
         return remaining, [self._build_owner(producer_id) for producer_id in self.producer_ids]
 
-    def _apply(self, record: TxnRecord) -> Step:
+    def _apply(self, record: TxnRecord) -> CoordinatorStep:
         last, frontier_offset = self.last, self.log.frontier_offset
         if last is None:
             return self._restart(record, must_be_empty=self.log.is_complete)
@@ -156,14 +158,14 @@ class IdReplay:
                 self._undo(last, before)
                 return self._apply(record)
         cause = infer_cause(last, record, version, self.open.ongoing_ms if self.open else None)
-        step = Step(cause, version, last.state, last.producer_epoch)
+        step = CoordinatorStep(cause, version, last.state, last.producer_epoch)
         if violation is not None and is_adjacent:
             step.violation, step.explanation = violation
         self.last, self.before_last = record, last
         self._advance_transaction(record, cause, version)
         return step
 
-    def _apply_after_tombstone(self, tombstone: TxnRecord, record: TxnRecord) -> Step:
+    def _apply_after_tombstone(self, tombstone: TxnRecord, record: TxnRecord) -> CoordinatorStep:
         """Begins the id anew, unless it goes on with its producer id, which no expired id gets again.
 
         When the append of a tombstone fails, the coordinator keeps the id and tries again an hour later
@@ -181,14 +183,14 @@ class IdReplay:
             return self._apply(record)
         return self._restart(record, must_be_empty=tombstone.offset >= self.log.frontier_offset)
 
-    def _restart(self, record: TxnRecord, *, must_be_empty: bool = False) -> Step:
+    def _restart(self, record: TxnRecord, *, must_be_empty: bool = False) -> CoordinatorStep:
         """Applies a record that has no known predecessor."""
         version = max(1, record.client_transaction_version or 0) if record.value_version else 0
         self.last, self.open, self.reopenable = record, None, None
         if record.state is None:
-            return Step("expiry", version)
+            return CoordinatorStep("expiry", version)
         self.before_last = None
-        step = Step("first_retained", version)
+        step = CoordinatorStep("first_retained", version)
         if must_be_empty and record.state == EMPTY:
             step.cause = "init"
         elif must_be_empty:
@@ -198,12 +200,12 @@ class IdReplay:
         self._advance_transaction(record, step.cause, version)
         return step
 
-    def _repeat(self, last: TxnRecord, record: TxnRecord, version: int) -> Step:
+    def _repeat(self, last: TxnRecord, record: TxnRecord, version: int) -> CoordinatorStep:
         """Puts a record in the place of the last one, whose append failed."""
         if self.open is not None and record.state in PREPARE:
             self._advance_transaction(record, self.open.cause or "client_abort", version)
         self.last = record
-        return Step("repeated_append", version, last.state, last.producer_epoch)
+        return CoordinatorStep("repeated_append", version, last.state, last.producer_epoch)
 
     def _undo(self, failed: TxnRecord, before: TxnRecord) -> None:
         """Returns to the state before a record whose append failed."""
@@ -215,12 +217,12 @@ class IdReplay:
             self.open.undo_prepare()
         self.last, self.before_last, self.reopenable = before, None, None
 
-    def _reject(self, explanation: str) -> Step:
+    def _reject(self, explanation: str) -> CoordinatorStep:
         """Returns the step of a record that no coordinator writes. The state stays as it is."""
         if self.last is None:
-            step = Step("first_retained", 0)
+            step = CoordinatorStep("first_retained", 0)
         else:
-            step = Step("init_retry", 0, self.last.state, self.last.producer_epoch)
+            step = CoordinatorStep("init_retry", 0, self.last.state, self.last.producer_epoch)
         step.violation, step.explanation = "impossible_state_on_disk", explanation
         return step
 
@@ -282,17 +284,17 @@ class IdReplay:
         ):
             self.ended[-1] = replace(aborted, cause="fence")
 
-    def _check_partition(self, first_step: Step) -> None:
+    def _check_partition(self, first_step: CoordinatorStep) -> None:
         if count := self.log.partition_count:
             expected = partition_for(self.transactional_id, count)
             if expected != self.log.partition:
                 first_step.violation = "wrong_partition"
                 first_step.explanation = f"the id hashes to partition {expected} of {count}"
 
-    def _build_owner(self, producer_id: int) -> Owner:
+    def _build_owner(self, producer_id: int) -> IdOwner:
         last = self.last
         assert last is not None
-        owner = Owner(
+        owner = IdOwner(
             producer_id=producer_id,
             transaction_version=self.version,
             state=last.state,

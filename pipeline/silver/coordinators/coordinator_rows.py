@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.replay.columns import Longs
-from pipeline.replay.coordinator.state_machine import IdReplay, Owner, Step
+from pipeline.replay.coordinator.state_machine import CoordinatorStep, IdOwner, IdReplay
 from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
 from pipeline.replay.log_coverage import CoordinatorLog
@@ -37,7 +37,7 @@ _BRONZE_NAMES = {
 _COLUMNS = {name: _BRONZE_NAMES.get(name, name) for name in ("transactional_id", *_RECORD_FIELDS)}
 _STEP = pa.schema(
     build_arrow_schema(silver.COORDINATOR_STEP).field(field.name)
-    for field in dataclasses.fields(Step)
+    for field in dataclasses.fields(CoordinatorStep)
 )
 _LISTED = build_arrow_schema(silver.TRANSACTION).field("partitions").type.value_type
 _IDS_AT_ONCE = 10_000
@@ -88,7 +88,7 @@ class CoordinatorReplay:
 
     def _replay_others(
         self, records: pa.RecordBatch, id_numbers: Longs, plain: PlainTransactions
-    ) -> tuple[Longs, list[Step], list[tuple[str, Transaction]]]:
+    ) -> tuple[Longs, list[CoordinatorStep], list[tuple[str, Transaction]]]:
         """Replays the records that are not settled. Returns their row numbers, their steps, and what they end."""
         # The last record of the settled transactions in a row is needed too: the replay goes on from it.
         is_needed = ~plain.is_settled | ~np.roll(plain.is_settled, -1)
@@ -96,7 +96,7 @@ class CoordinatorReplay:
         needed = records.take(row_numbers)
         starts = np.flatnonzero(is_settled | (np.diff(id_numbers[row_numbers], prepend=-1) != 0))
         objects = map(TxnRecord, *(to_list(needed[name]) for name in _RECORD_FIELDS))
-        steps: list[Step] = []
+        steps: list[CoordinatorStep] = []
         transactions: list[tuple[str, Transaction]] = []
         for transactional_id, (start, end) in zip(
             to_list(needed["transactional_id"].take(starts)),
@@ -117,7 +117,7 @@ class CoordinatorReplay:
         replays = iter(self._replays.items())
         while some := list(islice(replays, _IDS_AT_ONCE)):
             transactions: list[tuple[str, Transaction]] = []
-            owners: list[tuple[str, Owner]] = []
+            owners: list[tuple[str, IdOwner]] = []
             for transactional_id, replay in some:
                 last, own = replay.finish()
                 transactions += ((transactional_id, transaction) for transaction in last)

@@ -34,7 +34,7 @@ _PROVEN_BY_MARKER = ("wrong_outcome", "wrong_epoch")
 _JUDGEMENTS = ("judgement", "outside", "zombie", "reason_code")
 
 
-class Selection(NamedTuple):
+class KeptRows(NamedTuple):
     """Some rows of `silver.partition_txn` or `silver.transaction_partition`. `is_kept` means saved for the next run."""
 
     is_provisional: Mask
@@ -57,7 +57,7 @@ class Standing(NamedTuple):
 
 def select_rows(
     txns: pa.Table, judged: Judged, standing: Standing, night: Night, log: NightLog
-) -> tuple[Selection, Selection]:
+) -> tuple[KeptRows, KeptRows]:
     """Returns the selection among the partition transactions, and that among the expected markers."""
     producer_ids, ends = to_longs(txns["producer_id"], 0), to_longs(txns["marker_offset"], NONE)
     is_closed, is_open = ends != NONE, to_longs(txns["is_open"], 0) > 0
@@ -75,7 +75,7 @@ def select_rows(
     if (partition := judged.partition) is None:
         nothing = np.zeros(0, np.bool_)
         is_provisional |= is_kept & ~is_closed
-        return Selection(is_provisional, is_kept | is_provisional), Selection(nothing, nothing)
+        return KeptRows(is_provisional, is_kept | is_provisional), KeptRows(nothing, nothing)
 
     recent_ms = night.horizon_ms - partition.tolerances.patience_ms
     groups = _number_groups(judged, partition)
@@ -105,7 +105,7 @@ def select_rows(
     is_kept |= is_wanted[groups.of_txns] & groups.is_member
     is_provisional |= is_kept & ~is_closed
     is_expected_kept = is_wanted[groups.of_expected] & ~standing.is_delivered_again
-    return Selection(is_provisional, is_kept), Selection(
+    return KeptRows(is_provisional, is_kept), KeptRows(
         is_lacking | standing.is_delivered_again, is_expected_kept
     )
 

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 import pyarrow as pa
 
-from pipeline.cluster.hang_logs import HangLogs, History, LogPart
+from pipeline.cluster.hang_logs import HangHistory, HangLogs, LogPart
 from pipeline.coverage.visits import build_snapshot_entry
-from pipeline.replay.coordinator.state_machine import IdReplay, Owner
+from pipeline.replay.coordinator.state_machine import IdOwner, IdReplay
 from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
 from pipeline.replay.log_coverage import (
@@ -72,9 +72,9 @@ class _Producer:
         owner: The transactional id that holds the producer id, or else the last that did.
     """
 
-    def __init__(self, producer_id: int, histories: Sequence[History]) -> None:
+    def __init__(self, producer_id: int, histories: Sequence[HangHistory]) -> None:
         self.transactions: dict[str, list[tuple[str, Transaction]]] = defaultdict(list)
-        self.owner: tuple[str, Owner] | None = None
+        self.owner: tuple[str, IdOwner] | None = None
         self.coverage = CoordinatorCoverage(
             read_until_ms=ALWAYS,
             frontier_ms=max(history.frontier_ms for history in histories),

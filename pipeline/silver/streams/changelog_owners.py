@@ -23,7 +23,7 @@ PROCESS_ID = "regexp_extract(transactional_id, '-([0-9a-f-]{{36}})-[0-9]+$', 1)"
 """SQL for the process id in `APPLICATION-PROCESS-THREAD` (Kafka: `ActiveTaskCreator`)."""
 
 
-class Evidence(Enum):
+class OwnerEvidence(Enum):
     """Why a topic counts as a changelog of an application."""
 
     LISTED = auto()
@@ -36,7 +36,7 @@ class Evidence(Enum):
 
 class ChangelogOwner(NamedTuple):
     group_id: str
-    evidence: Evidence
+    evidence: OwnerEvidence
 
 
 class _Membership(NamedTuple):
@@ -199,7 +199,7 @@ class ChangelogOwners:
             group for group in candidates if topic in (self._list_topology(copy, group) or ())
         }
         if groups := listing & candidates:
-            return ChangelogOwner(min(groups), Evidence.LISTED)
+            return ChangelogOwner(min(groups), OwnerEvidence.LISTED)
         # A store without an offset may have no changelog, so it cannot choose among applications.
         with_store = {self.get_group(store) for store in folders}
         if not writing and (writers or self._is_redacted):
@@ -213,9 +213,10 @@ class ChangelogOwners:
             return None
         group = max(sorted(candidates), key=len)
         if len(candidates) > 1:
-            return ChangelogOwner(group, Evidence.LONGEST_NAME)
+            return ChangelogOwner(group, OwnerEvidence.LONGEST_NAME)
         return ChangelogOwner(
-            group, Evidence.LISTED if group in with_store & writing else Evidence.ONLY_CANDIDATE
+            group,
+            OwnerEvidence.LISTED if group in with_store & writing else OwnerEvidence.ONLY_CANDIDATE,
         )
 
     def _has_own_prefix(self, store: StoreFolder) -> bool:

@@ -14,7 +14,7 @@ from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
 from pipeline.model.query import Query, Span
 from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.streams.changelog_owners import ChangelogOwner, ChangelogOwners, Evidence
+from pipeline.silver.streams.changelog_owners import ChangelogOwner, ChangelogOwners, OwnerEvidence
 from pipeline.silver.streams.changelog_settings import (
     CLEANUP_POLICY,
     KEY_VALUE_KINDS,
@@ -326,9 +326,9 @@ class Changelogs:
 
 
 def _is_confirmed(owner: ChangelogOwner, history: TopicHistory) -> bool:
-    if owner.evidence is Evidence.ONLY_CANDIDATE:
+    if owner.evidence is OwnerEvidence.ONLY_CANDIDATE:
         return history.has_streams_settings
-    return owner.evidence is Evidence.LISTED
+    return owner.evidence is OwnerEvidence.LISTED
 
 
 def _find_first_abort(writers: _Writers | None) -> int | None:

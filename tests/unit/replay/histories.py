@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from pipeline.replay.coordinator.state_machine import IdReplay, Owner, Step
+from pipeline.replay.coordinator.state_machine import CoordinatorStep, IdOwner, IdReplay
 from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import TxnRecord
 from pipeline.replay.log_coverage import CoordinatorLog
@@ -73,9 +73,9 @@ def build_records(rows: list[Row], version: int = 0) -> list[TxnRecord]:
 
 
 class IdHistory(NamedTuple):
-    steps: list[Step]
+    steps: list[CoordinatorStep]
     transactions: list[Transaction]
-    owners: list[Owner]
+    owners: list[IdOwner]
 
 
 def replay(rows, version=0, *, frontier=0, is_complete=True, partition_count=None) -> IdHistory:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pipeline.replay.coordinator.state_machine import Owner
+from pipeline.replay.coordinator.state_machine import IdOwner
 from pipeline.replay.coordinator.transaction import Transaction
 from tests.unit.replay.histories import (
     BEGIN,
@@ -134,7 +134,7 @@ def test_a_complete_whose_append_failed_is_replaced_by_the_next() -> None:
     assert pick(transaction, "state", "complete_offset") == (COMPLETE_COMMIT, 4)
 
 
-def find_owners(rows: list[Row], version: int = 0) -> dict[int, Owner]:
+def find_owners(rows: list[Row], version: int = 0) -> dict[int, IdOwner]:
     return {owner.producer_id: owner for owner in replay(rows, version).owners}
 
 

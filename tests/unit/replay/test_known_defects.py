@@ -13,7 +13,12 @@ from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
 from pipeline.replay.known_defects import DEFECTS, add_known_causes
 from pipeline.replay.log_coverage import ALWAYS
-from pipeline.replay.version_bounds import ALL_NEW, Evidence, name_value_format, parse_version
+from pipeline.replay.version_bounds import (
+    ALL_NEW,
+    VersionEvidence,
+    name_value_format,
+    parse_version,
+)
 from pipeline.replay.version_times import ClusterVersions, Proof
 from pipeline.report.advice import extract_commands
 from pipeline.silver.broker_versions import Proven, bound_at
@@ -26,7 +31,9 @@ UNKNOWN = bound_at(None, {})
 
 def _since(ms: int, copy: int = 0) -> Proven:
     """All brokers of a copy are 4.0 from a time on."""
-    proof = Proof(ALL_NEW, ms, ALWAYS, Evidence(copy, TXN_TOPIC, 0, 0, name_value_format(1), 0, ms))
+    proof = Proof(
+        ALL_NEW, ms, ALWAYS, VersionEvidence(copy, TXN_TOPIC, 0, 0, name_value_format(1), 0, ms)
+    )
     return bound_at(None, {copy: ClusterVersions((proof,))})
 
 

@@ -12,8 +12,8 @@ from pipeline.replay import version_bounds
 from pipeline.replay.known_defects import DEFECTS, find_fixed_leaders, is_fixed
 from pipeline.replay.version_bounds import (
     NAMES_PREVIOUS_ID,
-    Evidence,
     Version,
+    VersionEvidence,
     name_record_format,
     name_value_format,
     parse_version,
@@ -25,11 +25,13 @@ from tests.texts import find_numbers
 NOW = 1_795_000_000_000
 
 
-def _make_evidence(topic: str, name: str, leader_epoch: int = 0, offset: int = 9) -> Evidence:
-    return Evidence(0, topic, 1, leader_epoch, name, offset, NOW + offset)
+def _make_evidence(
+    topic: str, name: str, leader_epoch: int = 0, offset: int = 9
+) -> VersionEvidence:
+    return VersionEvidence(0, topic, 1, leader_epoch, name, offset, NOW + offset)
 
 
-def _list_proofs(*evidence: Evidence) -> list[tuple[str, ...]]:
+def _list_proofs(*evidence: VersionEvidence) -> list[tuple[str, ...]]:
     """Returns each class with its version, and with its leader epoch if it is about a single broker."""
     brokers = prove_versions(0, (), evidence, has_all_levels=False, has_all_states=True, skew_ms=0)
     findings = version_inferred.describe_versions(evidence, {0: brokers})

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pipeline.replay.log_coverage import NEVER
-from pipeline.replay.version_bounds import Evidence, Version, name_value_format
+from pipeline.replay.version_bounds import Version, VersionEvidence, name_value_format
 from pipeline.replay.version_times import (
     METADATA_VERSION,
     TRANSACTION_VERSION,
@@ -26,13 +26,13 @@ def _make_level(hour: int, level: int, feature: str = METADATA_VERSION) -> Level
     return Level(feature, level, hour, NOW + hour * HOUR, 1)
 
 
-def _make_value(hour: int) -> Evidence:
-    return Evidence(0, TXN_TOPIC, 3, 0, name_value_format(1), 7, NOW + hour * HOUR)
+def _make_value(hour: int) -> VersionEvidence:
+    return VersionEvidence(0, TXN_TOPIC, 3, 0, name_value_format(1), 7, NOW + hour * HOUR)
 
 
 def _prove(
     *levels: Level,
-    values: tuple[Evidence, ...] = (),
+    values: tuple[VersionEvidence, ...] = (),
     has_all_levels: bool = True,
     has_all_states: bool = True,
 ) -> ClusterVersions:
