@@ -35,7 +35,7 @@ fuzz: setup
 reliability: setup
 	AUDIT_FUZZ_COUNT=10000000 $(PYTHON) -m tests.fuzz.mutate
 	$(PYTHON) -m pytest -s tests/fuzz tests/reliability
-	AUDIT_CUTS=1000 $(PYTHON) -m pytest tests/unit/detect/test_cut_copies.py
+	AUDIT_CUTS=1000 $(PYTHON) -m pytest tests/detect/test_cut_copies.py
 	folder="$$(mktemp -d)"; trap 'rm -rf "$$folder"' EXIT; \
 	  $(PYTHON) -m tests.reliability.kills "$$folder" && $(PYTHON) -m tests.reliability.memory "$$folder" 10 100 large
 

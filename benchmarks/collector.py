@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 from pipeline import collect
-from tests import builders
+from tests.support import builders
 
 
 def write_log(folder: Path, size_bytes: int, batch_bytes: int) -> None:

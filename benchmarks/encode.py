@@ -1,6 +1,6 @@
 """Turns a plan into the bytes of log segments and sidecars, many batches at a time.
 
-One batch of each layout is built by `tests.builders`; its copies are patched through a structured
+One batch of each layout is built by `tests.support.builders`; its copies are patched through a structured
 numpy type, the CRC-32C of each is computed, and the layouts are merged into log order by a mask.
 """
 
@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from benchmarks import plan
-from tests import builders, log_layout
+from tests.support import builders, log_layout
 
 HEADER = [
     ("base_offset", ">i8"), ("length", ">i4"), ("leader_epoch", ">i4"), ("magic", "u1"),

@@ -22,7 +22,7 @@ import numpy as np
 
 from benchmarks import encode, plan, plant
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import log_layout
+from tests.support import log_layout
 
 
 class Log(NamedTuple):

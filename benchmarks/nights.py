@@ -24,7 +24,7 @@ import numpy as np
 import kafka_transaction_audit as kta
 from benchmarks.run import REPOSITORY
 from schemas.codes import TXN_TOPIC
-from tests import log_layout
+from tests.support import log_layout
 
 _LATER_MS = 2_000
 """The coordinators are copied so much later than the other logs, as the collector does it."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from benchmarks import plan
-from tests import builders
+from tests.support import builders
 
 KINDS = ("hang", "torn", "duplicate", "lost", "zombie")
 Expected = dict[str, object]

@@ -16,7 +16,7 @@ import numpy as np
 from benchmarks import encode, generate, plan
 from benchmarks.generate import Log
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import builders, group_records
+from tests.support import builders, group_records
 
 MEMBERS = 4
 PARTITIONS_PER_MEMBER = 2

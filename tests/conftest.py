@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from tests.shared_fixtures import build_values
-from tests.shared_spark import get_spark
+from tests.support.shared_fixtures import build_values
+from tests.support.shared_spark import get_spark
 
 os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.

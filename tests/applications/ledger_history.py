@@ -9,8 +9,8 @@ from collections import defaultdict
 from typing import NamedTuple
 
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import builders, group_records
-from tests.log_layout import LogDir, leader_epoch_checkpoint
+from tests.support import builders, group_records
+from tests.support.log_layout import LogDir, leader_epoch_checkpoint
 
 INPUTS = (("in", 0), ("in", 1), ("side", 0))
 OUTPUTS = (("out", 0), ("out", 1))

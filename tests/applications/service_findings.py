@@ -44,7 +44,7 @@ class Judged(NamedTuple):
 
 
 def judge(audit, applications=()):
-    """Judges an audit of `tests.harness` with these declarations."""
+    """Judges an audit of `tests.support.harness` with these declarations."""
     facts = replace(audit, config=Config(applications=applications))
     findings = [
         replace(finding, status="new", finding_id=compute_finding_id(finding))

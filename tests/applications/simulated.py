@@ -4,9 +4,9 @@ import itertools
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-from tests import builders, log_layout
-from tests.builders import ABORT, COMMIT, NOW_MS, Rec
-from tests.group_records import Member, classic_group
+from tests.support import builders, log_layout
+from tests.support.builders import ABORT, COMMIT, NOW_MS, Rec
+from tests.support.group_records import Member, classic_group
 
 OFFSETS, STATES = ("__consumer_offsets", 0), ("__transaction_state", 0)
 PREPARE = {COMMIT: builders.PREPARE_COMMIT, ABORT: builders.PREPARE_ABORT}

@@ -7,12 +7,12 @@ import pytest
 from pipeline.detect.declared_application import Obstacle
 from pipeline.detect.services.count_proofs import Behaviour
 from schemas.applications import INPUT_REASONS, InputReason
-from tests import harness
 from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
-from tests.group_records import consumer_assignment
-from tests.shared_spark import map_together
-from tests.texts import find_numbers
+from tests.support import harness
+from tests.support.group_records import consumer_assignment
+from tests.support.shared_spark import map_together
+from tests.support.texts import find_numbers
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 

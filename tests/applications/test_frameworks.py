@@ -14,9 +14,9 @@ from pipeline.detect.services.count_proofs import Behaviour
 from pipeline.detect.slow_transaction import FIND_STOP
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
-from tests import harness
 from tests.applications.service_findings import judge
-from tests.texts import find_numbers
+from tests.support import harness
+from tests.support.texts import find_numbers
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 

@@ -18,7 +18,6 @@ from pipeline.tables import stored
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from schemas import applications, bronze, silver
-from tests import harness, log_layout, stored_output
 from tests.applications.ledger_history import (
     COORDINATOR,
     INPUTS,
@@ -30,9 +29,10 @@ from tests.applications.ledger_history import (
     SERVICE,
     History,
 )
-from tests.shared_spark import map_together
-from tests.stored_output import RUN_ID
-from tests.texts import has_facts
+from tests.support import harness, log_layout, stored_output
+from tests.support.shared_spark import map_together
+from tests.support.stored_output import RUN_ID
+from tests.support.texts import has_facts
 
 pytestmark = pytest.mark.spark
 INPUT, OUTPUT = INPUTS[0], OUTPUTS[0]

@@ -7,11 +7,11 @@ from functools import partial
 
 import pytest
 
-from tests import harness
 from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
-from tests.builders import ABORT
-from tests.shared_spark import map_together
+from tests.support import harness
+from tests.support.builders import ABORT
+from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.full, pytest.mark.spark]
 

@@ -9,9 +9,9 @@ import pytest
 from benchmarks import applications as benchmark
 from benchmarks import services
 from schemas.applications import GROUP_TOPIC, TRANSACTION_INPUT, TRANSACTION_LEDGER
-from tests import harness
-from tests.shared_spark import map_together
 from tests.spark.audits import run_audit
+from tests.support import harness
+from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 

@@ -8,10 +8,10 @@ import pytest
 
 from pipeline.detect.declared_application import RESTARTED_AT_RESET
 from schemas.applications import INPUT_REASONS
-from tests import harness
 from tests.applications.service_findings import DETECTORS, judge
-from tests.shared_spark import map_together
-from tests.texts import find_numbers
+from tests.support import harness
+from tests.support.shared_spark import map_together
+from tests.support.texts import find_numbers
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 

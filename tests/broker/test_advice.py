@@ -15,7 +15,7 @@ from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab.lab import AUDIT_SETTINGS, Finding, Lab
 from tests.lab.questions import Hanging, find_commands
 from tests.lab.raw import RawProducer
-from tests.score import read_findings
+from tests.support.score import read_findings
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 

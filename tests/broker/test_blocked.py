@@ -23,7 +23,7 @@ from tests.lab.broker import HOST
 from tests.lab.program import run_tool
 from tests.lab.raw import RawProducer
 from tests.lab.secured import KEY_PASSWORD, OAUTH_MODULE, PASSWORD, SESSION_MS, run_secured
-from tests.texts import has_parts
+from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 READ, IDS = "allow Read topic *", "allow Describe id *"

@@ -16,7 +16,6 @@ from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.wire.log_dir import partition_for
 from schemas.codes import TXN_TOPIC
-from tests import harness
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab import workload
 from tests.lab.blocked import ask_blocked, run_blocked, select_hangs
@@ -24,6 +23,7 @@ from tests.lab.fetching import run_fetch
 from tests.lab.fleet import run_fleet
 from tests.lab.lab import COORDINATORS, wait_until
 from tests.lab.raw import RawProducer
+from tests.support import harness
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 LEADER_CHANGES = 8

@@ -6,10 +6,10 @@ import pytest
 
 from pipeline.detect import streams_state
 from pipeline.gold.findings import run_detector
-from tests import harness
 from tests.broker.conftest import VERSION_PARAMS, run_lab
 from tests.lab.fetching import run_fetch
 from tests.lab.raw import RawProducer
+from tests.support import harness
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 

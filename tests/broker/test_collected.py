@@ -3,11 +3,11 @@
 import pytest
 
 from pipeline.settings.config import Config
-from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.collect import collecting
-from tests.doubts import list_doubts
 from tests.lab.lab import AUDIT_SETTINGS
+from tests.support import harness
+from tests.support.doubts import list_doubts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 

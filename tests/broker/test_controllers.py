@@ -11,15 +11,15 @@ from pipeline.inputs.plan import build_plan
 from pipeline.wire.internal_topics import metadata_records as records
 from pipeline.wire.internal_topics.cluster_metadata import read_segment, read_snapshot
 from schemas import bronze, cluster
-from tests import harness
-from tests import metadata_records as written
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab import artifacts
 from tests.lab.lab import wait_until
 from tests.lab.program import run_tool
-from tests.recordings import all_recordings
-from tests.segments import scan_bytes
-from tests.texts import has_parts
+from tests.support import harness
+from tests.support import metadata_records as written
+from tests.support.recordings import all_recordings
+from tests.support.segments import scan_bytes
+from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 NEWEST = "4.3.1"

@@ -12,7 +12,7 @@ import junitparser
 import pytest
 
 from tests.lab import artifacts
-from tests.texts import has_facts, has_parts
+from tests.support.texts import has_facts, has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 

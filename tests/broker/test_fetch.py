@@ -24,16 +24,16 @@ from pipeline.run import selection
 from pipeline.settings.sections import Selection
 from pipeline.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import harness
 from tests.broker.conftest import FAULTS, VERSION_PARAMS
-from tests.doubts import list_doubts
 from tests.e2e.processes import ROOT, run_module
 from tests.lab.clients import start_producer
 from tests.lab.fetching import SECRET, list_alarms, run_fetch, write_batches
 from tests.lab.lab import wait_until
 from tests.lab.raw import RawProducer, check
 from tests.lab.secured import PASSWORD, run_secured
-from tests.texts import has_facts
+from tests.support import harness
+from tests.support.doubts import list_doubts
+from tests.support.texts import has_facts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 BULK_BATCHES = 200

@@ -14,15 +14,15 @@ from pipeline.cluster.fetch_batches import NO_LEADER, explain_error
 from pipeline.coverage import fetched_copies
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.settings.config import Config
-from tests import harness
 from tests.broker import test_tiered
 from tests.broker.conftest import VERSIONS, run_lab
-from tests.doubts import list_doubts
 from tests.lab import workload
 from tests.lab.fetching import list_alarms, run_fetch, write_batches
 from tests.lab.fleet import run_fleet
 from tests.lab.lab import wait_until
-from tests.score import is_alarm
+from tests.support import harness
+from tests.support.doubts import list_doubts
+from tests.support.score import is_alarm
 
 pytestmark = [
     pytest.mark.broker,

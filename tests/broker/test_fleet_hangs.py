@@ -17,13 +17,13 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.logs.partitions import answer_partition
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
-from tests import harness
 from tests.broker.conftest import VERSION_PARAMS
-from tests.doubts import list_doubts
 from tests.lab.fleet import LAST, Fleet, run_fleet
 from tests.lab.lab import Finding, wait_until
 from tests.lab.questions import find_commands
 from tests.spark.audits import list_findings, run_audit
+from tests.support import harness
+from tests.support.doubts import list_doubts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 

@@ -9,13 +9,13 @@ from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.detect import hanging_transaction
-from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab.blocked import ask_blocked, select_hangs
 from tests.lab.fetching import run_fetch
 from tests.lab.lab import wait_until
 from tests.lab.raw import RawProducer
-from tests.texts import has_parts
+from tests.support import harness
+from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 PREFERRED = 0

@@ -9,14 +9,14 @@ from pipeline.cluster.connection import load_connection
 from pipeline.model.advice import ACL_WARNING
 from pipeline.model.finding import Finding
 from pipeline.replay.markers.visit_judgement import HIDDEN_OWNER
-from tests import harness
 from tests.broker.conftest import FAULTS, VERSION_PARAMS
-from tests.doubts import list_doubts
 from tests.lab.blocked import ask_blocked, run_blocked, select_hangs
 from tests.lab.broker import HOST
 from tests.lab.fetching import run_fetch
 from tests.lab.raw import RawProducer
 from tests.lab.secured import USERS, run_secured
+from tests.support import harness
+from tests.support.doubts import list_doubts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 AUDIT, SHOP, BYSTANDER = USERS[:3]

@@ -12,13 +12,13 @@ from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.wire.log_dir import partition_for
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import builders, harness
 from tests.broker.conftest import run_lab
 from tests.lab.blocked import ask_blocked, run_blocked, select_hangs
 from tests.lab.clients import consume_records, start_producer
 from tests.lab.fetching import list_alarms, run_fetch
 from tests.lab.lab import COORDINATORS, wait_until
 from tests.lab.raw import RawProducer, retry
+from tests.support import builders, harness
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 VERSION = "4.3.1"

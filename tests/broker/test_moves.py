@@ -14,7 +14,7 @@ from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab import workload
 from tests.lab.copying import copy
 from tests.lab.lab import Fault, Lab, predict_hang, wait_until
-from tests.shared_spark import run_together
+from tests.support.shared_spark import run_together
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 

@@ -32,12 +32,12 @@ from pipeline.tables.history import TopicPartition, read_progress
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from schemas.codes import TXN_TOPIC
-from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab.fetching import run_fetch
 from tests.lab.lab import AUDIT_SETTINGS, SETTLED_S, Finding, Lab, wait_until
 from tests.lab.raw import RawProducer
 from tests.spark.audits import kill_at, list_findings
+from tests.support import harness
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 SETTINGS = {**FAULTS, "auto.leader.rebalance.enable": "false", "log.cleaner.backoff.ms": 500}

@@ -17,7 +17,7 @@ from tests.lab.lab import wait_until
 from tests.lab.program import run_tool
 from tests.lab.raw import RawProducer, check, retry
 from tests.lab.secured import run_secured
-from tests.texts import has_parts
+from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 VERSIONS = os.environ.get("BROKER_VERSIONS", "4.3.1 3.9.1 3.7.2").split()

@@ -11,13 +11,13 @@ from kafka.protocol.admin import AlterPartitionReassignmentsRequest
 from kafka.protocol.producer import EndTxnRequest, InitProducerIdRequest
 
 from pipeline.replay.coordinator.transaction_state import PREPARE
-from tests import harness
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab.broker import HOST, Broker
 from tests.lab.clients import consume_offsets
 from tests.lab.crash_losses import read_skipped_markers
 from tests.lab.lab import COORDINATORS, AuditedCopy, Fault, Lab, predict_hang, wait_until
 from tests.lab.raw import Raw, RawProducer, Refused, check, retry
+from tests.support import harness
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 

@@ -16,13 +16,13 @@ from pipeline.replay.version_times import ClusterVersions
 from pipeline.settings.config import Config
 from pipeline.silver import broker_versions
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import harness
 from tests.broker.conftest import run_lab
 from tests.lab import artifacts, workload
 from tests.lab.copying import copy
 from tests.lab.lab import Lab
 from tests.lab.program import run_tool
-from tests.score import is_alarm
+from tests.support import harness
+from tests.support.score import is_alarm
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 

@@ -17,7 +17,6 @@ from pathlib import Path
 import pytest
 
 from pipeline.settings.config import Config
-from tests import harness
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.differential.replicas import find_best_replicas
 from tests.lab import workload
@@ -32,7 +31,8 @@ from tests.lab.crash_losses import (
 from tests.lab.lab import Lab
 from tests.lab.raw import RawProducer, Refused
 from tests.lab.routed import Routed
-from tests.score import is_alarm
+from tests.support import harness
+from tests.support.score import is_alarm
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(1800)]
 

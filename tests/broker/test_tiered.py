@@ -14,14 +14,14 @@ from typing import Any
 import pytest
 
 from pipeline.coverage.report import describe_skipped, summarise_remote_history
-from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
-from tests.doubts import extract_facts, list_doubts
 from tests.lab import artifacts, workload
 from tests.lab.clients import consume_offsets, start_producer
 from tests.lab.fetching import run_fetch
 from tests.lab.lab import AuditedCopy, Lab, predict_hang, wait_until
-from tests.texts import has_facts
+from tests.support import harness
+from tests.support.doubts import extract_facts, list_doubts
+from tests.support.texts import has_facts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests import builders
-from tests.builders import ABORT
-from tests.shared_fixtures import shared_fixture
-from tests.unit.detect.small import Small
+from tests.detect.small import Small
+from tests.support import builders
+from tests.support.builders import ABORT
+from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = pytest.mark.spark
 

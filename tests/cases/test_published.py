@@ -9,11 +9,11 @@ from __future__ import annotations
 import pytest
 
 from pipeline.replay.coordinator.transaction_state import COMPLETE_ABORT, PREPARE_ABORT
-from tests import builders
-from tests.builders import ABORT, COMMIT
-from tests.producer_history import History
-from tests.segments import read_segment
-from tests.unit.replay.histories import BEGIN, INIT, replay, row
+from tests.replay.histories import BEGIN, INIT, replay, row
+from tests.support import builders
+from tests.support.builders import ABORT, COMMIT
+from tests.support.producer_history import History
+from tests.support.segments import read_segment
 
 pytestmark = pytest.mark.spark
 

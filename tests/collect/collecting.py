@@ -6,7 +6,7 @@ from pipeline import collect
 from pipeline.inputs.stripped import scan_file
 from pipeline.storage.files import open_input
 from pipeline.wire.batch import Damage
-from tests.recordings import recording
+from tests.support.recordings import recording
 
 LOG = f"{0:020d}.log"
 

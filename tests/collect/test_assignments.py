@@ -13,11 +13,11 @@ import pytest
 from pipeline import collect
 from pipeline.storage import store
 from schemas.codes import OFFSETS_TOPIC
-from tests import builders, group_records
 from tests.collect.collecting import LOG, read_batches, run
 from tests.fetch.served import Log, Served
-from tests.log_layout import topic_id
-from tests.owned_commits import (
+from tests.support import builders, group_records
+from tests.support.log_layout import topic_id
+from tests.support.owned_commits import (
     OWNERS_OF_THREE_PROTOCOLS,
     THREE_PROTOCOLS,
     commit,

@@ -6,7 +6,7 @@ import pytest
 
 from pipeline.inputs.plan import build_plan
 from tests.gate.test_nightly import run_script, write_program
-from tests.recordings import recording
+from tests.support.recordings import recording
 
 
 @pytest.mark.slow

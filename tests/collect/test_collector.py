@@ -15,7 +15,6 @@ import pytest
 from jobs import cli
 from pipeline import collect
 from pipeline.inputs.plan import build_plan
-from tests import builders
 from tests.collect.collecting import (
     LOG,
     collect_segment,
@@ -24,8 +23,9 @@ from tests.collect.collecting import (
     run,
     write_log_dir,
 )
-from tests.recordings import recording
-from tests.texts import find_numbers
+from tests.support import builders
+from tests.support.recordings import recording
+from tests.support.texts import find_numbers
 
 SCRIPT = Path(collect.__file__).read_bytes()
 

@@ -10,8 +10,6 @@ import pytest
 from pipeline import collect
 from pipeline.wire.internal_topics import group_offsets, metadata_records
 from pipeline.wire.internal_topics.keyed import decode_each, find_data_batches
-from tests import builders
-from tests.builders import Rec, compact_string
 from tests.collect.collecting import (
     collect_segment,
     copy_recording,
@@ -22,8 +20,10 @@ from tests.collect.collecting import (
     unpack,
     write_log_dir,
 )
-from tests.group_records import PRIVATE, Member, classic_assignment, classic_group
-from tests.owned_commits import PROCESS, THREE_PROTOCOLS
+from tests.support import builders
+from tests.support.builders import Rec, compact_string
+from tests.support.group_records import PRIVATE, Member, classic_assignment, classic_group
+from tests.support.owned_commits import PROCESS, THREE_PROTOCOLS
 
 TEXT = PRIVATE
 SECRET = TEXT.encode()

@@ -13,13 +13,13 @@ from pipeline.detect.extents import describe_detectors, find_unmet_needs
 from pipeline.inputs.stripped import DAMAGED_COPY
 from pipeline.model.detector_state import Extent
 from pipeline.settings.config import Config
-from tests import harness
 from tests.collect.collecting import LOG, copy_recording, run
-from tests.doubts import list_doubts
-from tests.plant import PLANTS, plant
-from tests.recordings import all_recordings, recording
-from tests.shared_fixtures import shared_fixture
-from tests.shared_spark import map_together
+from tests.support import harness
+from tests.support.doubts import list_doubts
+from tests.support.plant import PLANTS, plant
+from tests.support.recordings import all_recordings, recording
+from tests.support.shared_fixtures import shared_fixture
+from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 QUICK = ("06", "10a", "11b", "14a", "16a", "30", "52a", "torn_tail", "index_mismatch")

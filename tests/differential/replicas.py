@@ -10,8 +10,8 @@ from pipeline.wire.internal_topics import group_offsets
 from pipeline.wire.record import decode_records
 from pipeline.wire.sidecars.checkpoints import read_offset_checkpoint
 from schemas.codes import OFFSETS_TOPIC
-from tests.producer_history import History, find_history_start
-from tests.segments import read_segment
+from tests.support.producer_history import History, find_history_start
+from tests.support.segments import read_segment
 
 
 class Replica:

@@ -4,7 +4,7 @@ import pytest
 
 from pipeline.wire.sidecars import producer_snapshot, txn_index
 from tests.differential.replicas import list_replicas
-from tests.recordings import all_recordings
+from tests.support.recordings import all_recordings
 
 FOLDERS = pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
 MARKER_SETS_OFFSET = ("0.11",)

@@ -12,11 +12,11 @@ from pipeline.silver.producers.producer_state import derive_lso
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.batch import MAX_SEQUENCE
 from schemas import bronze, silver
-from tests import builders, harness
-from tests.log_layout import LogDir
-from tests.producer_history import History, to_record_batch
-from tests.shared_spark import map_together
-from tests.unit.replay.rows import ABORT, COMMIT, data, marker
+from tests.replay.rows import ABORT, COMMIT, data, marker
+from tests.support import builders, harness
+from tests.support.log_layout import LogDir
+from tests.support.producer_history import History, to_record_batch
+from tests.support.shared_spark import map_together
 
 pytestmark = pytest.mark.spark
 

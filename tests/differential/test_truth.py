@@ -6,9 +6,9 @@ from operator import itemgetter
 import pytest
 
 from pipeline.silver.facts import group_rows
-from tests import harness
 from tests.differential.replicas import find_best_replicas, read_committed_offsets
-from tests.recordings import all_recordings, recording
+from tests.support import harness
+from tests.support.recordings import all_recordings, recording
 
 pytestmark = pytest.mark.spark
 

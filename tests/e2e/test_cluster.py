@@ -21,7 +21,7 @@ from pipeline.storage.store import FailureCause
 from tests.e2e.processes import QUICK_JVM, run_command, run_standalone_cluster, write_script
 from tests.reliability.test_leaks import find_leaks
 from tests.storage import servers
-from tests.texts import has_parts
+from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 Audit = Callable[..., CompletedProcess[str]]

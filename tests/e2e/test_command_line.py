@@ -21,7 +21,7 @@ from pipeline.settings.values import parse_time
 from pipeline.spark import java
 from schemas import gold
 from tests.e2e.processes import run_command, write_script
-from tests.texts import has_facts, has_parts
+from tests.support.texts import has_facts, has_parts
 
 Capture = pytest.CaptureFixture[str]
 

@@ -20,7 +20,7 @@ from tests.e2e.processes import (
     run_command,
     write_script,
 )
-from tests.texts import has_parts
+from tests.support.texts import has_parts
 
 
 def _path_without_java(folder: Path) -> str:

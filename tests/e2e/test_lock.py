@@ -14,7 +14,7 @@ import pytest
 from jobs import lock
 from pipeline.model.errors import OutputLocked
 from pipeline.model.installation import ROOT
-from tests.texts import has_facts
+from tests.support.texts import has_facts
 
 HOLD = """
 import sys, time

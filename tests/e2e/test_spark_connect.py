@@ -8,9 +8,9 @@ import pytest
 
 from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
-from tests import harness
-from tests.recordings import recording
-from tests.score import read_findings
+from tests.support import harness
+from tests.support.recordings import recording
+from tests.support.score import read_findings
 
 pytestmark = pytest.mark.spark
 

@@ -17,8 +17,8 @@ import pytest
 
 from pipeline.model.installation import ROOT
 from tests.e2e.processes import run_command
-from tests.recordings import recording
-from tests.texts import has_parts
+from tests.support.recordings import recording
+from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 

@@ -4,10 +4,10 @@ import pytest
 
 from pipeline.inputs.stripped import DAMAGED_COPY
 from pipeline.model.errors import UsageError
-from tests import builders, harness
-from tests.doubts import list_doubts
 from tests.fetch.served import Log, Served
-from tests.texts import has_facts
+from tests.support import builders, harness
+from tests.support.doubts import list_doubts
+from tests.support.texts import has_facts
 
 pytestmark = pytest.mark.spark
 

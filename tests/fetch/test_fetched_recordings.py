@@ -8,12 +8,12 @@ import pytest
 from pipeline.cluster import fetch_plan
 from pipeline.coverage.report import summarise_coverage
 from schemas.codes import INTERNAL_TOPICS
-from tests import harness
-from tests.doubts import list_doubts
 from tests.fetch.served import serve_disks
-from tests.recordings import all_recordings
-from tests.shared_fixtures import shared_fixture
-from tests.shared_spark import map_together
+from tests.support import harness
+from tests.support.doubts import list_doubts
+from tests.support.recordings import all_recordings
+from tests.support.shared_fixtures import shared_fixture
+from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 QUICK = ("06", "10a", "16a", "19")

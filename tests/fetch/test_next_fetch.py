@@ -16,9 +16,9 @@ from pipeline.model.errors import AuditError, UsageError
 from pipeline.storage import store
 from schemas import bronze
 from schemas.codes import TXN_TOPIC
-from tests import builders, harness
-from tests.doubts import list_doubts
 from tests.fetch.served import Log, Served
+from tests.support import builders, harness
+from tests.support.doubts import list_doubts
 
 pytestmark = pytest.mark.spark
 
@@ -216,8 +216,8 @@ def test_only_its_own_files_are_touched(served, tmp_path):
 
 @pytest.mark.slow
 def test_the_copy_may_lie_on_an_object_store(served, monkeypatch):
-    from tests.s3_server import format_options, start_moto
     from tests.storage.servers import make_bucket, use_server
+    from tests.support.s3_server import format_options, start_moto
 
     with start_moto() as endpoint:
         use_server(make_bucket(endpoint), monkeypatch)

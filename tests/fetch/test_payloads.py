@@ -5,8 +5,8 @@ import pytest
 from pipeline.cluster import fetch_input
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
-from tests import builders, harness
 from tests.fetch.served import Log, Served
+from tests.support import builders, harness
 
 pytestmark = pytest.mark.spark
 

@@ -14,10 +14,10 @@ from pipeline.inputs.plan import build_plan
 from pipeline.inputs.unverified_fetches import STOPPED_EARLY
 from pipeline.model.errors import AuditError
 from schemas.codes import TXN_TOPIC
-from tests import builders, harness
-from tests.doubts import list_doubts
 from tests.fetch.served import Log, Served
-from tests.shared_fixtures import shared_fixture
+from tests.support import builders, harness
+from tests.support.doubts import list_doubts
+from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = pytest.mark.spark
 

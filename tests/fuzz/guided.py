@@ -33,7 +33,7 @@ def fuzz(name: str, runs: int, limit_s: int, corpus: Path) -> None:
     with atheris.instrument_imports(include=["pipeline.wire"]):
         from tests.fuzz.targets import make_targets
     from pipeline.wire.errors import WireError
-    from tests import builders
+    from tests.support import builders
 
     target = next(candidate for candidate in make_targets() if candidate.name == name)
     for number, seed in enumerate(target.seeds):

@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import HEADER_DTYPE
-from tests import builders
 from tests.fuzz.targets import Target, make_targets
+from tests.support import builders
 
 SLOW_SECONDS = 1.0
 _INTERESTING = (0, 1, -1, 2, 127, 128, 255, 0x7FFF, -0x8000, 2**31 - 1, -(2**31), 2**63 - 1)

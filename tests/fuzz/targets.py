@@ -17,8 +17,8 @@ from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import group_offsets, keyed, txn_state
 from pipeline.wire.limits import DecodeLimits
 from pipeline.wire.sidecars import checkpoints, indexes, producer_snapshot, txn_index
-from tests import builders, group_records, log_layout
-from tests.segments import read_and_split, scan_bytes
+from tests.support import builders, group_records, log_layout
+from tests.support.segments import read_and_split, scan_bytes
 
 LIMITS = DecodeLimits(chunk_bytes=4096, max_decompressed_bytes=1 << 20)
 DUMPS = Path(__file__).resolve().parents[1] / "dumps"

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import pytest
 
-from tests import builders
-from tests.segments import read_and_split
+from tests.support import builders
+from tests.support.segments import read_and_split
 
 pytestmark = pytest.mark.slow
 # The end and the name of each field that the checksum does not cover.

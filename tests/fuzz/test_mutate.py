@@ -13,7 +13,7 @@ from pipeline.wire.errors import WireError
 from pipeline.wire.sidecars import producer_snapshot
 from tests.fuzz import mutate
 from tests.fuzz.targets import Target, make_targets
-from tests.segments import read_and_split
+from tests.support.segments import read_and_split
 
 
 def test_mutated_inputs() -> None:

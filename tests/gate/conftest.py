@@ -4,7 +4,7 @@ import pytest
 
 from jobs import cli
 from pipeline.spark import session
-from tests import stored_output
+from tests.support import stored_output
 
 _RESULTS = {}
 

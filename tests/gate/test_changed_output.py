@@ -8,7 +8,7 @@ from pipeline.model.summary import count_findings
 from pipeline.report.run_text import describe_verdict
 from pipeline.storage import unfinished
 from tests.gate.test_checkpoint import remove
-from tests.stored_output import RUN_ID, finding, make_finding
+from tests.support.stored_output import RUN_ID, finding, make_finding
 
 
 @pytest.mark.parametrize("new_values", [None, {"severity": "info"}, {"status": "resolved"}])

@@ -18,10 +18,10 @@ from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import TRANSACTION_OUTPUT
-from tests import stored_output
 from tests.report.rendered import list_numbers
-from tests.stored_output import RUN_ID, START_MS, finding
-from tests.texts import has_parts
+from tests.support import stored_output
+from tests.support.stored_output import RUN_ID, START_MS, finding
+from tests.support.texts import has_parts
 
 NO_DUPLICATES = dict.fromkeys(("bronze.batch", "silver.owner", "gold.finding"), 0)
 

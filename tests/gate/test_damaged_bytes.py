@@ -9,9 +9,9 @@ import pytest
 
 from pipeline.gate.frames import tabulate_bytes
 from pipeline.gate.profile import TablesProfile
-from tests import harness
-from tests.recordings import recording
-from tests.shared_fixtures import shared_fixture
+from tests.support import harness
+from tests.support.recordings import recording
+from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = pytest.mark.spark
 

@@ -19,13 +19,13 @@ from pipeline.report import terminal
 from pipeline.report.run_text import select_rules
 from pipeline.settings.config import load
 from pipeline.settings.sections import TABLES
-from tests import builders
-from tests.builders import ABORT, COMMIT, Rec, batch, marker
-from tests.gate.test_record_formats import ORDER, PROTO, encode_avro, encode_proto, frame
 from tests.gate.test_record_gate import APPLICATION, assert_answer, write_restart
-from tests.log_layout import LogDir
+from tests.records.test_record_formats import ORDER, PROTO, encode_avro, encode_proto, frame
 from tests.report.rendered import list_next_commands
-from tests.texts import has_facts
+from tests.support import builders
+from tests.support.builders import ABORT, COMMIT, Rec, batch, marker
+from tests.support.log_layout import LogDir
+from tests.support.texts import has_facts
 
 pytestmark = pytest.mark.spark
 PAGE = Path(__file__).parents[2] / "docs" / "records.md"

@@ -11,7 +11,7 @@ import pytest
 
 import kafka_transaction_audit as kta
 from pipeline.model.installation import ROOT
-from tests import stored_output
+from tests.support import stored_output
 
 USERS_TESTS = """
 import shutil, types, warnings

@@ -14,8 +14,8 @@ from pipeline.report.run_text import describe_verdict
 from pipeline.report.words import mention_rest
 from pipeline.tables import stored
 from tests.report.rendered import list_numbers
-from tests.stored_output import finding
-from tests.texts import has_facts
+from tests.support.stored_output import finding
+from tests.support.texts import has_facts
 
 
 @pytest.fixture

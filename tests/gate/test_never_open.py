@@ -16,9 +16,9 @@ import pytest
 from jobs import __main__ as process
 from pipeline.gate import checkpoint, frames
 from pipeline.run import publish
-from tests import stored_output
 from tests.gate.test_checkpoint import remove, update
-from tests.stored_output import finding
+from tests.support import stored_output
+from tests.support.stored_output import finding
 
 
 class Fault(NamedTuple):

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.texts import find_numbers
+from tests.support.texts import find_numbers
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = ROOT / "docs" / "examples" / "nightly"

@@ -16,11 +16,11 @@ from pipeline.records.suite import NOT_MEASURED
 from pipeline.report import terminal
 from pipeline.settings.config import load
 from pipeline.storage import unfinished
-from tests import builders
-from tests.builders import ABORT, COMMIT, Rec, batch, marker
-from tests.log_layout import LogDir, partition_metadata
-from tests.recordings import recording
-from tests.texts import has_parts
+from tests.support import builders
+from tests.support.builders import ABORT, COMMIT, Rec, batch, marker
+from tests.support.log_layout import LogDir, partition_metadata
+from tests.support.recordings import recording
+from tests.support.texts import has_parts
 
 pytestmark = pytest.mark.spark
 SECRET = b"private-payload-"

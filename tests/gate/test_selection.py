@@ -11,9 +11,9 @@ from pipeline.coverage.doubts import Doubt, DoubtKind, store_doubts
 from pipeline.report.run_text import describe_selection
 from pipeline.storage import unfinished
 from schemas import bronze, silver
-from tests.log_layout import LogDir
-from tests.stored_output import START_MS, finding, row
-from tests.texts import has_parts
+from tests.support.log_layout import LogDir
+from tests.support.stored_output import START_MS, finding, row
+from tests.support.texts import has_parts
 
 
 @pytest.fixture(autouse=True)

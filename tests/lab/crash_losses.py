@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from pipeline.replay.coordinator.transaction_state import PREPARE
-from tests import harness
+from tests.support import harness
 
 Decision = tuple[str, int, int, int]
 """Transactional id, offset, state and epoch of a Prepare*."""

@@ -22,12 +22,12 @@ from kafka.protocol.producer import AddOffsetsToTxnRequest, ProduceRequest, TxnO
 
 from pipeline.wire.log_dir import partition_for
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import builders
 from tests.lab import copying
 from tests.lab.broker import HOST, Cluster
 from tests.lab.lab import Lab, wait_until
 from tests.lab.raw import Raw, RawProducer, check, retry
 from tests.lab.routed import Routed
+from tests.support import builders
 
 PARTITIONS = 50
 LAST = 3

@@ -17,7 +17,6 @@ from kafka.errors import (
 from pipeline.replay.application import Application, identify_application
 from pipeline.settings.config import Config
 from schemas import bronze
-from tests import harness
 from tests.differential.replicas import Replica, find_best_replicas, read_committed_offsets
 from tests.lab.broker import HOST, Cluster
 from tests.lab.copying import copy
@@ -25,8 +24,9 @@ from tests.lab.program import Program
 from tests.lab.questions import Questions
 from tests.lab.raw import Raw, RawProducer
 from tests.lab.routed import Routed
-from tests.score import is_alarm
-from tests.shared_spark import run_together
+from tests.support import harness
+from tests.support.score import is_alarm
+from tests.support.shared_spark import run_together
 
 # On one machine with one clock a second is enough; the defaults are for clusters.
 GRACE_MS = 1_000

@@ -20,7 +20,7 @@ from kafka.protocol.producer import (
     ProduceRequest,
 )
 
-from tests import builders
+from tests.support import builders
 
 RETRIABLE = (
     "ConcurrentTransactionsError",

@@ -16,12 +16,12 @@ from confluent_kafka import Consumer, Message, Producer, TopicPartition
 from kafka.protocol.producer import InitProducerIdRequest, ProduceRequest
 
 from jobs.self_check import CLUSTER_ID
-from tests import builders
 from tests.lab.broker import Cluster
 from tests.lab.clients import consume_records, start_producer
 from tests.lab.copying import copy
 from tests.lab.lab import Lab, wait_until
 from tests.lab.raw import RawProducer, check, retry
+from tests.support import builders
 
 KAFKA_VERSION = "3.9.0"
 """The last release that has KAFKA-17507."""

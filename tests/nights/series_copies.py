@@ -8,10 +8,10 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from tests import log_layout
 from tests.property import model_output
 from tests.property.broker_model import START_MS, Model
 from tests.property.model_types import Entry, TopicPartition
+from tests.support import log_layout
 
 Rows = list[tuple[int, Entry]]
 _encode = lru_cache(20_000)(model_output.encode)

@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from schemas.codes import INTERNAL_TOPICS
-from tests.builders import ABORT, COMMIT
 from tests.nights.series_copies import Log, cut_log, write_copy
 from tests.nights.series_lives import run_steadily
 from tests.property.broker_model import START_MS, Model
 from tests.property.model_clients import elections, transactional
 from tests.property.model_types import Entry, Partition, TopicPartition, Transaction
+from tests.support.builders import ABORT, COMMIT
 
 NIGHT_COUNT, NIGHT_S, SEGMENT_MS = 4, 200, 50_000
 MISSING_BROKER = 3

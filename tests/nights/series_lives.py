@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from tests.builders import ABORT, COMMIT
 from tests.property import model_faults, model_hardships
 from tests.property.broker_model import CONCURRENT, OK, Model
 from tests.property.model_clients import elections, idempotent, transactional
 from tests.property.model_types import TopicPartition, Transaction
+from tests.support.builders import ABORT, COMMIT
 
 LIFE_MS = 150_000
 

@@ -39,7 +39,7 @@ from pipeline.tables.run_tables import RunTables
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze, nights, silver
 from schemas.codes import TXN_TOPIC
-from tests.harness_tables import Tables, run_replay
+from tests.support.harness_tables import Tables, run_replay
 
 _OWNERS = parse_ddl(
     "producer_id bigint, owner_is_current boolean, owner_append_ms bigint, transactional_id string, "

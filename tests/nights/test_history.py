@@ -37,8 +37,8 @@ from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables, scan_all_runs
 from pipeline.tables.spark_reader import to_frame
 from schemas import applications, bronze, gold, nights, silver
-from tests import cuts
 from tests.spark.audits import run_audit
+from tests.support import cuts
 
 pytestmark = pytest.mark.spark
 

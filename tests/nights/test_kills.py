@@ -27,8 +27,8 @@ from pipeline.storage import commits, unfinished
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, nights, silver
-from tests import cuts
-from tests.spark.test_audit_redacted import KEY, read_everything, read_ids
+from tests.stages.test_audit_redacted import KEY, read_everything, read_ids
+from tests.support import cuts
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.usefixtures("spark")]
 TABLES = (

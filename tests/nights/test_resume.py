@@ -21,10 +21,10 @@ from pipeline.model.replica_ids import drop_sign
 from pipeline.storage import files
 from pipeline.wire.header import HEADER
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import builders, log_layout
 from tests.collect import collecting
-from tests.log_layout import LogDir
-from tests.unit.inputs.reading import group_by_kind, list_reasons, plan_inputs
+from tests.inputs.reading import group_by_kind, list_reasons, plan_inputs
+from tests.support import builders, log_layout
+from tests.support.log_layout import LogDir
 
 TOPIC = "orders"
 _CONTENTS = ("batch", "txn_state", "offset_commit")

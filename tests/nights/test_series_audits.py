@@ -21,10 +21,10 @@ from pipeline.tables import stored
 from pipeline.tables.history import read_progress
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, nights
-from tests import harness, log_layout
 from tests.nights.series_fates import NIGHT_COUNT, FatedCluster
-from tests.score import format_finding
-from tests.shared_spark import get_spark, map_together
+from tests.support import harness, log_layout
+from tests.support.score import format_finding
+from tests.support.shared_spark import get_spark, map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 SEEDS = [

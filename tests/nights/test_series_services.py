@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import cuts, harness, log_layout
 from tests.nights.test_series_audits import audit_night, index_alarms
 from tests.planting.copied import read_checkpoint, split
-from tests.score import format_finding
+from tests.support import cuts, harness, log_layout
+from tests.support.score import format_finding
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 FOLDERS = sorted(Path(__file__).parents[1].glob("applications/services/80*"))

@@ -12,8 +12,8 @@ from pipeline.tables import stored
 from pipeline.tables.run_tables import scan_all_runs
 from pipeline.tables.spark_reader import to_frame
 from schemas import gold
-from tests.recordings import recording
 from tests.spark.audits import copy_side_by_side, run_audit
+from tests.support.recordings import recording
 
 BEFORE, NOW = "before", "now"
 

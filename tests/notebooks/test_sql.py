@@ -12,8 +12,8 @@ from pipeline import catalog
 from pipeline.model.errors import UsageError
 from pipeline.settings.sections import Health
 from tests.notebooks.conftest import NOW
-from tests.recordings import recording
 from tests.spark.audits import run_audit
+from tests.support.recordings import recording
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 NOTHING_TO_FIND = {5, 8, 9, 15}

@@ -1,1 +1,1 @@
-"""Editing of copied recordings: the mechanics behind `tests/plant.py`."""
+"""Editing of copied recordings: the mechanics behind `tests/support/plant.py`."""

@@ -7,10 +7,10 @@ import struct
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests import builders, log_layout
 from tests.planting.expected import expect
 from tests.property.model_output import producer_state
 from tests.property.model_types import Entry
+from tests.support import builders, log_layout
 
 FIELDS = {
     "base_offset": (0, ">q"), "leader_epoch": (12, ">i"), "attributes": (21, ">h"),

@@ -1,6 +1,6 @@
 """Plants records that occur twice under different sequence numbers (`content_duplicate`)."""
 
-from tests.builders import Rec
+from tests.support.builders import Rec
 
 PRODUCER_ID = 777_001
 VALUE = b"an order of the tests"

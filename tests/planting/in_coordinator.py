@@ -3,9 +3,9 @@
 import shutil
 from dataclasses import replace
 
-from tests.builders import DEAD, EMPTY, ONGOING
 from tests.planting.expected import expect
 from tests.planting.transactions import PREPARE, Coordinator
+from tests.support.builders import DEAD, EMPTY, ONGOING
 
 
 def _expect(state, label, *allowed):

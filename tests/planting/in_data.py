@@ -3,8 +3,6 @@
 import shutil
 from dataclasses import replace
 
-from tests import log_layout
-from tests.builders import EMPTY, ONGOING
 from tests.planting.copied import read_snapshot
 from tests.planting.expected import Planted
 from tests.planting.transactions import (
@@ -14,6 +12,8 @@ from tests.planting.transactions import (
     find_middle_txn,
     list_user_txns,
 )
+from tests.support import log_layout
+from tests.support.builders import EMPTY, ONGOING
 
 UNKNOWN_PRODUCER_ID = 777_777
 ORPHAN, MISSING_MARKER = "hanging_transaction/orphan_producer", "marker_audit/missing"

@@ -2,11 +2,11 @@
 
 import struct
 
-from tests import builders
 from tests.planting.expected import expect
 from tests.planting.in_offsets import find_commits
 from tests.planting.transactions import Coordinator
-from tests.texts import NamesNumbers
+from tests.support import builders
+from tests.support.texts import NamesNumbers
 
 PROVEN = {"severity": "info", "certainty": "proven"}
 

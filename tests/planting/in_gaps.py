@@ -1,9 +1,9 @@
 """Plants missing or restarted sequence numbers, once for each cause (`sequence_gap`)."""
 
-from tests import log_layout
-from tests.builders import Rec
 from tests.planting.transactions import find_middle_txn
 from tests.property.model_output import producer_state
+from tests.support import log_layout
+from tests.support.builders import Rec
 
 PRODUCER_ID, OTHER_PRODUCER_ID = 778_001, 778_002
 

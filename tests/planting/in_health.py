@@ -3,7 +3,9 @@
 from dataclasses import replace
 from functools import partial
 
-from tests.builders import (
+from tests.planting.expected import expect
+from tests.planting.transactions import Coordinator, hash_partition, list_user_txns
+from tests.support.builders import (
     COMPLETE_ABORT,
     COMPLETE_COMMIT,
     EMPTY,
@@ -11,8 +13,6 @@ from tests.builders import (
     PREPARE_ABORT,
     PREPARE_COMMIT,
 )
-from tests.planting.expected import expect
-from tests.planting.transactions import Coordinator, hash_partition, list_user_txns
 
 SUCCESSOR = 99_500
 

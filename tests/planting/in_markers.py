@@ -1,6 +1,5 @@
 """Plants wrong markers, and writes outside of transactions."""
 
-from tests.builders import ABORT, COMMIT, ONGOING
 from tests.planting.transactions import (
     LATE_MS,
     Coordinator,
@@ -10,6 +9,7 @@ from tests.planting.transactions import (
     list_txns,
     list_user_txns,
 )
+from tests.support.builders import ABORT, COMMIT, ONGOING
 
 LOG_APPEND_TIME = 0x08
 

@@ -1,9 +1,9 @@
 """Plants decisions of the controller into every replica of `__cluster_metadata`."""
 
-from tests import metadata_records as records
-from tests.builders import Rec
 from tests.planting.copied import split
 from tests.planting.expected import expect
+from tests.support import metadata_records as records
+from tests.support.builders import Rec
 
 
 def append(logs, *values):

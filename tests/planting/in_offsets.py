@@ -5,10 +5,10 @@ import struct
 from itertools import pairwise
 
 from pipeline.settings.config import Config
-from tests import builders
-from tests.builders import COMMIT, Rec
 from tests.planting.expected import expect
 from tests.planting.transactions import hash_partition, keep_coordinators_running, list_txns
+from tests.support import builders
+from tests.support.builders import COMMIT, Rec
 
 OFFSETS = "__consumer_offsets"
 REGRESSED = "committed_offset/regressed"

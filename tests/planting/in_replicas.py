@@ -1,8 +1,8 @@
 """Plants differences between the replicas of a partition (`replica_divergence`)."""
 
-from tests import builders
-from tests.builders import Rec
 from tests.planting.in_files import flip_bits, overwrite_middle_batch
+from tests.support import builders
+from tests.support.builders import Rec
 
 
 def _read_replicas(logs):

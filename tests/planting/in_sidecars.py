@@ -2,10 +2,10 @@
 
 import struct
 
-from tests import log_layout
-from tests.builders import COMMIT
 from tests.planting.copied import read_snapshot
 from tests.planting.transactions import list_txns
+from tests.support import log_layout
+from tests.support.builders import COMMIT
 
 _ABORTED = struct.Struct(">hqqqq")
 

@@ -6,8 +6,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from tests import builders
-from tests.builders import (
+from tests.planting.copied import Log
+from tests.planting.expected import expect
+from tests.support import builders
+from tests.support.builders import (
     ABORT,
     COMPLETE_ABORT,
     COMPLETE_COMMIT,
@@ -16,8 +18,6 @@ from tests.builders import (
     PREPARE_COMMIT,
     Rec,
 )
-from tests.planting.copied import Log
-from tests.planting.expected import expect
 
 TOPIC = "__transaction_state"
 PREPARE = (PREPARE_COMMIT, PREPARE_ABORT)

@@ -10,11 +10,11 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 
 from schemas.codes import INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, TXN_TOPIC
-from tests import builders, log_layout, metadata_records
 from tests.property.broker_model import START_MS
 from tests.property.lossy_cluster import KEYED_TOPIC, LossyCluster, format_name
 from tests.property.model_output import encode, producer_state
 from tests.property.model_types import Entry, TopicPartition
+from tests.support import builders, log_layout, metadata_records
 
 Rows = list[tuple[int, Entry]]
 """Batches with their base offsets."""

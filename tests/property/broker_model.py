@@ -14,8 +14,8 @@ import random
 from collections.abc import Callable, Iterator
 
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import builders
 from tests.property.model_types import Entry, Partition, ProducerState, TopicPartition, Transaction
+from tests.support import builders
 
 OK, FENCED, CONCURRENT, INVALID_STATE, OUT_OF_ORDER = "ok", "fenced", "concurrent", "state", "order"
 ABORT_SCAN_MS = 10_000

@@ -18,10 +18,10 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import builders
-from tests.builders import ABORT, COMMIT
 from tests.property.broker_model import IDLE, LAST_EPOCH, OK, START_MS, Model
 from tests.property.model_types import TopicPartition, Transaction
+from tests.support import builders
+from tests.support.builders import ABORT, COMMIT
 
 KEYED_TOPIC = "b"
 """Its batches have one record with one of a few keys, so that it can be compacted."""

@@ -6,9 +6,9 @@ from collections.abc import Generator, Iterator
 from dataclasses import dataclass, field
 
 from schemas.codes import OFFSETS_TOPIC
-from tests import builders
 from tests.property.broker_model import CONCURRENT, FENCED, INVALID_STATE, OK, OUT_OF_ORDER, Model
 from tests.property.model_types import TopicPartition
+from tests.support import builders
 
 Steps = Generator[int, None, str]
 

@@ -9,9 +9,9 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from schemas.codes import TXN_TOPIC
-from tests import builders
 from tests.property.model_clients import life
 from tests.property.model_types import Entry, Partition
+from tests.support import builders
 
 FAULTS = {}
 HANG = ["not_in_transaction", "epoch_mismatch"]

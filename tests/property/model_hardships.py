@@ -10,10 +10,10 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 
-from tests import builders
 from tests.property.broker_model import IDLE, LIFE_MS, OUT_OF_ORDER, Model
 from tests.property.model_clients import consumer, elections, idempotent, transactional
 from tests.property.model_types import Entry, Partition, ProducerState
+from tests.support import builders
 
 WRAP = 1 << 31
 LAST_EPOCHS = 32_761

@@ -13,9 +13,9 @@ from itertools import pairwise
 from pathlib import Path
 
 from pipeline.wire.batch import increment_sequence
-from tests import builders, log_layout
 from tests.property.broker_model import Model
 from tests.property.model_types import Entry, TopicPartition
+from tests.support import builders, log_layout
 
 Place = tuple[int, TopicPartition]
 

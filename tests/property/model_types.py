@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tests import builders
+from tests.support import builders
 
 TopicPartition = tuple[str, int]
 

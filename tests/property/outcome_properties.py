@@ -10,10 +10,10 @@ from typing import NamedTuple
 import pytest
 
 from schemas.codes import TXN_TOPIC
-from tests.builders import COMPLETE_COMMIT
 from tests.property.aged_cluster import AgedCluster
 from tests.property.lossy_cluster import Range, Write
-from tests.score import Finding, format_finding, is_alarm
+from tests.support.builders import COMPLETE_COMMIT
+from tests.support.score import Finding, format_finding, is_alarm
 
 COMMITTED, NOT_COMMITTED, UNKNOWN = "committed", "not_committed", "unknown"
 QUICK_AUDITS, QUICK_VISITS = 32, 80

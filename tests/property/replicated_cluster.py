@@ -16,9 +16,9 @@ from pathlib import Path
 
 from pipeline.wire.log_dir import partition_for
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
-from tests import builders, log_layout
-from tests.builders import ABORT, COMMIT, EMPTY, NOW_MS, ONGOING
-from tests.unit.detect.small import COMPLETE, PREPARE
+from tests.detect.small import COMPLETE, PREPARE
+from tests.support import builders, log_layout
+from tests.support.builders import ABORT, COMMIT, EMPTY, NOW_MS, ONGOING
 
 COORDINATORS = 12
 FIRST_COPY_MS, SECOND_COPY_MS, END_MS = 300_000, 450_000, 550_000

@@ -36,9 +36,9 @@ from pipeline.cluster.messages import (
 from pipeline.settings.config import load
 from pipeline.wire.log_dir import partition_for
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
-from tests import log_layout
 from tests.property.aged_cluster import DENIED, DENIED_SECRETLY, NOT_ALLOWED, AgedCluster
 from tests.property.broker_model import PARTITIONS
+from tests.support import log_layout
 
 _ADDRESS = "never-dialled.invalid:1"
 _STATES = ("Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort")

@@ -8,12 +8,12 @@ import pytest
 from pipeline.gate.policy import is_failing
 from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
-from tests import harness
-from tests.doubts import list_doubts
 from tests.property.aged_cluster import AgedCluster
 from tests.property.outcome_properties import QUICK_AUDITS, Look, Violation, Way, list_seeds, report
 from tests.property.simulated_client import SimulatedClient
-from tests.shared_fixtures import shared_fixture
+from tests.support import harness
+from tests.support.doubts import list_doubts
+from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 KNOWN_FAULTS = {

@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from tests import builders
+from tests.support import builders
 
 SEGMENT = bytes.fromhex(
     "00000000000000000000004600000000022d3bd58000100000000000000195c361845000000195c3"

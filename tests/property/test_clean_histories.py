@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from pipeline.settings.config import Config
-from tests import harness
 from tests.property import model_output
 from tests.property.model_clients import life
 from tests.property.model_hardships import hard_life
-from tests.score import format_finding, is_alarm, matches
-from tests.shared_spark import map_together
+from tests.support import harness
+from tests.support.score import format_finding, is_alarm, matches
+from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "50"))

@@ -3,9 +3,9 @@
 import pytest
 
 from schemas.codes import OFFSETS_TOPIC
-from tests.builders import ABORT, COMMIT
 from tests.property.aged_cluster import HARDSHIPS, AgedCluster
 from tests.property.outcome_properties import QUICK_AUDITS, Proof, Way, find_proof
+from tests.support.builders import ABORT, COMMIT
 
 
 @pytest.fixture(scope="module")

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import builders
 from tests.property import model_output
 from tests.property.model_clients import life
 from tests.property.model_faults import FAULTS, plant
+from tests.support import builders
 
 
 def _read_files(root: Path) -> dict[str, bytes]:

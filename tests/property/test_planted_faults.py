@@ -10,13 +10,13 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from tests import harness
 from tests.property import model_output
 from tests.property.model_faults import FAULTS, plant
-from tests.score import format_finding, is_alarm, matches
-from tests.shared_fixtures import shared_fixture
-from tests.shared_spark import map_together
-from tests.tally import Tally
+from tests.support import harness
+from tests.support.score import format_finding, is_alarm, matches
+from tests.support.shared_fixtures import shared_fixture
+from tests.support.shared_spark import map_together
+from tests.support.tally import Tally
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 LIVES = 4

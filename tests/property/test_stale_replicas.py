@@ -10,12 +10,12 @@ import pytest
 
 from pipeline.coverage.doubts import MAY_HANG
 from pipeline.settings.config import Config
-from tests import harness
-from tests.builders import NOW_MS
-from tests.doubts import list_doubts
 from tests.property.replicated_cluster import FIRST_COPY_MS, SECOND_COPY_MS, ReplicatedCluster
-from tests.score import format_finding, is_alarm
-from tests.shared_fixtures import shared_fixture
+from tests.support import harness
+from tests.support.builders import NOW_MS
+from tests.support.doubts import list_doubts
+from tests.support.score import format_finding, is_alarm
+from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 CLUSTERS = int(os.environ.get("AUDIT_CLUSTERS", "40"))

@@ -20,7 +20,6 @@ from pathlib import Path
 
 from pipeline.model.installation import ROOT
 from pipeline.spark import session
-from tests.recordings import recording
 from tests.reliability.stored import (
     EARLIER,
     PHYSICAL,
@@ -30,6 +29,7 @@ from tests.reliability.stored import (
     read_files,
 )
 from tests.spark.audits import run_audit
+from tests.support.recordings import recording
 
 POINTS = [
     f"{when} {table.layer}.{table.name}" for table in PHYSICAL for when in ("before", "after")

@@ -11,8 +11,8 @@ import tempfile
 from pathlib import Path
 
 from benchmarks.fleet import measure_audit
-from tests.builders import Rec, batch
-from tests.log_layout import segment_name
+from tests.support.builders import Rec, batch
+from tests.support.log_layout import segment_name
 
 BATCHES = 100_000
 LARGE_BYTES = 1 << 30

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.recordings import recording
 from tests.reliability.disks import run_script
 from tests.reliability.kills import run_process
 from tests.reliability.stored import EARLIER, RUN, assert_same_run, read_files
+from tests.support.recordings import recording
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
 NO_SPACE = "No space left on device"

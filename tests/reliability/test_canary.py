@@ -9,16 +9,16 @@ import pytest
 
 from pipeline.detect import duplicate_batch
 from pipeline.gold import findings
-from tests import harness
 from tests.e2e.processes import run_module
-from tests.recordings import recording
 from tests.reliability.broken import BREAKS
-from tests.score import find_mismatches, read_expectation
+from tests.support import harness
+from tests.support.recordings import recording
+from tests.support.score import find_mismatches, read_expectation
 
 pytestmark = pytest.mark.spark
 
-PLANTED = "tests/unit/detect/test_plants.py::test_a_planted_fault"
-AUDITED = "tests/unit/detect/test_recordings.py::test_a_recording_holds_what_it_is_expected_to_hold"
+PLANTED = "tests/detect/test_plants.py::test_a_planted_fault"
+AUDITED = "tests/detect/test_recordings.py::test_a_recording_holds_what_it_is_expected_to_hold"
 GUARDS = {
     "no_duplicate": f"{PLANTED}[exact_duplicate]",
     "no_open_run": f"{PLANTED}[orphan_producer]",

@@ -14,10 +14,10 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.storage import commits
-from tests.recordings import recording
 from tests.reliability.kills import POINTS, assert_undisturbed, start_audit
 from tests.reliability.stored import EARLIER, RUN, assert_same_run, read_files
 from tests.spark.audits import run_audit
+from tests.support.recordings import recording
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 

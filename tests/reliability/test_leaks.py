@@ -13,9 +13,9 @@ import pyarrow.parquet as pq
 import pytest
 
 from pipeline.settings import secret
-from tests import s3_server
 from tests.e2e.processes import run_module
 from tests.storage.servers import reserve_closed_port
+from tests.support import s3_server
 
 KEY, SECRET = "AKIAINADDRESS0001", "Zq7SecretOfTheAddress"
 ENVIRONMENT = {

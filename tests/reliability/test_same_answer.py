@@ -19,13 +19,13 @@ from pipeline.inputs.plan import build_plan
 from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
 from pipeline.wire.batch import Batch
-from tests import builders, harness
 from tests.e2e.processes import run_module
-from tests.recordings import recording
 from tests.reliability.stored import RUN, read_tables
-from tests.segments import read_segment
-from tests.shared_fixtures import shared_fixture
 from tests.spark.audits import run_audit
+from tests.support import builders, harness
+from tests.support.recordings import recording
+from tests.support.segments import read_segment
+from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = pytest.mark.spark
 
@@ -40,7 +40,7 @@ import hashlib, sys
 from pipeline.settings.config import Config
 from pipeline.inputs.plan import build_plan
 from tests import harness
-from tests.shared_spark import map_together
+from tests.support.shared_spark import map_together
 for answer in map_together(lambda folder: (build_plan([folder]), harness.find(folder, Config())), sys.argv[1:]):
     print(hashlib.sha256(repr(answer).encode()).hexdigest())
 """

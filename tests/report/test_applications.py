@@ -27,13 +27,13 @@ from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import GROUP_TOPIC, INPUT_REASONS, InputReason
 from schemas.streams import CHANGELOG, STATE_STORE, STATUS_TEXTS, ChangelogStatus, StoreStatus
-from tests import stored_output
 from tests.report.hostile import corpus
 from tests.report.rendered import list_numbers, render_page
-from tests.report.test_latest import parse_metrics
+from tests.run.test_latest import parse_metrics
 from tests.storage.released import unpack
-from tests.stored_output import RUN_ID, START_MS, row, summary
-from tests.texts import has_facts, has_parts
+from tests.support import stored_output
+from tests.support.stored_output import RUN_ID, START_MS, row, summary
+from tests.support.texts import has_facts, has_parts
 
 
 def make_topic(group, role, topic, count, **changed):

@@ -20,11 +20,11 @@ from pipeline.settings.config import Config
 from pipeline.storage.store import write_files
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
-from tests import stored_output
 from tests.report.hostile import corpus
-from tests.shared_spark import get_spark
-from tests.stored_output import RUN_ID, finding, summary
-from tests.texts import find_numbers
+from tests.support import stored_output
+from tests.support.shared_spark import get_spark
+from tests.support.stored_output import RUN_ID, finding, summary
+from tests.support.texts import find_numbers
 
 webdriver = pytest.importorskip("selenium.webdriver")
 pytestmark = pytest.mark.slow

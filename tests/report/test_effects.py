@@ -10,7 +10,7 @@ import pytest
 from pipeline.model.finding import Finding
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import covers, format_location, sort_findings
-from tests.stored_output import make_finding
+from tests.support.stored_output import make_finding
 
 
 def _build(name: str, **columns: Any) -> Finding:

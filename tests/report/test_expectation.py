@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pipeline.report.expectation import find_mismatches
-from tests.texts import has_parts
+from tests.support.texts import has_parts
 
 EXPECT: dict[str, Any] = {
     "must": [

@@ -12,8 +12,8 @@ import pytest
 
 from jobs import cli
 from pipeline.storage.store import write_files
-from tests import stored_output
-from tests.stored_output import RUN_ID, finding, summary
+from tests.support import stored_output
+from tests.support.stored_output import RUN_ID, finding, summary
 
 ROOT = Path(__file__).resolve().parents[2]
 NAMES = ("report.html", "junit.xml", "summary.md")

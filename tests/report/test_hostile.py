@@ -29,10 +29,10 @@ from pipeline.report.markdown import render_markdown
 from pipeline.storage.store import write_files
 from pipeline.tables.run_tables import RunTables
 from schemas import gold
-from tests import stored_output
 from tests.report.hostile import corpus
 from tests.report.rendered import KAFKA_TOOL, render_page
-from tests.stored_output import Row, make_finding, summary
+from tests.support import stored_output
+from tests.support.stored_output import Row, make_finding, summary
 
 TEXTS = ("topic", "transactional_id", "group_id", "title", "explanation", "advice", "refuted_by")
 CORPUS = corpus()

@@ -10,10 +10,10 @@ import pytest
 from jobs import cli
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
-from tests import harness, stored_output
-from tests.doubts import list_doubts
-from tests.recordings import recording
 from tests.report.rendered import change_summary, list_next_commands, render_page, render_screen
+from tests.support import harness, stored_output
+from tests.support.doubts import list_doubts
+from tests.support.recordings import recording
 
 pytestmark = pytest.mark.spark
 

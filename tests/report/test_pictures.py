@@ -39,9 +39,9 @@ from pipeline.settings.sections import Report
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC
-from tests import stored_output
 from tests.report.rendered import list_numbers
-from tests.stored_output import FIGURES, RUN_ID, START_MS, Tables, make_finding, summary
+from tests.support import stored_output
+from tests.support.stored_output import FIGURES, RUN_ID, START_MS, Tables, make_finding, summary
 
 CHARTS = ("lag", "outcomes", "latency", "open", "backlog", "epochs", "ids", "producers")
 

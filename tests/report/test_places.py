@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import stored_output
 from tests.reliability.disks import Step, run_script
 from tests.reliability.stored import read_files
-from tests.stored_output import RUN_ID, finding, summary
+from tests.support import stored_output
+from tests.support.stored_output import RUN_ID, finding, summary
 
 pytestmark = pytest.mark.slow
 

@@ -15,9 +15,9 @@ from pipeline.report.advice import EARLIER_ADVICE
 from pipeline.report.junit import MAX_CHANGES, render_junit
 from pipeline.report.markdown import MAX_ITEMS, render_markdown
 from pipeline.report.words import mention_rest
-from tests import stored_output
 from tests.report.rendered import change_summary, render_page, render_screen
-from tests.stored_output import RUN_ID, Row, make_finding, summary
+from tests.support import stored_output
+from tests.support.stored_output import RUN_ID, Row, make_finding, summary
 
 FAILED_CHECK = {"promise": "all rows", "outcome": "failed", "offences": 1, "evidence": ["2 rows"]}
 LOST_ROWS, OLD_COPY = FAILED_CHECK | {"name": "rows"}, FAILED_CHECK | {"name": "gate.freshness"}

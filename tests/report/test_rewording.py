@@ -26,10 +26,10 @@ from pipeline.model.summary import parse_summary
 from pipeline.replay.markers.reasons import SENTENCES, Reason
 from pipeline.tables.run_tables import RunTables
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
-from tests import stored_output
 from tests.report.answered import ask
 from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen
-from tests.texts import NamesNumbers
+from tests.support import stored_output
+from tests.support.texts import NamesNumbers
 
 MISLEADING = (
     f"may hang: orders-0 and orders-7 need {DUMP_COMMAND} or the output of kafka-transactions.sh"

@@ -17,7 +17,7 @@ from pipeline.coverage.doubts import (
 from pipeline.report import finding_text, screen
 from pipeline.report.words import mention_rest
 from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen
-from tests.stored_output import RUN_ID, make_finding, summary
+from tests.support.stored_output import RUN_ID, make_finding, summary
 
 FAILED = change_summary(verdict="failed", gate={"failing": 1})
 HANGING = make_finding(finding_id="ab" * 32)

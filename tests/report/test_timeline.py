@@ -29,9 +29,9 @@ from pipeline.storage import workers
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, cluster, silver
-from tests import stored_output
-from tests.doubts import extract_facts
-from tests.stored_output import (
+from tests.support import stored_output
+from tests.support.doubts import extract_facts
+from tests.support.stored_output import (
     COORDINATOR,
     PARTITION_HISTORY,
     RUN_ID,
@@ -42,7 +42,7 @@ from tests.stored_output import (
     row,
     summary,
 )
-from tests.texts import has_facts
+from tests.support.texts import has_facts
 
 NO_PRODUCER = {"producer_id": None, "transactional_id": None}
 BEFORE, DURING, AFTER = 0, 40, 80

@@ -22,12 +22,12 @@ from pipeline.settings.config import Config
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import gold
-from tests import stored_output
 from tests.report.hostile import corpus
 from tests.report.rendered import change_summary
 from tests.storage.released import RELEASES, refuse_spark, unpack
-from tests.stored_output import Row
-from tests.texts import find_numbers, has_facts
+from tests.support import stored_output
+from tests.support.stored_output import Row
+from tests.support.texts import find_numbers, has_facts
 
 GREEN_DOT = 'fill="#2f7d4f"'
 

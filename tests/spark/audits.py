@@ -16,7 +16,7 @@ from pipeline import audit
 from pipeline.audit import AuditResult
 from pipeline.settings.config import Config
 from pipeline.storage import commits
-from tests.score import Finding, read_findings
+from tests.support.score import Finding, read_findings
 
 
 def run_audit(spark: SparkSession, source: Path, output: Path, **settings: Any) -> AuditResult:

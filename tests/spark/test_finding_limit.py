@@ -19,11 +19,11 @@ from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
-from tests import builders
-from tests.builders import NOW_MS, Rec, batch, marker
-from tests.log_layout import meta_properties, segment_name
 from tests.report.rendered import render_screen
 from tests.spark.audits import run_audit
+from tests.support import builders
+from tests.support.builders import NOW_MS, Rec, batch, marker
+from tests.support.log_layout import meta_properties, segment_name
 
 pytestmark = pytest.mark.spark
 LIMIT, COUNT = 12, 20

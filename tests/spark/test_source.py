@@ -5,10 +5,10 @@ from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
 from pipeline.spark import source
-from tests import builders
-from tests.log_layout import LogDir
-from tests.recordings import recording
-from tests.unit.inputs.reading import read_input
+from tests.inputs.reading import read_input
+from tests.support import builders
+from tests.support.log_layout import LogDir
+from tests.support.recordings import recording
 
 pytestmark = pytest.mark.spark
 

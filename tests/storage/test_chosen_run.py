@@ -10,7 +10,7 @@ import kafka_transaction_audit as kta
 from jobs import cli, sql
 from pipeline import catalog
 from tests.storage.released import read_statuses, unpack
-from tests.texts import has_parts
+from tests.support.texts import has_parts
 
 _ALL_RUNS = re.compile(r"\b(?:bronze|gold)_\w+")
 _OPEN = "select count(*) as total from silver_partition_txn where is_open"

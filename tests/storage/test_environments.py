@@ -18,9 +18,9 @@ from pipeline.model.installation import ROOT
 from pipeline.storage import commits, store
 from pipeline.tables import stored
 from schemas import cluster
-from tests import s3_server
 from tests.lab.secured import write_stores
 from tests.storage.servers import HOST, make_bucket, start_proxy, use_server
+from tests.support import s3_server
 
 pytestmark = pytest.mark.slow
 ROW = (0, 1, 2, False, 1, 0, 999)

@@ -22,11 +22,11 @@ from pipeline.tables.spark_reader import to_frame
 from schemas import bronze, gold, silver
 from schemas.codes import TXN_TOPIC
 from schemas.table import Table
-from tests import stored_output
-from tests.recordings import recording
+from tests.inputs.test_exports import SCHEMA, exported
 from tests.storage.released import refuse_spark, unpack
-from tests.stored_output import COORDINATOR, PARTITION_HISTORY
-from tests.unit.inputs.test_exports import SCHEMA, exported
+from tests.support import stored_output
+from tests.support.recordings import recording
+from tests.support.stored_output import COORDINATOR, PARTITION_HISTORY
 
 RUN = "tuesday"
 TABLES = (bronze.ENTRY, COORDINATOR, PARTITION_HISTORY, gold.FINDING, gold.RUN)

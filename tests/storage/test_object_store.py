@@ -26,13 +26,13 @@ from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze
 from schemas.table import Column, OneRun, Table
-from tests import s3_server
 from tests.e2e.processes import run_module
-from tests.recordings import recording
+from tests.ingest.test_segment_cache import is_cached, write_segment
 from tests.reliability.kills import POINTS
 from tests.storage import released
 from tests.storage.servers import KEY, SECRET, make_bucket, start_proxy, start_seaweedfs, use_server
-from tests.unit.inputs.test_segment_cache import is_cached, write_segment
+from tests.support import s3_server
+from tests.support.recordings import recording
 
 pytestmark = pytest.mark.slow
 THING = Table(

@@ -14,8 +14,8 @@ from pipeline.model.errors import UsageError
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, get_physical_table, gold, silver
-from tests.recordings import recording
 from tests.spark.audits import run_audit
+from tests.support.recordings import recording
 
 pytestmark = pytest.mark.spark
 TABLES = (*bronze.TABLES, *silver.TABLES, *gold.TABLES)

@@ -25,7 +25,6 @@ from pipeline.spark import session
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
-from tests.recordings import recording
 from tests.report.rendered import list_numbers
 from tests.spark.audits import run_audit
 from tests.storage.released import (
@@ -36,6 +35,7 @@ from tests.storage.released import (
     refuse_spark,
     unpack,
 )
+from tests.support.recordings import recording
 
 OF_FORMATS_1_AND_2 = pytest.mark.parametrize("output", RELEASES[:2], indirect=True)
 

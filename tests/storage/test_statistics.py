@@ -5,8 +5,8 @@ import pytest
 from deltalake import DeltaTable
 
 from pipeline.tables import stored
-from tests import stored_output
 from tests.storage.test_expiry import THING
+from tests.support import stored_output
 
 
 @pytest.mark.parametrize(

@@ -27,11 +27,11 @@ from pipeline.stages import streams as stage
 from pipeline.wire.sidecars.checkpoints import read_offset_checkpoint
 from schemas import silver, streams
 from schemas.streams import NOT_CHECKED
-from tests import builders, harness, log_layout
-from tests.recordings import all_recordings
-from tests.shared_spark import map_together
 from tests.streams import state_recordings
 from tests.streams.state_recordings import copy_instance, write_checkpoint, write_store
+from tests.support import builders, harness, log_layout
+from tests.support.recordings import all_recordings
+from tests.support.shared_spark import map_together
 
 pytestmark = pytest.mark.spark
 

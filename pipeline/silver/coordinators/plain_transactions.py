@@ -5,7 +5,7 @@ partitions, the client's own Prepare*, and the matching Complete*, all with the 
 here: every other record goes to `IdReplay`, which has the rules. So does the last of several plain transactions in a
 row, which leaves `IdReplay` in the state that it would have after all of them.
 
-`tests/unit/test_coordinator_rows.py` checks that the tables are the same with and without this shortcut.
+`tests/silver/test_coordinator_rows.py` checks that the tables are the same with and without this shortcut.
 """
 
 from __future__ import annotations

@@ -1,0 +1,38 @@
+"""Findings advise a restore only while the job has not gone on."""
+
+import pytest
+
+from pipeline.model.finding import Finding
+from pipeline.report.advice import extract_commands
+from tests.detect.small import HOUR_MS, OTHER, Small
+from tests.support import builders, harness
+from tests.support.shared_fixtures import shared_fixture
+
+pytestmark = pytest.mark.spark
+
+
+@shared_fixture
+def findings_of_overtaken_job(root, prefix):
+    logs = Small(prefix)
+    for producer_id in (1, OTHER):
+        logs.state(-10, builders.EMPTY, producer_id, timeout_ms=HOUR_MS)
+    logs.state(0, builders.ONGOING, timeout_ms=HOUR_MS)
+    logs.write(2)
+    logs.commit_regularly(10_000, HOUR_MS // 2, OTHER, every_ms=60_000).write_to(root)
+    return harness.find(root)
+
+
+@pytest.mark.parametrize("prefix", ["sink-0", "writer"])
+def test_an_overtaken_flink_transaction_is_checked_and_then_fenced(
+    findings_of_overtaken_job, prefix
+):
+    findings = {finding["class"]: finding for finding in findings_of_overtaken_job}
+    for label in ("pinned", "long_running"):
+        actions = [
+            command.split()[3:] for command in extract_commands(Finding.from_row(findings[label]))
+        ]
+        expected = [
+            ["describe", "--transactional-id=sink-0-1"],
+            ["forceTerminateTransaction", "--transactionalId=sink-0-1"],
+        ]
+        assert actions == (expected if prefix == "sink-0" else [])

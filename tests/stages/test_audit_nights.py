@@ -1,0 +1,106 @@
+"""The same input again: the next night, another place, other settings, killed at its commits."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+from pyspark.sql import SparkSession
+
+from pipeline.ingest import segment_cache
+from pipeline.tables.run_tables import RunTables
+from schemas import applications, bronze, streams
+from tests.detect.small import HOUR_MS, late_write
+from tests.reliability import kills
+from tests.reliability.stored import RUN, assert_same_run, read_tables
+from tests.spark.audits import kill_at, list_findings, run_audit
+from tests.support import builders
+from tests.support.builders import Rec
+from tests.support.log_layout import LogDir
+from tests.support.recordings import recording
+from tests.support.score import find_mismatches, read_expectation, read_findings
+
+pytestmark = pytest.mark.spark
+SOME = ["after bronze.entry", "before silver.partition_txn", "after gold.finding"]
+POINTS = kills.POINTS if os.environ.get("AUDIT_FULL") == "1" else SOME
+
+
+@pytest.fixture(scope="module")
+def night(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    output = tmp_path_factory.mktemp("night")
+    result = run_audit(spark, recording("06") / "logs", output, run_id=RUN)
+    assert (
+        find_mismatches(result.examples, read_expectation(recording("06")), result.exit_code) == []
+    )
+    return output
+
+
+def test_killed_runs_and_other_settings_end_in_the_same_tables(
+    spark: SparkSession, night: Path, tmp_path: Path
+) -> None:
+    """Several runs are killed in one output, each at another commit. The last run finishes."""
+    for point in POINTS:
+        with kill_at(point):
+            run_audit(spark, recording("06") / "logs", tmp_path, run_id=RUN)
+        assert not Path(tmp_path, "runs", RUN, "summary.json").exists()
+    spark.conf.set("spark.sql.shuffle.partitions", "3")
+    try:
+        run_audit(spark, recording("06") / "logs", tmp_path, run_id=RUN)
+    finally:
+        spark.conf.set("spark.sql.shuffle.partitions", "1")
+    assert_same_run(tmp_path, night)
+    empty = {name for name, rows in read_tables(tmp_path).items() if not rows}
+    of_groups = {table.name for table in (*applications.TABLES, *streams.TABLES)}
+    assert empty - {"sequence_event"} == {"committed_offset", *of_groups}, "06 has no groups"
+
+
+def test_the_next_night_resolves_what_was_aborted(spark: SparkSession, night: Path) -> None:
+    earlier = read_findings(night / "runs" / RUN)
+    hanging = [row for row in earlier if row["code"] == "hanging_transaction"]
+    assert [row["status"] for row in hanging] == ["new"] * 3
+    result = run_audit(spark, recording("07") / "logs", night)
+    findings = list_findings(result)
+    resolved = {row["finding_id"]: row["code"] for row in findings if row["status"] == "resolved"}
+    assert {row["finding_id"] for row in hanging} <= set(resolved)
+    assert set(resolved.values()) == {"hanging_transaction", "lso_pinned"}
+    statuses = {row["status"] for row in findings if row["code"] == "write_outside_transaction"}
+    assert statuses == {"open"}
+    assert find_mismatches(findings, read_expectation(recording("07")), result.exit_code) == []
+
+
+def test_the_next_night_reads_what_is_new(
+    spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A large, unchanged segment is not read again, and the tables hold the same rows for it."""
+    monkeypatch.setattr(segment_cache, "READ_AGAIN_EVERY", 1 << 40)
+    logs, output = LogDir(tmp_path / "logs"), tmp_path / "out"
+    closed = [builders.batch(offset, [Rec(value=bytes(1 << 20))]) for offset in range(6)]
+    logs.segment("orders", 0, closed)
+    logs.segment("orders", 0, [builders.batch(6, 1)])
+    logs.finish()
+    nights = {"first": False, "again": False, "whole": True}
+    unread = [
+        run_audit(spark, logs.path, output, run_id=name, read_all=read_all, now_ms=1).summary["timing"]
+        for name, read_all in nights.items()
+    ]  # fmt: skip
+    assert [timing["kept_bytes"] for timing in unread] == [0, sum(map(len, closed)), 0]
+    first, again, whole = (read_tables(output, name) for name in nights)
+    for table in ("segment", "replica", "partition_txn", "transaction_partition"):
+        assert first[table] == again[table] == whole[table]
+    assert len(first["segment"]) == 2
+    assert len(RunTables(str(output), "again").read(bronze.BATCH)) == len(closed) + 1
+
+
+def test_the_next_night_finds_what_hangs_in_a_quiet_partition(
+    spark: SparkSession, tmp_path: Path
+) -> None:
+    """No broker's time dates the records. The second run knows their age because the first copy held them."""
+    classes = []
+    for night, until_ms in (("monday", 60_000), ("tuesday", HOUR_MS)):
+        late_write(until_ms=until_ms).write_to(tmp_path / night, is_clean=False)
+        findings = list_findings(run_audit(spark, tmp_path / night, tmp_path / "output"))
+        classes.append(
+            [finding["class"] for finding in findings if finding["code"] == "hanging_transaction"]
+        )
+    assert classes == [[], ["not_in_transaction"]]

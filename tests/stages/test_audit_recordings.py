@@ -1,0 +1,82 @@
+"""Recordings audited end to end; `tests.support.harness` has to give the same rows and findings.
+
+Recordings of one kind lie side by side as copies of one cluster: one audit judges each by itself.
+AUDIT_FULL=1 audits every recording alone as well.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pyspark.sql import SparkSession
+
+from pipeline.settings.config import Config
+from pipeline.tables.run_tables import RunTables
+from schemas import silver
+from tests.spark.audits import copy_side_by_side, list_findings, run_audit
+from tests.support import harness
+from tests.support.recordings import all_recordings, recording
+from tests.support.score import find_mismatches, read_expectation
+
+pytestmark = pytest.mark.spark
+GROUPS = {
+    "version 0": (
+        "08a", "09a", "10a", "13a", "15a", "16a", "19", "20a", "23", "26a", "37a", "51a"
+    ),
+    "version 2": ("05c", "14a", "53a"),
+    "wrapped": ("12a", "05c"),
+}  # fmt: skip
+_ONE_OF_MANY = re.compile(
+    r"(?<![\w.-])1 (?:\w+ )?(?:batch|record|commit|marker|transaction|id|time|byte|entri)e?s\b"
+)
+_NOTHING = re.compile(r"\b(?:offset|epoch|byte|(?<!transactional )id|belongs to) none\b")
+IS_FULL = os.environ.get("AUDIT_FULL") == "1"
+
+
+@pytest.mark.parametrize(
+    "name", ["version 0", "version 2", pytest.param("wrapped", marks=pytest.mark.full)]
+)
+def test_recordings_hold_what_they_are_expected_to_hold(
+    spark: SparkSession, name: str, tmp_path: Path
+) -> None:
+    folders = [recording(number) for number in GROUPS[name]]
+    tree = copy_side_by_side({path.name: path / "logs" for path in folders}, tmp_path / "in")
+    result = run_audit(spark, tree, tmp_path / "out", deep=True)
+    assert result.summary["coverage"]["copies"] == len(folders)
+    findings = list_findings(result)
+    assert find_mismatches(findings, _merge_expectations(folders)) == []
+    assert [mistake for finding in findings for mistake in _find_bad_texts(finding)] == []
+    in_memory = harness.read(tree, Config(deep=True))
+    assert [row | {"run_id": None} for row in findings] == in_memory.findings
+    for table in set(silver.TABLES) - {silver.LSO, silver.PRODUCER_EPOCH}:
+        rows = RunTables(str(tmp_path / "out"), result.run_id).read(table).to_pylist()
+        assert sorted(map(repr, rows)) == sorted(map(repr, in_memory.read_rows(table))), table.name
+
+
+def _merge_expectations(folders: list[Path]) -> dict[str, Any]:
+    whole: dict[str, Any] = {"must": [], "may": [], "never": [], "max_certainty_by_class": {}}
+    for folder in folders:
+        expectation = read_expectation(folder)
+        for name in ("must", "may", "never"):
+            whole[name] += expectation.get(name, [])
+        whole["max_certainty_by_class"] |= expectation.get("max_certainty_by_class", {})
+    return whole
+
+
+def _find_bad_texts(finding: dict[str, Any]) -> list[str]:
+    """Returns the texts that say `1 batches`, or that name what is not there: `offset none`."""
+    texts = (finding["title"], finding["explanation"], finding["advice"])
+    return [text for text in texts if _ONE_OF_MANY.search(text) or _NOTHING.search(text)]
+
+
+@pytest.mark.full
+@pytest.mark.skipif(not IS_FULL, reason="AUDIT_FULL=1 audits each recording alone")
+@pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
+def test_a_recording_alone(spark: SparkSession, folder: Path, tmp_path: Path) -> None:
+    expect = read_expectation(folder)
+    result = run_audit(spark, folder / expect.get("input", "logs"), tmp_path)
+    assert find_mismatches(list_findings(result), expect, result.exit_code) == []

@@ -1,0 +1,107 @@
+"""An audit in stages, so that many share one Spark run (`tests.support.shared_spark`). It holds no rule.
+
+The functions that Spark's tasks call, which decode and replay, are called directly. Every query, join, sort and
+window function runs in Spark. `tests/stages/test_audit_recordings.py` checks that this gives what a whole audit stores.
+"""
+
+import json
+from dataclasses import dataclass
+
+from pipeline.detect.extents import find_unmet_needs
+from pipeline.gold import findings
+from pipeline.ingest import bronze as ingest
+from pipeline.ingest.read_file import read_task
+from pipeline.ingest.tasks import list_tasks
+from pipeline.inputs.plan import build_plan
+from pipeline.settings.config import Config
+from pipeline.silver.facts import Facts
+from pipeline.stages.coverage import measure_coverage
+from pipeline.tables.run_tables import RunTables
+from schemas import bronze, silver
+from tests.support.harness_tables import Tables
+from tests.support.shared_spark import cached_answer, get_spark, map_together
+
+
+def find(root, config=None):
+    """Returns the findings of a first audit of a tree of log directories, as rows of `gold.finding`."""
+    return read(root, config).findings
+
+
+def find_faults(root, config=None):
+    """Returns the findings without the notes on versions, markers and replicas that healthy logs have too."""
+    notes = ("version_inferred", "marker_audit", "replica_divergence")
+    return [
+        row for row in find(root, config) if row["severity"] != "info" or row["code"] not in notes
+    ]
+
+
+def detect_together(*audits):
+    """Returns the findings of each audit. One after the other, they would need each query once more."""
+    return map_together(lambda audit: audit.findings, audits)
+
+
+def read(root, config=None):
+    """Decodes a tree of log directories. It is replayed when a silver table is first asked for."""
+    return prepare(*decode(root), config)
+
+
+def decode(root):
+    """The part of `read` that opens files. It needs no Spark, so a test may patch something around it."""
+    planned, tables = build_plan([str(root)]), Tables()
+
+    def read_files(whole):
+        tasks = list_tasks(planned, whole=whole)
+        tables.put(bronze.ENTRY, (batch for task in tasks for batch in read_task(task)))
+        return tables.parse("scan"), tables.parse("unreadable")
+
+    return planned, ingest.read_segments(planned, read_files), tables
+
+
+def prepare(planned, ingested, tables, config=None):
+    tables.run = measure_coverage(
+        get_spark(),
+        planned,
+        ingested,
+        config or Config(),
+        tables=RunTables("", ""),
+        select=tables.select,
+    )
+    return Audit(**vars(tables.run.to_facts()), tables=tables)
+
+
+def _rows_of(table):
+    return property(lambda audit: audit.read_rows(table))
+
+
+@dataclass(frozen=True)
+class Audit(Facts):
+    """The facts of a run, with its findings, and with whole tables as lists of rows."""
+
+    tables: Tables
+
+    states = _rows_of(bronze.TXN_STATE)
+    commits = _rows_of(bronze.OFFSET_COMMIT)
+    steps = _rows_of(silver.COORDINATOR_STEP)
+    transactions = _rows_of(silver.TRANSACTION)
+    runs = _rows_of(silver.PARTITION_TXN)
+    expected_markers = _rows_of(silver.TRANSACTION_PARTITION)
+    offsets = _rows_of(silver.COMMITTED_OFFSET)
+
+    @cached_answer
+    def findings(self):
+        detected = findings.detect(self, find_unmet_needs(self))
+        return [finding.to_row() for finding in findings.assign_statuses(detected, [], None)]
+
+    def read_rows(self, table, columns=(), **only):
+        """Returns the rows with some values, in the order in which they were made."""
+        return self.tables.read(table, columns or table.names, only).to_pylist()
+
+    def read_details(self, table, column, value):
+        """Returns the rows with a certain text in one column, of a table that is stored as JSON."""
+        details = [json.loads(row["detail"]) for row in self.read_rows(table, ["detail"])]
+        return [row for row in details if row[column] == value]
+
+    def list_replayed(self, topic):
+        return [
+            replica for replica in self.replicas if replica.is_replayed and replica.topic == topic
+        ]
