@@ -53,14 +53,14 @@ def main(arguments: Sequence[str]) -> int:
 
 def _reach(level: Level) -> int:
     try:
-        if not _has_reached(level):
+        if not has_reached(level):
             with (ROOT / ".venv.lock").open("w") as lock:
                 try:
                     fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 except BlockingIOError:
                     _say("waiting for another set-up in this folder to finish")
                     fcntl.flock(lock, fcntl.LOCK_EX)
-                if not _has_reached(level):
+                if not has_reached(level):
                     _set_up(level)
     except AuditError as error:
         print_message("error", str(error))
@@ -92,7 +92,7 @@ def extend_and_restart(level: Level) -> None:
     This returns only if there is nothing to add, or if the set-up has failed and has printed why. A new process is
     needed because libraries remember which of their optional packages were missing.
     """
-    if is_partial() and not _has_reached(level) and _reach(level) == 0:
+    if is_partial() and not has_reached(level) and _reach(level) == 0:
         sys.stdout.flush()
         os.execv(sys.executable, sys.orig_argv)
 
@@ -114,12 +114,7 @@ def _explain_refusal(error: PermissionError) -> UnsupportedEnvironment:
     )
 
 
-def is_ready(is_dev: bool) -> bool:
-    """Whether a set-up for audits, or for a developer, has finished with the present versions."""
-    return _has_reached(Level.DEV if is_dev else Level.SPARK)
-
-
-def _has_reached(level: Level) -> bool:
+def has_reached(level: Level) -> bool:
     return level in _read_levels()
 
 

@@ -136,15 +136,6 @@ class ClusterHistory:
         live = {topic.topic_id for topic in self.live_topics.values()}
         return [states[-1] for (topic_id, _), states in self._states.items() if topic_id in live]
 
-    def find_state(
-        self, topic: str, partition: int, topic_id: str | None = None, at_ms: int | None = None
-    ) -> PartitionState | None:
-        """Returns the last known state of a partition, or the last one up to a time."""
-        states = reversed(self.list_states(topic, partition, topic_id))
-        return next(
-            (state for state in states if at_ms is None or state.timestamp_ms <= at_ms), None
-        )
-
     def is_fenced(self, broker_id: int, at_ms: int | None = None) -> bool:
         """Whether a broker was fenced or not registered at the end of the log, or as last known at a time."""
         for state in reversed(self.brokers):

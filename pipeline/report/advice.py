@@ -63,11 +63,6 @@ def format_question(
     return f"{launcher or get_launcher()} show {words}"
 
 
-def extract_commands(finding: Finding) -> list[str]:
-    """Returns the commands of the advice. There are none if a shell or a reader could misread one of the names."""
-    return list(map(sanitise, finding.advice.commands)) if finding.has_plain_names else []
-
-
 def lay_out_advice(finding: Finding) -> list[Block]:
     """Returns the notes and steps of the advice. Commands that must not be copied as they are stay inside the text."""
     can_copy = finding.status not in EARLIER_ADVICE and finding.has_plain_names

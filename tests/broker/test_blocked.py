@@ -14,7 +14,6 @@ from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.sasl import Sasl
 from pipeline.model.finding import Finding
-from pipeline.report.advice import extract_commands
 from pipeline.report.words import format_utc
 from schemas import gold
 from tests.broker.conftest import FAULTS, VERSION_PARAMS
@@ -23,7 +22,7 @@ from tests.lab.broker import HOST
 from tests.lab.program import run_tool
 from tests.lab.raw import RawProducer
 from tests.lab.secured import KEY_PASSWORD, OAUTH_MODULE, PASSWORD, SESSION_MS, run_secured
-from tests.support.texts import has_parts
+from tests.support.texts import extract_commands, has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 READ, IDS = "allow Read topic *", "allow Describe id *"

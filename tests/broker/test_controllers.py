@@ -175,8 +175,8 @@ def test_an_unclean_election_is_named_after_the_old_leader_has_truncated(tmp_pat
 
         def wait_for_isr(*nodes):
             def has_isr():
-                state = build_plan([str(first.disks["."])]).histories[0].find_state("orders", 0)
-                return state and sorted(state.isr) == list(nodes)
+                states = build_plan([str(first.disks["."])]).histories[0].list_states("orders", 0)
+                return states and sorted(states[-1].isr) == list(nodes)
 
             wait_until(has_isr, lab.cluster.brokers)
             lab.disconnect()

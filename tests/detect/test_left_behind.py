@@ -3,10 +3,10 @@
 import pytest
 
 from pipeline.model.finding import Finding
-from pipeline.report.advice import extract_commands
 from tests.detect.small import HOUR_MS, OTHER, Small
 from tests.support import builders, harness
 from tests.support.shared_fixtures import shared_fixture
+from tests.support.texts import extract_commands
 
 pytestmark = pytest.mark.spark
 

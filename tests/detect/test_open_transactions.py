@@ -18,7 +18,7 @@ from pipeline.model.finding import Finding
 from pipeline.model.query import build_row
 from pipeline.replay.markers.outcome import Basis
 from pipeline.replay.markers.reasons import Reason
-from pipeline.report.advice import extract_commands, lay_out_advice
+from pipeline.report.advice import lay_out_advice
 from pipeline.settings.config import Config
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
@@ -26,7 +26,7 @@ from tests.detect.handmade import make_facts
 from tests.detect.small import HOUR_MS, Small
 from tests.support import builders, harness, stored_output
 from tests.support.shared_fixtures import shared_fixture
-from tests.support.texts import find_numbers
+from tests.support.texts import extract_commands, find_numbers
 
 pytestmark = pytest.mark.spark
 

@@ -17,7 +17,7 @@ LAUNCHER = Path(__file__).resolve().parents[2] / "spark-submit.sh"
 @pytest.fixture(scope="session")
 def launcher() -> Path:
     """The path of the launcher. It is set up here unless `make test` has done that."""
-    if not set_up.is_ready(is_dev=False):
+    if not set_up.has_reached(set_up.Level.SPARK):
         subprocess.run([str(LAUNCHER), "sql"], check=True, capture_output=True)
     return LAUNCHER
 

@@ -56,13 +56,15 @@ def list_epochs(root):
     ],
 )
 def test_only_a_leader_that_may_lack_records_is_unclean(changes, election, tmp_path):
-    assert read_history(tmp_path, CREATED + changes).find_state("orders", 0).election == election
+    assert (
+        read_history(tmp_path, CREATED + changes).list_states("orders", 0)[-1].election == election
+    )
 
 
 @pytest.mark.parametrize(("last", "leader"), [(records.END, 2), (records.ABORT, 1), (NO_OP, 1)])
 def test_a_metadata_transaction_counts_once_it_has_ended(last, leader, tmp_path):
     history = read_history(tmp_path, [*CREATED, records.BEGIN, change(leader=2), last])
-    assert history.find_state("orders", 0).leader == leader
+    assert history.list_states("orders", 0)[-1].leader == leader
 
 
 def test_a_topic_that_is_created_again_inherits_nothing(tmp_path):

@@ -98,7 +98,7 @@ def test_only_the_tests_cannot_do_without_the_delta_jars(
     monkeypatch.setattr(set_up, "VENV", tmp_path / ".venv")
     monkeypatch.setattr(set_up, "STAMP", tmp_path / "ready")
     assert set_up.main(arguments) == code
-    assert set_up.is_ready(is_dev=False) == (code == 0)
+    assert set_up.has_reached(set_up.Level.SPARK) == (code == 0)
 
 
 @pytest.fixture
@@ -124,10 +124,10 @@ def installs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_spark_is_installed_by_the_first_audit_and_never_removed(installs: Path) -> None:
     for command in ("blocked", "explain", "--help"):
         assert set_up.main([f"--for={command}"]) == 0
-    assert (set_up.is_partial(), set_up.is_ready(is_dev=False)) == (True, False)
+    assert (set_up.is_partial(), set_up.has_reached(set_up.Level.SPARK)) == (True, False)
     for command in ("--input", "show", "audit"):
         assert set_up.main([f"--for={command}"]) == 0
-    assert (set_up.is_partial(), set_up.is_ready(is_dev=False)) == (False, True)
+    assert (set_up.is_partial(), set_up.has_reached(set_up.Level.SPARK)) == (False, True)
     small, whole = installs.read_text().splitlines()
     assert ("kafka-python==" in small, "pyspark" in small, "pyspark" in whole) == (
         True,
@@ -163,14 +163,14 @@ def test_a_failed_set_up_is_repeated_and_earlier_commands_still_work(installs: P
     assert set_up.main(["--for=blocked"]) == 0
     installs.with_name("offline").touch()
     assert set_up.main([]) == 4
-    assert not set_up.is_ready(is_dev=False)
+    assert not set_up.has_reached(set_up.Level.SPARK)
     assert set_up.main(["--for=blocked"]) == 0
     installs.with_name("offline").unlink()
     with mock.patch.object(set_up, "_complete_in_new_process", side_effect=KeyboardInterrupt):
         assert set_up.main([]) == 4
-    assert not set_up.is_ready(is_dev=False)
+    assert not set_up.has_reached(set_up.Level.SPARK)
     assert set_up.main([]) == 0
-    assert set_up.is_ready(is_dev=False)
+    assert set_up.has_reached(set_up.Level.SPARK)
 
 
 def test_other_versions_make_every_level_outdated(installs: Path) -> None:
@@ -178,7 +178,7 @@ def test_other_versions_make_every_level_outdated(installs: Path) -> None:
     installs.with_name("constraints.txt").write_text("click==9\n")
     assert set_up.main(["--for=blocked"]) == 0
     assert len(installs.read_text().splitlines()) == 2
-    assert not set_up.is_ready(is_dev=False)
+    assert not set_up.has_reached(set_up.Level.SPARK)
 
 
 def test_doctor_keeps_an_environment_with_spark_whole_after_an_upgrade(installs: Path) -> None:
@@ -186,7 +186,7 @@ def test_doctor_keeps_an_environment_with_spark_whole_after_an_upgrade(installs:
     assert set_up.is_partial()
     set_up.STAMP.write_text("1 2")
     assert set_up.main(["--for=doctor"]) == 0
-    assert set_up.is_ready(is_dev=False)
+    assert set_up.has_reached(set_up.Level.SPARK)
 
 
 def test_two_set_ups_at_once_install_once(installs: Path) -> None:

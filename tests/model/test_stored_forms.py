@@ -9,8 +9,9 @@ from pipeline.model.advice import Advice, Case, Step, make_command
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary, read_detector_states
-from pipeline.report.advice import Block, extract_commands, fill_address, lay_out_advice
+from pipeline.report.advice import Block, fill_address, lay_out_advice
 from tests.support.stored_output import make_finding
+from tests.support.texts import extract_commands
 
 ANY = "kafka-transactions.sh --bootstrap-server <host:port> list"
 FILLED = "kafka-transactions.sh --bootstrap-server b:9092 --command-config 'my file' list"

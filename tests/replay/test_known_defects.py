@@ -20,9 +20,9 @@ from pipeline.replay.version_bounds import (
     parse_version,
 )
 from pipeline.replay.version_times import ClusterVersions, Proof
-from pipeline.report.advice import extract_commands
 from pipeline.silver.broker_versions import Proven, bound_at
 from schemas.codes import TXN_TOPIC
+from tests.support.texts import extract_commands
 
 NOW = 1_795_000_000_000
 STUCK = Finding(code="hanging_transaction", label="prepare_stuck", title="", explanation="")

@@ -21,7 +21,7 @@ from markdown_it import MarkdownIt
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
 from pipeline.report import screen, terminal
-from pipeline.report.advice import Block, extract_commands, lay_out_advice
+from pipeline.report.advice import Block, lay_out_advice
 from pipeline.report.figures.pictures import BUSIEST_IDS
 from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
@@ -33,6 +33,7 @@ from tests.report.hostile import corpus
 from tests.report.rendered import KAFKA_TOOL, render_page
 from tests.support import stored_output
 from tests.support.stored_output import Row, make_finding, summary
+from tests.support.texts import extract_commands
 
 TEXTS = ("topic", "transactional_id", "group_id", "title", "explanation", "advice", "refuted_by")
 CORPUS = corpus()

@@ -17,7 +17,6 @@ from jobs import cli
 from pipeline import catalog
 from pipeline.model.earlier_formats import INDEXED_COLUMNS
 from pipeline.records.suite import build_suite
-from pipeline.report.advice import extract_commands
 from pipeline.report.figures.facts import NO_FIGURES
 from pipeline.run import rejudge
 from pipeline.settings.record_rules import SameKeys
@@ -36,6 +35,7 @@ from tests.storage.released import (
     unpack,
 )
 from tests.support.recordings import recording
+from tests.support.texts import extract_commands
 
 OF_FORMATS_1_AND_2 = pytest.mark.parametrize("output", RELEASES[:2], indirect=True)
 

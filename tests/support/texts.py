@@ -2,6 +2,8 @@
 
 import re
 
+from pipeline.report.advice import lay_out_advice
+
 _NUMBER = re.compile(r"(?<![\w.-])\d+(?:\.\d+)?(?:\.\.\d+)?(?![\w-])")
 
 
@@ -35,3 +37,8 @@ class NamesNumbers:
 
     def __repr__(self) -> str:
         return f"a text with {self._numbers}"
+
+
+def extract_commands(finding) -> list[str]:
+    """Returns the commands that reports offer for copying."""
+    return [block.command for block in lay_out_advice(finding) if block.command]
