@@ -4,7 +4,8 @@ A partition transaction is the data of one producer between two of its control b
 It differs from the broker's view in two places. A batch that the cleaner emptied opens none. A control batch whose
 record the cleaner removed ends one with a marker of unknown type: the cleaner removes a marker only after its data.
 
-Irregular steps are only counted and located here, so that `pipeline.silver.producers.sequence_windows` has to look at few batches.
+Irregular steps are only counted and located here, so that `pipeline.silver.producers.sequence_windows` has to look at
+few batches.
 """
 
 from __future__ import annotations
