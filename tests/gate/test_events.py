@@ -261,7 +261,7 @@ def test_offences_are_located(checks):
 def test_reports_lead_with_a_broken_rule(run, capsys):
     folder, broken = Path(run.output_dir), "more: 1 key occurs more often than in in"
     first_case = next(iter(next(iter(junitparser.JUnitXml.fromfile(str(folder / "junit.xml"))))))
-    assert first_case.result[0].message == broken
+    assert first_case.result[0].message.startswith(f"{broken}. Not decided: 2 keys")
     page = (folder / "report.html").read_text()
     assert broken in page.partition("</li>")[0]
     assert 'class="tiles"' not in page

@@ -97,7 +97,8 @@ def test_the_message_is_about_the_rule_and_its_records(printed):
     assert lines[1].endswith(f" {RULE}")
     assert lines[2] == "- not in invoices: orders-1@7"
     assert "orders-1@7" in lines[3]
-    command, report = lines[4:]
+    command, note, report = lines[4:]
+    assert "group.id" in note
     assert command.startswith(
         "kafka-console-consumer.sh --bootstrap-server failed:1 --consumer.config /"
     )
