@@ -53,6 +53,8 @@ def note_refused_arguments(step: str, arguments: Sequence[str]) -> None:
     for option, name in _OPTIONS.items():
         parser.add_argument(option, dest=name, nargs="?", const="", default=argparse.SUPPRESS)
     values = vars(parser.parse_known_args(arguments)[0])
+    if step in ("audit", "ingest") and "output" in values:
+        values.setdefault("inputs", "")  # The mistake may be in the name of that option.
     note_refused_settings(values | {"stage": step}, values.get("conf"))
 
 

@@ -89,7 +89,7 @@ class StoredRun:
         try:
             return {**parse_summary(store.read_bytes(file)), "run_id": self.run_id}
         except ValueError:
-            raise AuditError(f"{sanitise(file)} is damaged. Audit the same input again") from None
+            raise AuditError(f"{sanitise(file)} is damaged. Run gate to write it again") from None
 
     def read_findings(self) -> list[Finding]:
         """Returns the lines of `findings.jsonl`."""
@@ -321,7 +321,7 @@ def _show_answer(
     except LostTable as error:
         if not exact and not related:
             raise
-        answers = [Answer([Fact("UNKNOWN", f"Only the findings can be shown: {error}.")])]
+        answers = [Answer([Fact("UNKNOWN", f"Only the findings can be shown: {error}")])]
     _print_answers(answers, ask)
     views = read_applications(stored.tables, summary, findings, question).views if summary else []
     if answers and not views and (folder := stored.tables.find_loss(GROUP_TOPIC)):

@@ -222,12 +222,13 @@ def _explain_unchecked(facts: Facts, count: DeclaredCount) -> tuple[Obstacle, st
     tally = count.counted
     if count.profile is None:
         groups = sorted({group for _, group in read_profiles(facts)})
-        hint = suggest_nearest(count.application.group, groups)
+        hint = "" if facts.config.redact else suggest_nearest(count.application.group, groups)
         return Obstacle.UNKNOWN_GROUP, (
             f"the copy of {OFFSETS_TOPIC} holds no commit of this group{hint}"
         )
     if absent := _list_absent_outputs(facts, count):
-        hint = suggest_nearest(absent[0], sorted({replica.topic for replica in facts.replicas}))
+        topics = sorted({replica.topic for replica in facts.replicas})
+        hint = "" if facts.config.redact else suggest_nearest(absent[0], topics)
         return Obstacle.ABSENT_OUTPUT, f"its output {absent[0]} is not in the copy{hint}"
     if not count.profile.transactional_count:
         return Obstacle.ONLY_PLAIN_COMMITS, (

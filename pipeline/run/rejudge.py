@@ -158,6 +158,8 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     publish.write_files(run.tables, result, config, earlier_runs)
     has_other_statuses = findings != run.findings
     if has_other_statuses:
+        if main:  # If the process is killed, the team's statuses must not pass for those of the whole run.
+            publish.write_result(result, config.output, run.sequence)
         rows = finding_rows.to_stored_rows(findings, run.run_id)
         stored.replace_rows(rows, gold.FINDING, config.output, run.run_id)
     if has_other_statuses or _drop_varying_keys(result.summary) != _drop_varying_keys(summary):

@@ -8,8 +8,10 @@ from xml.etree import ElementTree
 import pytest
 
 from pipeline.coverage.doubts import Doubt, DoubtKind, store_doubts
+from pipeline.model.errors import AuditError
 from pipeline.report.run_text import describe_selection
 from pipeline.storage import unfinished
+from pipeline.tables import stored
 from schemas import bronze, silver
 from tests.support.log_layout import LogDir
 from tests.support.stored_output import START_MS, finding, row
@@ -220,6 +222,32 @@ def test_an_uncounted_application_concerns_only_its_own_group(output):
         output.write(**store_doubts([doubt]))
         assert output.run("gate", "--group", "billing") == code
         assert output.run("gate") == 3
+
+
+def test_a_team_gate_that_dies_after_its_statuses_changes_no_answer(output, monkeypatch):
+    entry = {"code": finding()["code"], "scope": {"topic": "orders"}, "expires": "2027-01-31"}
+    file = output.root / "accepted.yaml"
+    file.write_text(json.dumps({"suppressions": [entry | {"reason": "known", "owner": "shop"}]}))
+    assert output.run("gate") == 1
+    results, replace_rows = read_cluster_results(output), stored.replace_rows
+
+    def die_after_findings(rows, table, *arguments, **options):
+        replace_rows(rows, table, *arguments, **options)
+        if table.name == "finding":
+            raise AuditError("killed")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(stored, "replace_rows", die_after_findings)
+        assert output.run("gate", "--topics", "orders", "--suppressions", str(file)) == 4
+    assert output.run("gate", "--group", "billing") == 0
+    assert read_cluster_results(output) == results
+
+
+def test_gate_does_not_pass_after_an_audit_with_a_misspelt_option(output):
+    output.write()
+    assert output.run("gate") == 0
+    assert output.run("audit", "--inptu", "logs") == 2
+    assert output.run("gate") == 3
 
 
 def test_only_a_gate_without_its_own_selection_suppresses_for_the_cluster(output):
