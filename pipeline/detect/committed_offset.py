@@ -259,7 +259,7 @@ def _describe_no_group(commit: CommittedOffset) -> Finding:
             Step(
                 "If the group was not deleted on purpose, commit the offset again before a consumer starts:"
             ),
-            tool.reset_offset(commit.topic, commit.partition, commit.committed_offset or 0),
+            tool.restore_offset(commit.topic, commit.partition, commit.committed_offset or 0),
         ),
         refuted_by="a later commit or generation of the group that is not in the copy",
         places=[

@@ -29,16 +29,14 @@ class GroupTool(NamedTuple):
     def describe_members(self) -> Step:
         return self._call("--describe --members --verbose")
 
-    def reset_offset(self, topic: str, partition: int, offset: int) -> Step:
-        return self._call(
-            f"--reset-offsets {self._select(topic)}:{partition} --to-offset {offset} --execute"
-        )
+    def restore_offset(self, topic: str, partition: int, offset: int) -> Step:
+        """Commits for a group that was deleted. The tool for streams groups cannot do that."""
+        action = f"--reset-offsets {format_option('--topic', topic)}:{partition} --to-offset {offset} --execute"
+        return self._replace(group_protocol=None)._call(action)
 
     def delete_offsets(self, topic: str) -> Step:
-        return self._call(f"--delete-offsets {self._select(topic)}")
-
-    def _select(self, topic: str) -> str:
-        return format_option("--input-topic" if self._is_streams else "--topic", topic)
+        option = "--input-topic" if self._is_streams else "--topic"
+        return self._call(f"--delete-offsets {format_option(option, topic)}")
 
     def _call(self, action: str) -> Step:
         return make_command(self.name, action, format_option("--group", self.group_id))

@@ -121,11 +121,10 @@ def test_the_printed_commands_accept_the_group(
     assert "CURRENT-OFFSET" in lab.ask.run_line(tool.describe_offsets().command)
     instances[0].stop()
     time.sleep(8)  # The sessions of its members expire.
-    lab.ask.run_line(tool.reset_offset(INPUT, 0, 1).command)
-    assert lab.ask.fetch_offsets(APPLICATION)[INPUT, 0] == 1
+    assert (INPUT, 0) in lab.ask.fetch_offsets(APPLICATION)
     lab.ask.run_line(tool.delete_offsets(INPUT).command)
     assert (INPUT, 0) not in lab.ask.fetch_offsets(APPLICATION)
-    lab.ask.run_line(GroupTool("deleted", case[1]).reset_offset(INPUT, 0, 1).command)
+    lab.ask.run_line(GroupTool("deleted", case[1]).restore_offset(INPUT, 0, 1).command)
     assert lab.ask.fetch_offsets("deleted") == {(INPUT, 0): 1}
 
 

@@ -57,5 +57,5 @@ def test_the_configured_pattern_decides_the_name():
     ],
 )
 def test_each_kind_of_group_has_its_tool(protocol, tool, option):
-    words = GroupTool("shop", protocol).reset_offset("orders", 1, 7).command.split()
-    assert (words[0], words[words.index("orders:1") - 1]) == (tool, option)
+    words = GroupTool("shop", protocol).delete_offsets("orders").command.split()
+    assert (words[0], words[words.index("orders") - 1]) == (tool, option)
