@@ -178,8 +178,7 @@ COORDINATOR_STEP = Table(
         Column(
             "cause",
             "string",
-            "Why the coordinator wrote the record. `pipeline.replay.coordinator.state_machine.CAUSES` lists the "
-            "values.",
+            "Why the coordinator wrote the record. `schemas.codes.STEP_CAUSES` lists the values.",
             accepted=tuple(STEP_CAUSES),
         ),
         Column(

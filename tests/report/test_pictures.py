@@ -214,6 +214,7 @@ def test_a_bar_of_epochs_is_their_share(tmp_path: Path, epoch: int) -> None:
 def test_nothing_to_draw_says_so(spark, tmp_path: Path) -> None:
     rows = stored_output.tables()
     rows["coordinator"], rows["partition_history"] = [], []
+    rows["replica"] = [row for row in rows["replica"] if row["topic"] == "orders"]
     for picture in _draw(_compute(spark, tmp_path, rows)).values():
         assert picture.svg is None
         assert picture.words

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-import shlex
+import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -23,16 +24,24 @@ NESTED = [
 ]
 
 
-def test_each_id_is_one_word() -> None:
-    hostile = [text for text in corpus() if text.isprintable() or text.isascii()]
+def test_each_id_is_one_word(tmp_path: Path) -> None:
+    """A restricted bash without any programs reads the words. No argument can hold a NUL."""
+    hostile = [
+        text for text in corpus() if (text.isprintable() or text.isascii()) and "\0" not in text
+    ]
     pairs = [*NESTED, *zip(hostile, reversed(hostile), strict=True)]
     for topic, name in pairs:
         command = f"run {format_option('--id', name)} {format_option('--topic', topic)}"
         words = ["run"]
         for option, value in (("--id", name), ("--topic", topic)):
             words += [f"{option}={value}"] if value.startswith("-") else [option, value]
-        assert shlex.split(command) == words
-        assert all(shlex.quote(value) in command for value in (name, topic))
+        printed = subprocess.check_output(
+            [shutil.which("bash"), "--restricted"],
+            input=f"printf '%s\\0' {command}".encode(),
+            env={"PATH": str(tmp_path)},
+            cwd=tmp_path,
+        )
+        assert printed.decode().split("\0") == [*words, ""]
 
 
 @pytest.mark.parametrize("is_vertical", [False, True])
