@@ -121,12 +121,18 @@ def build_profile(tables: RunTables) -> TablesProfile:
         replica_by_id.get(row["replica_id"], dict.fromkeys(columns)) | row
         for row in tables.read(bronze.SEGMENT).to_pylist()
     ]
-    skipped_bytes: dict[int, float] = defaultdict(int)
-    for piece in tables.scan(bronze.UNREADABLE, columns=[*RowOrigin._fields, "detail"]).pieces():
-        for row in parse_details(piece):
-            skipped_bytes[row["segment_id"]] += row["size_bytes"] or math.inf
+    pieces = tables.scan(bronze.UNREADABLE, columns=[*RowOrigin._fields, "detail"]).pieces()
+    skipped_bytes = sum_skipped_bytes(row for piece in pieces for row in parse_details(piece))
     is_continued = any(tables.read(PROGRESS, ["previous_run_id"])[0].to_pylist())
     return TablesProfile(totals, stored_types, segments, skipped_bytes, is_continued)
+
+
+def sum_skipped_bytes(unreadable: Iterator[Row]) -> dict[int, float]:
+    """Returns `TablesProfile.skipped_bytes`."""
+    skipped_bytes: dict[int, float] = defaultdict(int)
+    for row in unreadable:
+        skipped_bytes[row["segment_id"]] += row["size_bytes"] or math.inf
+    return skipped_bytes
 
 
 def _read_types(table: Table, files: Sequence[DataFile]) -> dict[str, str]:

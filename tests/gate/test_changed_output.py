@@ -106,7 +106,7 @@ def test_an_audit_that_cannot_reach_the_cluster_keeps_the_old_run_from_passing(o
         (["audit", "--input", "missing", "--unknown"], None, True),
         (["audit", "--input", "missing"], "gate: {severity: fatal}", True),
         (["audit"], "inputs: [", True),
-        (["audit", "--unknown"], None, False),
+        (["audit", "--inptu", "logs"], None, True),
         (["detect"], "gate: {severity: fatal}", False),
         (["gate", "--input", "missing"], None, False),
         (["gate"], "gate: {severity: fatal}", False),

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from pipeline.gate.frames import tabulate_bytes
-from pipeline.gate.profile import TablesProfile
+from pipeline.gate.profile import TablesProfile, sum_skipped_bytes
 from tests.support import harness
 from tests.support.recordings import recording
 from tests.support.shared_fixtures import shared_fixture
@@ -48,7 +48,8 @@ def test_every_byte_is_accounted_for(damaged_audit, name):
 
     def list_unaccounted(damage):
         rows = tabulate_bytes(
-            TablesProfile({}, {}, segments, [row._asdict() for row in damage]), None
+            TablesProfile({}, {}, segments, sum_skipped_bytes(row._asdict() for row in damage)),
+            None,
         )
         return [row["what"] for row in rows if row["found"] != row["expected"]]
 
