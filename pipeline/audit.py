@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pyspark.sql import SparkSession
 
 from pipeline.model.version import VERSION
+from pipeline.run.conclusion import AuditResult
 from pipeline.run.finish import finish_run, stop_early
 from pipeline.run.handover import StepRecord, write_ingest, write_record
-from pipeline.run.publish import AuditResult
 from pipeline.run.resume import extract_state, resume_run
 from pipeline.run.start import start_run
 from pipeline.run.step import AuditStep, ReportProgress, ignore_progress, open_step

@@ -43,7 +43,7 @@ class _NextStep(NamedTuple):
 
 
 class Result(Protocol):
-    """What the screen needs of `pipeline.run.publish.AuditResult`, which is in a higher layer."""
+    """What the screen needs of `pipeline.run.conclusion.AuditResult`, which is in a higher layer."""
 
     @property
     def summary(self) -> Summary: ...

@@ -1,4 +1,4 @@
-"""Ends a step: publishes the result of its run, and removes the runs that have expired."""
+"""Ends a step: writes the result of its run, and removes the runs that have expired."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from pipeline.detect import DETECTORS
 from pipeline.model.summary import Policy, Summary, count_findings
 from pipeline.model.verdict import Verdict
 from pipeline.run import expiry
+from pipeline.run.conclusion import AuditResult, write_files, write_result, write_summary
 from pipeline.run.describe import describe_run
 from pipeline.run.handover import TABLES, StepRecord
 from pipeline.run.latest import update_latest
-from pipeline.run.publish import AuditResult, write_files, write_result, write_summary
 from pipeline.run.second_read import describe_needs
 from pipeline.run.start import open_segment_cache
 from pipeline.run.step import AuditStep

@@ -31,10 +31,10 @@ from pipeline.model.text import sanitise, sanitise_command_line
 from pipeline.model.verdict import Verdict
 from pipeline.report.causes import find_consequences
 from pipeline.report.words import Row
-from pipeline.run import publish
+from pipeline.run import conclusion
+from pipeline.run.conclusion import AuditResult
 from pipeline.run.latest import update_latest
 from pipeline.run.main_judgement import read_findings, select_findings, set_aside
-from pipeline.run.publish import AuditResult
 from pipeline.run.selection import check, check_read_topics, check_topics
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
@@ -100,14 +100,14 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     if not summary["shown"]:
         config = config.model_copy(update={"selection": judged_selection})
     shown = select_findings(run.findings, config.selection)
-    publish.add_overview(run.tables, summary, run.findings, config, summary.get("selection", {}))
+    conclusion.add_overview(run.tables, summary, run.findings, config, summary.get("selection", {}))
     result = AuditResult(run.run_id, verdict, summary["exit_code"], summary, shown, directory)
     gate = {key: value for key, value in run.summary["gate"].items() if key in Gate.model_fields}
     judged_with = Gate.model_validate(gate)
     judged = select_findings(run.findings, judged_selection)
     _add_missing_figures(config.output, run, spark_options)
     earlier_runs = _read_earlier_runs(config.output, run)
-    publish.render(
+    conclusion.render(
         run.tables, result, config.model_copy(update={"gate": judged_with}), judged, earlier_runs
     )
     return result
@@ -147,7 +147,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
         doubts.insert(0, UNFINISHED_AUDIT)
     facts = {**facts, **store_doubts(doubts)}
     # The table still holds the statuses of the last judgement, and the same number of rows.
-    result = publish.conclude(
+    result = conclusion.conclude(
         run.tables, facts, config, findings, suppressions, summary["expectations"]
     )
     result.summary["judged_by"] = {
@@ -155,17 +155,17 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
         "configuration": config.fingerprint(),
     }
     _add_missing_figures(config.output, run, spark_options)
-    publish.write_files(run.tables, result, config, earlier_runs)
+    conclusion.write_files(run.tables, result, config, earlier_runs)
     has_other_statuses = findings != run.findings
     if has_other_statuses:
         if main:  # If the process is killed, the team's statuses must not pass for those of the whole run.
-            publish.write_result(result, config.output, run.sequence)
+            conclusion.write_result(result, config.output, run.sequence)
         rows = finding_rows.to_stored_rows(findings, run.run_id)
         stored.replace_rows(rows, gold.FINDING, config.output, run.run_id)
     if has_other_statuses or _drop_varying_keys(result.summary) != _drop_varying_keys(summary):
-        publish.write_result(result, config.output, run.sequence)
+        conclusion.write_result(result, config.output, run.sequence)
     else:
-        publish.write_summary(result)
+        conclusion.write_summary(result)
     update_latest(config.output, run.run_id)
     return result
 
@@ -212,7 +212,7 @@ def _check_is_newest(output: str) -> None:
 
 def _check_findings(output: str, run: CompletedRun) -> None:
     """Refuses findings that are not those of the audit. The run's verdict and files stay as they are."""
-    digest = publish.digest_findings(run.findings)
+    digest = conclusion.digest_findings(run.findings)
     if not are_findings_intact(run.summary, digest, len(run.findings)):
         raise _describe_changed_findings(output, run.run_id)
 
@@ -247,7 +247,7 @@ def _keep_record_rules(config: Config, summary: Summary) -> Config:
 def _check_selection(config: Config, run: CompletedRun) -> None:
     """Refuses a selection of something that the run did not read, because it would always pass."""
     tables, summary, findings = run.tables, run.summary, run.findings
-    topics, selection = publish.read_topics(tables), config.selection
+    topics, selection = conclusion.read_topics(tables), config.selection
     read_patterns = summary["input"].get("topics")
     try:
         check_topics(selection, config.gate, topics)

@@ -26,9 +26,9 @@ from pipeline.model.query import Span
 from pipeline.records.measure import measure_records
 from pipeline.report.examples import format_reference
 from pipeline.run import expiry
+from pipeline.run.conclusion import AuditResult, build_run_row, conclude
 from pipeline.run.describe import describe_run
 from pipeline.run.handover import Origin
-from pipeline.run.publish import AuditResult, build_run_row, conclude
 from pipeline.run.second_read import hide_payloads
 from pipeline.settings.config import Config
 from pipeline.silver import views

@@ -15,7 +15,7 @@ import pytest
 
 from jobs import __main__ as process
 from pipeline.gate import checkpoint, frames
-from pipeline.run import publish
+from pipeline.run import conclusion
 from tests.gate.test_checkpoint import remove, update
 from tests.support import stored_output
 from tests.support.stored_output import finding
@@ -131,10 +131,10 @@ FAULTS = {
     "result without success": return_from(checkpoint, "_validate", {"success": None, "result": {}}),
     "no expectation": return_from(checkpoint, "build_suites", ()),
     # The process
-    "unwritable junit.xml": raise_in(publish, "render_junit", OSError(28, "No space left")),
-    "unwritable page": raise_in(publish, "render_page_files", OSError(28, "No space left")),
-    "unwritable summary": raise_in(publish, "write_json", OSError(30, "Read-only")),
-    "library exits with 0": raise_in(publish, "conclude", SystemExit(0)),
+    "unwritable junit.xml": raise_in(conclusion, "render_junit", OSError(28, "No space left")),
+    "unwritable page": raise_in(conclusion, "render_page_files", OSError(28, "No space left")),
+    "unwritable summary": raise_in(conclusion, "write_json", OSError(30, "Read-only")),
+    "library exits with 0": raise_in(conclusion, "conclude", SystemExit(0)),
     "interrupt": raise_in(checkpoint, "judge", KeyboardInterrupt()),
     "recursion": raise_in(checkpoint, "judge", RecursionError()),
 }
