@@ -5,6 +5,7 @@
 # Each entry needs all five keys of the example. The scope needs at least one of class, topic, partition,
 # transactional_id, group_id, producer_id and finding_id. Give at least 12 characters of a finding_id.
 # The values of topic, transactional_id and group_id are patterns, which may use *, ? and [...].
+# The optional key max_extent accepts a finding only up to that size. `show FINDING_ID` prints such an entry.
 #
 #   - code: zombie_write
 #     scope: {class: after_fence, topic: "audit-*"}

@@ -18,7 +18,9 @@ TERMS = {
     "new": "The status of a finding that this run found for the first time.",
     "open": 'The status of a finding that an earlier run found too. Reports print it as "seen before". It '
     "does not mean that a transaction is open.",
-    "resolved": "The status of a finding whose fault has ended, as this run shows.",
+    "resolved": "The status of a finding whose fault has ended well, as this run shows.",
+    "ended": "The status of a finding that has ended without a known repair, for example because its topic was "
+    "deleted. The column end_reason says why.",
     "not_seen": "The status of a finding that an earlier run found, and that this run could not check. The fault "
     "may still exist.",
     "suppressed": "The status of a finding that you have accepted in a suppression. It does not fail the run.",

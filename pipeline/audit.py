@@ -50,7 +50,7 @@ def run(
             record = write_record("replay", record, config.output)
         if config.stage == "replay":
             return stop_early(current, record, step)
-        detected = detect_findings(current, step.begin_stage)
+        detected = detect_findings(current, record.origin, step.begin_stage)
         step.begin_stage("judging")
         return finish_run(current, reach_verdict(current, record.origin, detected), step)
 

@@ -2,13 +2,46 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from schemas.table import Column, OneRun, Table
 
 SEVERITIES = ("critical", "major", "minor", "info")
 CERTAINTIES = ("proven", "proven_if_complete", "consistent_with", "suspicion")
-STATUSES = ("new", "open", "resolved", "not_seen", "suppressed")
+STATUSES = ("new", "open", "resolved", "not_seen", "suppressed", "ended")
 CURRENT = ("new", "open")
 """The statuses of findings that are present in this run and not suppressed."""
+ENDED = ("resolved", "ended")
+"""The statuses of findings whose end this run shows. Later runs do not list them."""
+
+
+class EndReason(StrEnum):
+    """The values of `gold.finding.end_reason`. Only `REPAIRED` gives the status `resolved`."""
+
+    REPAIRED = "repaired"
+    WRONG_MARKER = "wrong_marker"
+    OUTCOME_UNKNOWN = "outcome_unknown"
+    RECORDS_GONE = "records_gone"
+    TRUNCATED = "truncated"
+    RECREATED = "recreated"
+    TOPIC_DELETED = "topic_deleted"
+    DECLARATION_CHANGED = "declaration_changed"
+    RULE_CORRECTED = "rule_corrected"
+    REPLACED = "replaced"
+
+
+END_REASONS = {
+    EndReason.REPAIRED: "The fault was repaired.",
+    EndReason.WRONG_MARKER: "A marker with the wrong outcome has ended the transaction.",
+    EndReason.OUTCOME_UNKNOWN: "The transaction has ended, but the logs do not show that it got the right marker.",
+    EndReason.RECORDS_GONE: "Its records have left the log. That does not undo their effect.",
+    EndReason.TRUNCATED: "The log was truncated or replaced, and no longer has its records.",
+    EndReason.RECREATED: "Its topic was deleted and created again.",
+    EndReason.TOPIC_DELETED: "Its topic was deleted.",
+    EndReason.DECLARATION_CHANGED: "The declaration or the limit that it broke was changed in the settings.",
+    EndReason.RULE_CORRECTED: "A release corrected the rule, and this run has not found the fault again.",
+    EndReason.REPLACED: "Another finding now describes the same place more exactly.",
+}
 
 EVIDENCE_TYPE = "array<struct<broker:int,file:string,position:long,offset:long,what:string>>"
 
@@ -34,7 +67,10 @@ FINDING = Table(
             accepted=CERTAINTIES,
         ),
         Column(
-            "status", "string", "new, open, resolved, not_seen or suppressed.", accepted=STATUSES
+            "status",
+            "string",
+            "new, open, resolved, ended, not_seen or suppressed.",
+            accepted=STATUSES,
         ),
         Column("topic", "string", "Topic.", True),
         Column("partition", "int", "Partition.", True),
@@ -87,10 +123,123 @@ FINDING = Table(
             "commits. Null if the logs link the id to no group.",
             True,
         ),
+        Column(
+            "extent",
+            "long",
+            "The size of the damage, which a suppression can limit: `record_count`, or else the number of affected "
+            "offsets. Null if the finding has no such measure.",
+            True,
+        ),
+        Column(
+            "end_reason",
+            "string",
+            f"[Why the finding has ended](proofs.md#when-a-proof-ends): {', '.join(EndReason)}. Null if it has not.",
+            True,
+        ),
+        Column(
+            "proven_by",
+            "string",
+            "The earlier run whose [proof](proofs.md) the finding repeats. Null if this run found the fault itself, or "
+            "if the fault is not proven.",
+            True,
+        ),
     ),
     ("run_id", "finding_id"),
     since=(1, 0),
     history=OneRun.INDEPENDENT,
+)
+
+PROOF = Table(
+    "gold",
+    "proof",
+    "What the output [remembers](proofs.md): one row for each finding that has not ended, with its evidence and the "
+    "identity of its records. Each run writes all rows again, so they outlive `keep_runs`. A finding that has ended "
+    "keeps its row for one run, and a hang of committed records for as long as these are in the log.",
+    (
+        Column("run_id", "string", "The run that wrote the row."),
+        Column("sequence", "int", "The position of that run. The rows with the highest one count."),
+        Column("cluster_id", "string", "The id of the cluster, or `unknown`."),
+        Column("key_name", "string", "Identifies the redaction key. Null without redaction.", True),
+        Column(
+            "is_proven",
+            "boolean",
+            "Whether the row is a proof. Other findings have a row only so that a later run can see their end.",
+        ),
+        Column(
+            "proven_by",
+            "string",
+            "The last run that found the fault. Texts and evidence are from that run.",
+        ),
+        Column("as_of_ms", "long", "The time of the newest copy that showed the fault."),
+        Column(
+            "input_kind",
+            "string",
+            "What the records were read from: files, collected, fetched or text.",
+        ),
+        Column(
+            "rule_version",
+            "int",
+            "The version of the rules. It is 0 for findings of 1.2.0 and earlier.",
+        ),
+        Column(
+            "declaration",
+            "string",
+            "The declaration or the limits that the finding depends on.",
+            True,
+        ),
+        Column(
+            "records",
+            "array<struct<topic:string,topic_id:string,partition:int,first_offset:long,last_offset:long,"
+            "leader_epoch:int,crc:long>>",
+            "The finding lasts as long as these offsets. `leader_epoch` is the highest one that the log had. `crc` is "
+            "the checksum of the first batch, if a major or critical proof is about the batches of a producer.",
+        ),
+        Column(
+            "instance_names",
+            "array<string>",
+            "For a state store: the folder and the process id of its instance.",
+        ),
+        Column(
+            "outcome_basis",
+            "string",
+            "For a hang: what is known about its records, as in `silver.partition_txn`. It is contradicted if two runs "
+            "have proven opposite outcomes.",
+            True,
+        ),
+        Column("outcome_last_offset", "long", "The last offset that this outcome covers.", True),
+        Column(
+            "outcome_epoch",
+            "int",
+            "The highest producer epoch of the batches that it covers.",
+            True,
+        ),
+        Column("outcome_batch_count", "long", "The number of these batches.", True),
+        Column("outcome_checksum", "long", "The sum of their checksums.", True),
+        Column(
+            "counted_records",
+            "long",
+            "For an application: the damage in the transactions that the last run could count. `extent` includes "
+            "earlier damage.",
+            True,
+        ),
+        Column("counted_since_ms", "long", "The time of the first of these transactions.", True),
+        Column("counted_until_ms", "long", "The time of the last one.", True),
+        Column(
+            "counted_offset",
+            "long",
+            "The last commit with damage, as an offset of `__consumer_offsets`.",
+            True,
+        ),
+        *(
+            column
+            for column in FINDING.columns
+            if column.name not in ("run_id", "status", "proven_by")
+        ),
+    ),
+    ("run_id", "cluster_id", "key_name", "finding_id"),
+    since=(1, 3),
+    history=OneRun.INDEPENDENT,
+    why_unchecked="The next audit checks its rows before it uses them.",
 )
 
 RUN = Table(
@@ -180,4 +329,4 @@ FIGURE = Table(
     why_unchecked="No verdict rests on it, and missing figures are computed again.",
 )
 
-TABLES = (FINDING, RUN, METRIC, FIGURE)
+TABLES = (FINDING, PROOF, RUN, METRIC, FIGURE)

@@ -81,7 +81,9 @@ class CopyTables:
         self._has_fetch = "coverage" in summary and "fetched" in summary["coverage"]
         self._copy = replicas[0]["copy"]
         self.findings = [
-            finding for finding in findings if finding.status not in ("resolved", "not_seen")
+            finding
+            for finding in findings
+            if finding.status not in ("resolved", "ended", "not_seen")
         ]
         self.doubts = read_doubts(summary)
         self.replicas = replicas

@@ -40,6 +40,7 @@ class DoubtKind(StrEnum):
     ABSENT_PARTITION = "absent_partition"
     MISSING_BROKER = "missing_broker"
     LOST_PROOF = "lost_proof"
+    UNUSABLE_PROOFS = "unusable_proofs"
     UNMET_REQUIREMENT = "unmet_requirement"
     UNCOUNTED_APPLICATION = "uncounted_application"
     UNFINISHED_AUDIT = "unfinished_audit"

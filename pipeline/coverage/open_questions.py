@@ -6,7 +6,7 @@ They are not findings, but a run that did not mention them would look clean.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Protocol
 
@@ -14,7 +14,6 @@ from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.report import ReadLogs, find_as_of_ms
 from pipeline.inputs.input_check import join_first
-from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, plural
 from pipeline.replay.coordinator.transaction_state import PREPARE
@@ -114,40 +113,3 @@ def _describe_lost_brokers(facts: ReadLogs, earlier: Sequence[dict[str, Any]]) -
                     f"has {join_first(names, _NAMED)}"
                 )
                 yield Doubt(DoubtKind.MISSING_BROKER, message, frozenset(missing))
-
-
-def find_lost_proofs(
-    facts: ReadLogs,
-    findings: Iterable[Finding],
-    *,
-    comparing_codes: Collection[str],
-    name_finding: Callable[[Finding], str],
-) -> dict[str, str]:
-    """Explains, by finding id, which earlier findings cannot be checked because their brokers are not in the copy.
-
-    If the other brokers no longer have the offset, retention deleted it everywhere. If they lack the whole partition,
-    `list_questions` reports that. A difference between two replicas can only be checked with both;
-    `comparing_codes` are the detectors that find such differences.
-    """
-    brokers = {
-        log_dir.broker_id for log_dir in facts.plan.log_dirs if log_dir.broker_id is not None
-    }
-    start_offsets: dict[tuple[str | None, int | None], int] = {}
-    for replica in facts.replicas:
-        key, start = (replica.topic, replica.partition), replica.history_start_offset
-        start_offsets[key] = min(start, start_offsets.get(key, start))
-    reasons = {}
-    for finding in findings if brokers else ():
-        start_offset = start_offsets.get((finding.topic, finding.partition))
-        evidence_brokers = {item.broker for item in finding.evidence if item.broker is not None}
-        missing_brokers = sorted(evidence_brokers - brokers)
-        is_proof_lost = bool(missing_brokers) and (
-            finding.code in comparing_codes or not evidence_brokers & brokers
-        )
-        is_retained = start_offset is not None and start_offset <= (finding.first_offset or 0)
-        if finding.status == "not_seen" and is_proof_lost and is_retained:
-            reasons[finding.finding_id] = (
-                f"{name_finding(finding)} was found in an earlier run. It cannot be checked again, because its "
-                f"evidence is on broker {', '.join(map(str, missing_brokers))}, which is not in the copy"
-            )
-    return reasons

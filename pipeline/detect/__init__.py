@@ -4,6 +4,8 @@ import sys
 from importlib import import_module
 
 from pipeline.detect.common.detector import Detector
+from pipeline.model.finding import Finding
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 _MODULES = (
     "hanging_transaction",
@@ -33,9 +35,21 @@ _MODULES = (
 """The report lists the detectors in this order."""
 DETECTORS: list[Detector] = [import_module(f"{__name__}.{name}").DETECTOR for name in _MODULES]
 BY_CODE = {detector.code: detector for detector in DETECTORS}
-COMPARING_CODES = {detector.code for detector in DETECTORS if detector.compares_brokers}
 
 
 def get_detector(code: str) -> Detector:
     """Returns the detector of a stored finding, or a stand-in if this version has no such detector."""
     return BY_CODE.get(code) or Detector(code, (), lambda facts: (), cause_rank=sys.maxsize)
+
+
+def get_offset_topic(finding: Finding) -> str | None:
+    """Returns the topic to which a finding's offsets refer.
+
+    For an offset commit they are those of its record, and for a missing marker that of the coordinator's decision.
+    A finding about an application has offsets of its own topic.
+    """
+    detector = get_detector(finding.code)
+    if finding.group_id is not None and not detector.is_about_applications:
+        return OFFSETS_TOPIC
+    is_decision = finding.label in detector.offset_elsewhere
+    return TXN_TOPIC if is_decision else finding.topic

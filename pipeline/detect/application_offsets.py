@@ -45,8 +45,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.lasting import locate_commit
+from pipeline.detect.common.declarations import format_declaration
+from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.detect.services.balances import find_missing_plus_one, find_offsets_ahead
 from pipeline.detect.services.deleted_input import find_deleted_input
 from pipeline.detect.services.plain_commits import find_offsets_outside
@@ -62,7 +62,6 @@ from pipeline.model.finding import (
     SUSPICION,
     Finding,
     FindingClass,
-    Place,
 )
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
@@ -153,15 +152,6 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
         yield f"the earlier plain commits of {format_count(count, 'group')}, which were compacted or not read"
 
 
-def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
-    """These classes are found again from the latest commits and from those that went back."""
-    return (
-        locate_commit(facts, finding)
-        if finding.label not in ("overtaken", "former_input", "repeated_rewind")
-        else None
-    )
-
-
 DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
@@ -171,5 +161,11 @@ DETECTOR = Detector(
     classes=CLASSES,
     is_about_applications=True,
     list_exceptions=_list_exceptions,
-    locate_lasting=_locate_lasting,
+    lifetime={"former_input": Lifetime.RUN},
+    more_exact={"overtaken": ("former_input",)},
+    get_declaration=lambda config, finding: (
+        format_declaration(config, finding)
+        if finding.label in ("overtaken", "skipped_deleted_input")
+        else None
+    ),
 )

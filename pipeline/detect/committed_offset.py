@@ -31,7 +31,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from pipeline.detect.common.detector import CausedBy, Detector, Ending, Need
+from pipeline.detect.common.detector import CausedBy, Detector, Ending, Lifetime, Need, Repair
 from pipeline.detect.common.open_transactions import (
     HANGING,
     Outlook,
@@ -240,6 +240,10 @@ def _list_log_ends(facts: Facts) -> list[tuple[int, str, int, int]]:
     return [(*key, offset) for key, offset in log_ends.items()]
 
 
+def _has_log_end(facts: Facts, finding: Finding) -> bool:
+    return any(end[1:3] == (finding.topic, finding.partition) for end in _list_log_ends(facts))
+
+
 def _describe_no_group(commit: CommittedOffset) -> Finding:
     tool = GroupTool(commit.group_id, commit.group_protocol)
     return commit.describe(
@@ -429,12 +433,15 @@ DETECTOR = Detector(
     fixed_in=FIXED_IN,
     classes=CLASSES,
     caused_by=CausedBy("hanging_transaction", _is_blocking),
-    ending=Ending(
-        silver.COMMITTED_OFFSET,
-        "outcome <> 'pending'",
-        key=("topic", "partition", "group_id"),
-        offset="record_offset",
-        label="blocked",
-    ),
+    lifetime={
+        "mixed": Lifetime.RUN,
+        "beyond_end": Repair(_has_log_end, "audit a copy of brokers that were stopped together"),
+        "blocked": Ending(
+            silver.COMMITTED_OFFSET,
+            "outcome <> 'pending'",
+            key=("topic", "partition", "group_id"),
+            offset="record_offset",
+        ),
+    },
     kafka_issues={"no_group": (19163,), "deleted_at_join": (13636,)},
 )

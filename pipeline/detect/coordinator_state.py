@@ -279,12 +279,16 @@ DETECTOR = Detector(
     page=__doc__,
     fixed_in=FIXED_IN,
     classes=CLASSES,
-    ending=Ending(
-        silver.TRANSACTION,
-        "is_ended",
-        key=("transactional_id",),
-        offset="prepare_offset",
-        label="prepare_with_all_markers",
-    ),
+    lifetime={
+        "prepare_with_all_markers": Ending(
+            silver.TRANSACTION,
+            "is_ended",
+            key=("transactional_id",),
+            offset="prepare_offset",
+        ),
+    },
     kafka_issues={"prepare_with_all_markers": (9777, 16352, 17877)},
+    get_declaration=lambda config, finding: (
+        str(config.transaction_state_partitions) if finding.label == "wrong_partition" else None
+    ),
 )

@@ -48,7 +48,7 @@ from pipeline.detect.common.broker_files import (
     describe_leftovers,
     find_log_places,
 )
-from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.detect.common.snapshot_check import find_wrong_entries
 from pipeline.ingest.segment_stats import NOTHING
 from pipeline.inputs.inventory import Replica
@@ -477,5 +477,5 @@ DETECTOR = Detector(
     refuted_by="another copy of the same files in which they match",
     list_doubts=lambda facts: [*_count_damage(facts), *describe_leftovers(facts)],
     list_exceptions=_list_exceptions,
-    checks_files=True,
+    lifetime=Lifetime.FILES,
 )

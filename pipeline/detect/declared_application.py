@@ -29,8 +29,8 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.lasting import locate_commit
+from pipeline.detect.common.declarations import format_declaration
+from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.detect.services.count_proofs import Behaviour, check_counts
 from pipeline.detect.services.declared_counts import (
     SEVERAL_GROUPS,
@@ -50,7 +50,6 @@ from pipeline.model.finding import (
     PROVEN,
     Finding,
     FindingClass,
-    Place,
 )
 from pipeline.model.text import format_count, sanitise, suggest_nearest
 from pipeline.silver.facts import Facts
@@ -289,11 +288,6 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
         yield f"{format_count(total, 'transaction')} that could not be counted"
 
 
-def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
-    """A wrong count stays open when its transactions are too old to be counted again."""
-    return locate_commit(facts, finding) if finding.label != "counted" else None
-
-
 DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
@@ -309,5 +303,7 @@ DETECTOR = Detector(
     ),
     list_exceptions=_list_exceptions,
     list_doubts=_list_doubts,
-    locate_lasting=_locate_lasting,
+    lifetime={"counted": Lifetime.RUN},
+    more_exact={"counted": ("missing_output", "extra_output")},
+    get_declaration=format_declaration,
 )

@@ -24,7 +24,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from pipeline.detect.common.applications import select_applications
-from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.declarations import format_limits
+from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     MINOR,
@@ -263,4 +264,6 @@ DETECTOR = Detector(
     refuted_by="logs of the application that show one restart after another, and never two instances at once",
     is_about_health=True,
     second_instance=dict.fromkeys(("storm", "id_reuse_race"), "two instances may share it"),
+    lifetime={"epoch_burn": Lifetime.RUN},
+    get_declaration=format_limits,
 )

@@ -33,6 +33,8 @@ The advice depends on whether the application committed the records. The column 
 * `committed`: Every batch belongs to a commit whose marker was lost. An abort would hide committed records.
 * `unknown`: Neither of these is proven.
 
+An outcome [stays proven](../proofs.md#the-outcome-of-hanging-records) in later runs with the same output.
+
 Normal: A transaction may stay open while its coordinator lists the partition and its timeout has not passed. A
 two-phase commit may stay open for any time. If running brokers were copied, a transaction that may have been in
 progress is not reported. But if the coordinator's log has no transaction for its batches, the verdict is unknown, and
@@ -80,6 +82,7 @@ from pipeline.model.text import (
     format_count,
     format_value,
 )
+from pipeline.replay.markers.outcome import Basis
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
@@ -170,7 +173,10 @@ def find(facts: Facts) -> Iterator[Finding]:
         txn, seen, visit = outlook.txn, outlook.seen, visits.get(outlook.txn.copy)
         # Kafka 2.8 answers the leaders' part of a visit, but not that of the coordinators.
         was_described = seen is not None and seen.doubt is None
-        yield describe_hanging(
+        recalled = facts.recalled_outcomes.get(txn[:4])
+        if recalled and txn.basis:  # Memory never takes a transaction away from its coordinator.
+            outlook = outlook._replace(txn=txn._replace(outcome_basis=recalled))
+        finding = describe_hanging(
             Hang(
                 outlook,
                 commits=pending[txn.copy, txn.partition, txn.producer_id],
@@ -180,6 +186,8 @@ def find(facts: Facts) -> Iterator[Finding]:
                 sasl_mechanism=visit.sasl_mechanism if visit else None,
             )
         )
+        is_committed = recalled is Basis.LOST_COMMIT
+        yield replace(finding, record_outcome="committed") if is_committed else finding
 
 
 def _list_undecided(facts: Facts) -> Iterator[Doubt]:
@@ -264,7 +272,7 @@ DETECTOR = Detector(
     page=__doc__,
     fixed_in=FIXED_IN,
     classes=CLASSES,
-    ending=ENDS_WITH_MARKER,
+    lifetime=ENDS_WITH_MARKER,
     not_in_id=("label", "transactional_id"),
     cause_rank=0,
     list_doubts=lambda facts: [*_list_undecided(facts), *list_visit_doubts(facts)],

@@ -25,8 +25,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.applications import select_applications
-from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.lasting import locate_by_evidence
+from pipeline.detect.common.declarations import format_limits
+from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.detect.common.rows import UNUSUAL_OWNERS, OwnerRow
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
@@ -372,15 +372,6 @@ def _describe_interleaved(overlap: _Overlap, application: Application) -> Findin
     )
 
 
-def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
-    """The other classes are counted again each night."""
-    return (
-        locate_by_evidence(facts, finding)
-        if finding.label in ("interleaved_producers", "timeout_above_max")
-        else None
-    )
-
-
 DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
@@ -391,5 +382,6 @@ DETECTOR = Detector(
     advice=_ADVICE,
     refuted_by="the application's configuration of transactional.id and transaction.timeout.ms",
     is_about_health=True,
-    locate_lasting=_locate_lasting,
+    lifetime={"unbounded_ids": Lifetime.RUN},
+    get_declaration=format_limits,
 )

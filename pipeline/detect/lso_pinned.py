@@ -25,6 +25,7 @@ from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.left_behind import select_left_behind
 from pipeline.detect.common.open_transactions import (
     ENDS_WITH_MARKER,
+    INSIDE_HANGING_TRANSACTION,
     Outlook,
     list_outlooks,
     rate_open_transaction,
@@ -289,5 +290,6 @@ DETECTOR = Detector(
     fixed_in=FIXED_IN,
     classes=CLASSES,
     refuted_by="the marker of the transaction, in a file that was copied later",
-    ending=ENDS_WITH_MARKER,
+    lifetime=ENDS_WITH_MARKER,
+    caused_by=INSIDE_HANGING_TRANSACTION,
 )

@@ -15,7 +15,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.lasting import locate_if_proof_is_compacted
 from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
 )
@@ -79,5 +78,5 @@ DETECTOR = Detector(
     page=__doc__,
     fixed_in=FIXED_IN,
     classes=CLASSES,
-    locate_lasting=locate_if_proof_is_compacted,
+    more_exact={"manual_abort": ("torn", "wrong_outcome")},
 )

@@ -15,7 +15,8 @@ first marker in each partition.
 * `torn`: One transaction was partly committed and partly aborted. For example, it has a COMMIT marker in `orders-0` and
   an ABORT marker in `payments-0`. It can also happen in one partition, when a marker ends the records of another
   transaction that has the opposite outcome. That marker was sent again after the next transaction had begun to write,
-  or the marker of the previous transaction never arrived.
+  or the marker of the previous transaction never arrived. In that case, it is enough that an
+  [earlier run has proven](../proofs.md#how-a-hang-ends) the outcome of the records.
 * `wrong_epoch`: The marker has another producer epoch than the decision.
 * `early_completion`: The first marker arrived after the transaction was recorded as complete. If the broker was running
   during the copy, the marker must also follow the marker of a transaction that was decided later.
@@ -36,12 +37,12 @@ Refuted by: A record of `__transaction_state`, or a marker, in a file that is no
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator
+from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.detect.common.detector import CausedBy, Detector, Ending, Need
-from pipeline.detect.common.lasting import locate_if_proof_is_compacted
+from pipeline.detect.common.detector import CausedBy, Detector, Ending, Lifetime, Need
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.detect.common.rows import (
     UNUSUAL_MARKERS,
@@ -366,6 +367,50 @@ def _choose_foreign_advice(txn: PartitionTxn, label: str) -> Advice:
     )
 
 
+def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) -> Finding:
+    """Makes the finding about a marker that ended a hang against the outcome that an earlier run has proven.
+
+    Args:
+        txn: The marker, with the offsets of the hang.
+        is_partial: The outcome is known only for some of the records.
+    """
+    is_commit = txn.marker_type == CONTROL_COMMIT
+    remedy = _REMEDIES[is_commit]
+    records = f"records of producer {txn.producer_id} at offsets {txn.first_offset}..{format_value(txn.last_offset)}"
+    outcome = (
+        "were not committed"
+        if is_commit
+        else "were committed"
+        if is_proven
+        else "were probably committed"
+    )
+    finding = txn.describe_marker(
+        label="torn",
+        certainty=PROVEN if is_proven else CONSISTENT_WITH,
+        title=f"{'A COMMIT marker exposed' if is_commit else 'An ABORT marker hid'} records that {outcome} "
+        f"({txn.name} offset {txn.marker_offset})",
+        explanation=f"An earlier run showed that {'some or all' if is_partial else 'the'} {records} of {txn.name} "
+        f"{outcome}, and that they had no marker. The producer's next marker, at offset {txn.marker_offset}, has "
+        "ended them with the opposite outcome.",
+        advice=Advice(
+            f"The {records} {remedy.fate}.",
+            Step("Check whether someone has already repaired this. If so, skip the other steps."),
+            Step(
+                "Find out from the application's log which of them it committed. Leave out the others."
+            )
+            if is_partial
+            else "",
+            Step(remedy.for_offsets if txn.topic == OFFSETS_TOPIC else remedy.after_end),
+        ),
+        refuted_by="an earlier marker of this producer that is not in the copy",
+        places=[
+            txn.cite(txn.marker_offset, "marker"),
+            txn.cite(txn.first_offset, "first batch that it ended"),
+        ],
+    )
+    return replace(finding, code=CODE, severity=CRITICAL)
+
+
 def _describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
     """What could not be judged must not look clean."""
     count, obstacle = markers.marker_count, _OBSTACLES[markers.alignment]
@@ -414,19 +459,12 @@ def _get_cause_key(finding: Finding) -> Hashable | None:
     return decision if finding.label == "missing" and None not in decision else None
 
 
-def _lacks_marker(hanging: Finding, finding: Finding) -> bool:
+def lacks_marker(hanging: Finding, finding: Finding) -> bool:
     """Whether a missing marker would have ended the hanging transaction."""
     if finding.label != "missing" or not is_same_partition(hanging, finding):
         return False
     ended_ms, began_ms = finding.last_timestamp_ms, hanging.first_timestamp_ms
     return ended_ms is None or began_ms is None or ended_ms >= began_ms
-
-
-def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
-    """A missing marker is judged again until it comes. A marker that was only sent again is not judged again."""
-    if finding.label == "duplicate" and finding.topic is not None:
-        return Place(finding.topic, finding.partition, finding.first_offset, "")
-    return locate_if_proof_is_compacted(facts, finding) if finding.label != "missing" else None
 
 
 DETECTOR = Detector(
@@ -437,19 +475,25 @@ DETECTOR = Detector(
     fixed_in=FIXED_IN,
     classes=CLASSES,
     after_lost_tail=("missing",),
-    ending=Ending(
-        silver.TRANSACTION_PARTITION,
-        "status = 'present'",
-        key=("topic", "partition", "transactional_id"),
-        offset="prepare_offset",
-        label="missing",
-    ),
+    lifetime={
+        **dict.fromkeys(_OBSTACLES, Lifetime.RUN),
+        "missing": Ending(
+            silver.TRANSACTION_PARTITION,
+            "status = 'present'",
+            key=("topic", "partition", "transactional_id"),
+            offset="prepare_offset",
+        ),
+    },
     list_doubts=_list_untimed,
-    more_exact={"wrong_outcome": "torn"},
+    more_exact={
+        **dict.fromkeys(
+            ("wrong_outcome", "wrong_epoch", "early_completion", "duplicate"), ("torn",)
+        ),
+        "unexpected": ("torn", "wrong_outcome", "wrong_epoch", "duplicate"),
+    },
     cause_rank=3,
-    caused_by=CausedBy("hanging_transaction", _lacks_marker),
+    caused_by=CausedBy("hanging_transaction", lacks_marker),
     offset_elsewhere=("missing",),
     get_cause_key=_get_cause_key,
     kafka_issues={"missing": (8351, 13727, 14055), "early_completion": (17877,)},
-    locate_lasting=_locate_lasting,
 )

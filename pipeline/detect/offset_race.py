@@ -29,7 +29,6 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.lasting import locate_by_evidence, locate_if_proof_is_compacted
 from pipeline.detect.common.rows import (
     COMMIT_ORDER,
     UNUSUAL_COMMITS,
@@ -424,17 +423,6 @@ def _explain_unjudged(facts: Facts) -> str | None:
     )
 
 
-def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
-    """Each night finds the other classes again, because they come from unusual rows."""
-    if finding.label == "window":
-        return locate_by_evidence(facts, finding)
-    return (
-        locate_if_proof_is_compacted(facts, finding)
-        if finding.label == "early_completion"
-        else None
-    )
-
-
 DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
@@ -444,5 +432,4 @@ DETECTOR = Detector(
     classes=CLASSES,
     explain_skip=_explain_skip,
     explain_unjudged=_explain_unjudged,
-    locate_lasting=_locate_lasting,
 )

@@ -29,7 +29,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.fetched_copies import is_fetched
-from pipeline.detect.common.detector import Detector
+from pipeline.detect.common.detector import Detector, Lifetime
 from pipeline.detect.common.elections import UncleanElection, find_unclean_elections
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import (
@@ -476,6 +476,9 @@ DETECTOR = Detector(
         None if _has_pair(facts) else f"only elections were checked: the comparison {_NEEDS_PAIR}"
     ),
     affects_reads=True,
-    compares_brokers=True,
     kafka_issues={"same_offset_other_bytes": (18723,)},
+    lifetime={
+        "same_offset_other_bytes": Lifetime.FILES,
+        **dict.fromkeys(("uncommitted_tail", "other_incarnation"), Lifetime.RUN),
+    },
 )

@@ -27,8 +27,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.applications import IDS, select_applications
+from pipeline.detect.common.declarations import format_limits
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.lasting import locate_by_evidence
 from pipeline.detect.common.left_behind import select_left_behind
 from pipeline.detect.common.rows import (
     ONGOING_TRANSACTIONS,
@@ -414,11 +414,6 @@ def _describe(
     )
 
 
-def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
-    """A transaction that was still open is judged again."""
-    return locate_by_evidence(facts, finding) if finding.last_timestamp_ms else None
-
-
 DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
@@ -429,5 +424,5 @@ DETECTOR = Detector(
     advice=_ADVICE,
     refuted_by="a change of the clock on the coordinator's broker during the transaction",
     is_about_health=True,
-    locate_lasting=_locate_lasting,
+    get_declaration=format_limits,
 )

@@ -36,7 +36,7 @@ from operator import attrgetter
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common import changelog_findings, store_findings
-from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.detector import Detector, Need, Repair
 from pipeline.inputs.input_check import join_first
 from pipeline.model.finding import (
     CONSISTENT_WITH,
@@ -53,7 +53,7 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.streams.changelogs import ChangelogRow
 from pipeline.silver.streams.state_stores import StoreRow
-from schemas.streams import NOT_CHECKED, NOT_COMPARED, ChangelogStatus
+from schemas.streams import NOT_CHECKED, NOT_COMPARED, ChangelogStatus, StoreStatus
 
 CODE = "streams_state"
 CLASSES = (
@@ -109,6 +109,7 @@ CLASSES = (
     ),
 )
 _AFTER_CRASH = ("checkpoint_outlived_crash", "aborted_writes", "changed_after_abort")
+_IN_CONTENTS = ("aborted_writes", "store_differs")
 FIXED_IN = {
     **dict.fromkeys(_AFTER_CRASH, f"KAFKA-20685, {store_findings.AFFECTED_RELEASES}"),
     "*": "No defect of Kafka is known to cause this. The cause can be a setting, or a topic that was "
@@ -178,6 +179,33 @@ def _list_gaps(row: ChangelogRow, *, has_store: bool) -> Iterator[str]:
         yield "with aborted records, whose comparison needs deep: true and the payloads"
 
 
+def _has_settings(facts: Facts, finding: Finding) -> bool:
+    return any(
+        row.topic == finding.topic
+        and row.group_id
+        and row.cleanup_policy
+        and not row.unsafe_settings
+        for row in facts.select(_CHANGELOGS)
+    )
+
+
+def _has_store(facts: Facts, finding: Finding) -> bool:
+    """Whether the same instance was read, and its store is sound or gone."""
+    names = set(finding.instance_names)
+    stores = [
+        row for row in facts.select(_STORES) if not names or names & {row.instance, row.process_id}
+    ]
+    sound = {StoreStatus.AGREES, StoreStatus.WILL_BE_RESTORED}
+    if finding.label not in _IN_CONTENTS:
+        sound |= {StoreStatus.OFFSET_VALID, StoreStatus.SEGMENTED, StoreStatus.UNKNOWN_FORMAT}
+    return any(row.group_id == finding.group_id for row in stores) and all(
+        row.status in sound
+        if (row.topic, row.partition) == (finding.topic, finding.partition)
+        else row.topic or row.status not in NOT_CHECKED
+        for row in stores
+    )
+
+
 def _get_cause_key(finding: Finding) -> Hashable:
     """The partitions and stores of one changelog usually suffer from the same event."""
     return finding.topic, finding.label in _AFTER_CRASH, finding.label == "unsafe_changelog"
@@ -194,4 +222,13 @@ DETECTOR = Detector(
     get_cause_key=_get_cause_key,
     list_exceptions=_list_exceptions,
     list_doubts=_list_doubts,
+    lifetime={
+        "unsafe_changelog": Repair(
+            _has_settings, "audit the running cluster, or a copy with __cluster_metadata"
+        ),
+        **dict.fromkeys(
+            ("offset_beyond_end", "checkpoint_outlived_crash", *_IN_CONTENTS),
+            Repair(_has_store, "audit again with the instance's --state-dir and deep: true"),
+        ),
+    },
 )

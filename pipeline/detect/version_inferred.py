@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 
-from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.model.advice import Advice, Step, make_command
 from pipeline.model.finding import (
     INFO,
@@ -160,4 +160,5 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="only a copy that comes from another cluster",
+    lifetime=Lifetime.RUN,
 )

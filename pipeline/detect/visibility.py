@@ -43,7 +43,7 @@ from pipeline.detect.common.broker_files import (
     describe_distrusted,
     find_log_places,
 )
-from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.detect.common.txn_index_gaps import find_index_gaps
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
@@ -360,5 +360,5 @@ DETECTOR = Detector(
     list_doubts=_describe_index_gaps,
     affects_reads=True,
     kafka_issues={"aborted_exposed": (7866, 13727)},
-    checks_files=True,
+    lifetime=Lifetime.FILES,
 )

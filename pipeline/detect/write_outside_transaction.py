@@ -22,7 +22,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.lasting import locate_if_proof_is_compacted
 from pipeline.detect.common.open_transactions import (
     INSIDE_HANGING_TRANSACTION,
     identify_stray_write,
@@ -132,5 +131,4 @@ DETECTOR = Detector(
     get_fault_key=identify_stray_write,
     cause_rank=2,
     caused_by=INSIDE_HANGING_TRANSACTION,
-    locate_lasting=locate_if_proof_is_compacted,
 )

@@ -25,7 +25,6 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.lasting import locate_if_proof_is_compacted
 from pipeline.detect.common.open_transactions import (
     INSIDE_HANGING_TRANSACTION,
     identify_stray_write,
@@ -246,5 +245,4 @@ DETECTOR = Detector(
         ("after_fence", "epoch_regressed"),
         "an older instance with this id may still have been running",
     ),
-    locate_lasting=locate_if_proof_is_compacted,
 )

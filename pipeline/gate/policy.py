@@ -113,6 +113,10 @@ def suppress(
 def _explain_unused(suppression: Suppression, findings: Iterable[Finding]) -> str:
     """Names a part of the scope that matches no finding but is close to one, which suggests a typing mistake."""
     same = [finding for finding in findings if finding.code == suppression.code]
+    for finding in filter(suppression.is_about, same):
+        if not suppression.fits(finding):
+            extent = "no extent" if finding.extent is None else f"the extent {finding.extent}"
+            return f"max_extent is {suppression.max_extent}, but finding {finding.finding_id[:12]} has {extent}"
     scope = suppression.scope.model_dump(by_alias=True)
     for name in filter(scope.get, ("class", "topic", "transactional_id", "group_id")):
         values = {finding.get_column(name) for finding in same} - {None}

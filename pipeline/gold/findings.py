@@ -1,4 +1,4 @@
-"""Runs the detectors, gives findings their ids, evidence and status, and writes them."""
+"""Runs the detectors, gives findings their ids and evidence, and selects them."""
 
 from __future__ import annotations
 
@@ -8,13 +8,12 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import reduce
-from operator import attrgetter
 from typing import Any, NamedTuple
 
 from pipeline.coverage import certainty_limits
-from pipeline.detect import BY_CODE, DETECTORS, get_detector
+from pipeline.detect import DETECTORS, get_detector, lso_pinned
 from pipeline.detect.common.applications import select_applications
-from pipeline.detect.common.detector import Detector
+from pipeline.detect.common.detector import Detector, Ending
 from pipeline.detect.common.elections import Elections, find_unclean_elections
 from pipeline.model.advice import Advice
 from pipeline.model.finding import Coordinates, Evidence, Finding, Place
@@ -95,6 +94,13 @@ def detect(
     detectors = [detector for detector in DETECTORS if attempted.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
     findings = [finding for of_detector in by_detector for finding in of_detector]
+    return complete_findings(facts, findings, previous)
+
+
+def complete_findings(
+    facts: Facts, findings: list[Finding], previous: Iterable[Finding] = ()
+) -> list[Finding]:
+    """Adds ids, evidence and known causes, and merges the findings of several copies."""
     earlier_evidence = {
         finding.finding_id: finding.evidence for finding in previous if facts.is_continued
     }
@@ -242,6 +248,7 @@ def _finish(
         finding,
         finding_id=compute_finding_id(finding),
         evidence=tuple(evidence),
+        extent=measure_extent(finding),
         title=sanitise(finding.title),
         explanation=sanitise(finding.explanation),
         advice=finding.advice.convert(sanitise),
@@ -249,6 +256,15 @@ def _finish(
         transactional_id=finding.transactional_id and sanitise(finding.transactional_id),
         group_id=finding.group_id and sanitise(finding.group_id),
     )
+
+
+def measure_extent(finding: Finding) -> int | None:
+    """Returns the column `extent`. The records that wait behind an open transaction are no damage."""
+    if finding.record_count is not None:
+        return finding.record_count
+    if finding.first_offset is None or finding.code == lso_pinned.CODE:
+        return None
+    return max((finding.last_offset or 0) - finding.first_offset, 0) + 1
 
 
 def _merge(finding: Finding, other: Finding) -> Finding:
@@ -276,67 +292,6 @@ def sort_by_severity(findings: list[Finding]) -> list[Finding]:
     return sorted(findings, key=_rank)
 
 
-def assign_statuses(
-    findings: list[Finding],
-    previous: list[Finding],
-    find_resolved: Callable[[list[Finding]], Collection[str]],
-) -> list[Finding]:
-    """Marks each finding as new or open, and adds the findings that only the previous completed run had.
-
-    Args:
-        findings: The findings of this run.
-        previous: Findings of the previous completed run that were new, open or not seen.
-        find_resolved: Given those that this run does not report, gives the ids of the resolved ones.
-    """
-    previous_ids = {finding.finding_id for finding in previous}
-    findings = _keep_earlier_descriptions(_keep_exact_classes(findings, previous), previous)
-    current_ids = {finding.finding_id for finding in findings}
-    result = [
-        replace(finding, status="open" if finding.finding_id in previous_ids else "new")
-        for finding in findings
-    ]
-    if absent := [finding for finding in previous if finding.finding_id not in current_ids]:
-        resolved_ids = find_resolved(absent)
-        result += [
-            replace(
-                finding, status="resolved" if finding.finding_id in resolved_ids else "not_seen"
-            )
-            for finding in absent
-        ]
-    return sort_by_severity(result)
-
-
-def _keep_exact_classes(findings: list[Finding], previous: list[Finding]) -> list[Finding]:
-    """Puts an earlier finding in the place of a new one that knows less; see `Detector.more_exact`."""
-    get_place = attrgetter("code", "topic", "partition", "first_offset", "producer_id")
-    earlier = {(get_place(finding), finding.label): finding for finding in previous}
-    return [
-        earlier.get((get_place(finding), label), finding)
-        if (label := get_detector(finding.code).more_exact.get(finding.label))
-        else finding
-        for finding in findings
-    ]
-
-
-def _keep_earlier_descriptions(findings: list[Finding], previous: list[Finding]) -> list[Finding]:
-    """Puts an earlier finding in the place of a new one that describes the same fault in another way."""
-    current_ids = {finding.finding_id for finding in findings}
-    previous_ids = {finding.finding_id for finding in previous}
-    absent = {
-        key: finding
-        for finding in previous
-        if finding.finding_id not in current_ids
-        and finding.code in BY_CODE
-        and (key := BY_CODE[finding.code].get_fault_key(finding))
-    }
-    return [
-        finding
-        if finding.finding_id in previous_ids
-        else absent.pop(get_detector(finding.code).get_fault_key(finding), finding)
-        for finding in findings
-    ]
-
-
 def to_stored_rows(findings: list[Finding], run_id: str) -> list[tuple[Any, ...]]:
     """Returns the rows of `gold.finding`, with their values in the order of its columns."""
     return [tuple(finding.to_row(run_id).values()) for finding in findings]
@@ -344,10 +299,8 @@ def to_stored_rows(findings: list[Finding], run_id: str) -> list[tuple[Any, ...]
 
 def is_ongoing(finding: Finding) -> bool:
     """Whether it is a state that can end, such as an open transaction, and no run has seen its end."""
-    detector = get_detector(finding.code)
-    if detector.ending is None or finding.status == "resolved":
-        return False
-    return detector.ending.label in (None, finding.label)
+    lifetime = get_detector(finding.code).get_lifetime(finding.label)
+    return isinstance(lifetime, Ending) and finding.status not in gold.ENDED
 
 
 def is_selected(subject: Finding | Coordinates, selection: Selection) -> bool:

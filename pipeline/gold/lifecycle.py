@@ -1,133 +1,273 @@
-"""Decides whether a finding of an earlier run is resolved. It is only if this run shows its end.
+"""Follows each fault from run to run. What was proven stays open until a run shows a reason for its end.
 
-Most faults stay in the log: a duplicate remains a duplicate. If this run does not report one, it is "not seen", because
-its history was removed or its evidence was not copied. Only states can end: a hanging transaction, a missing marker, a
-pending offset or a stuck coordinator.
+`docs/proofs.md` has the rules. They are the same for full and for incremental audits.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator, Mapping
-from functools import cache
-from operator import attrgetter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
-from pipeline.coverage.night import MAX_AGE_MS
-from pipeline.detect import BY_CODE
-from pipeline.detect.common.detector import Ending
-from pipeline.model.finding import Finding
-from pipeline.model.query import Query
-from pipeline.replay.log_coverage import PartitionCoverage
-from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.producers.open_at_snapshot import read_producer_states
-from schemas.codes import INTERNAL_TOPICS
+from pipeline.detect import get_detector, hanging_transaction
+from pipeline.detect.common.detector import Lifetime, Repair
+from pipeline.detect.common.open_transactions import ENDS_WITH_MARKER
+from pipeline.gold import findings as finding_rows
+from pipeline.gold.proofs import renewal, repairs
+from pipeline.gold.proofs.advice import recall_advice
+from pipeline.gold.proofs.endings import find_endings, pair_with_hangs
+from pipeline.gold.proofs.logs import PresentLogs
+from pipeline.gold.proofs.outcomes import OpenRecords
+from pipeline.gold.proofs.proof import Proof
+from pipeline.gold.proofs.records import OTHER_LOG, Presence, add_checksums, find_fates
+from pipeline.inputs.plan import UNKNOWN_CLUSTER
+from pipeline.model.finding import INFO, Finding
+from pipeline.silver.facts import Facts
+from schemas.gold import EndReason
 
 
-class _Resolved(NamedTuple):
-    finding_id: str
+class Memory(NamedTuple):
+    """What the output knows before a run.
+
+    Attributes:
+        previous_ids: The findings of the previous completed run that had not ended.
+        other_keys: The proofs that were made under another redaction key.
+    """
+
+    proofs: Sequence[Proof] = ()
+    previous_ids: Collection[str] = ()
+    other_keys: Sequence[Proof] = ()
 
 
-_FINDINGS = (
-    "finding_id string, topic string, partition int, producer_id bigint, transactional_id string, group_id string, "
-    "first_offset bigint"
-)
-_get_columns = attrgetter(*(column.split()[0] for column in _FINDINGS.split(",")))
+class Followed(NamedTuple):
+    """The findings with their statuses, the proofs for the next run, and by id why some proofs were not checked."""
+
+    findings: list[Finding]
+    proofs: list[Proof]
+    unchecked: dict[str, str]
 
 
-def find_resolved(
-    facts: Facts, attempts: Mapping[str, str | None], previous: list[Finding]
-) -> set[str]:
-    """Finds the ids of the earlier findings whose end this run shows, by the `Ending` of their detector."""
-    resolved: set[str] = set()
-    for code, findings in group_rows(previous, attrgetter("code")).items():
-        ending = BY_CODE[code].ending if attempts.get(code, "unknown detector") is None else None
-        if ending is not None:
-            waiting = (
-                _get_columns(finding)
-                for finding in findings
-                if ending.label in (None, finding.label)
-            )
-            resolved.update(
-                row.finding_id for row in facts.select(_build_query(ending), findings=waiting)
-            )
-            if ending.is_open_transaction:
-                resolved.update(_find_ended_and_deleted(facts, findings))
-    return resolved | set(_find_consequences(previous, resolved))
+def follow_findings(
+    facts: Facts,
+    unmet_needs: Mapping[str, str | None],
+    memory: Memory,
+    run_id: str,
+    map_detectors: finding_rows.MapDetectors = map,
+) -> Followed:
+    """Runs the detectors, and compares what they find with what the output knows."""
+    comparison = _Comparison(facts, unmet_needs, memory, run_id)
+    comparison.detect(map_detectors)
+    comparison.end_absent()
+    comparison.prefer_exact_classes()
+    return comparison.conclude()
 
 
-def find_lasting(
-    facts: Facts, previous: list[Finding], findings: list[Finding]
-) -> Iterator[Finding]:
-    """Yields the earlier findings that stay open in an incremental audit, although its rows no longer show them."""
-    if (night := facts.night) is None:
-        return
-    get_place = attrgetter("code", "topic", "partition", "first_offset")
-    ids = {finding.finding_id for finding in findings}
-    # The same batch or marker may be described in another way now.
-    places = {get_place(finding) for finding in findings if finding.first_offset is not None}
-    for finding in previous:
-        if (
-            finding.status == "not_seen"
-            or finding.finding_id in ids
-            or get_place(finding) in places
-        ):
-            continue
-        place = (
-            BY_CODE[finding.code].locate_lasting(facts, finding)
-            if finding.code in BY_CODE
-            else None
+class _Comparison:
+    """Each earlier proof begins as absent. It is then found again, ends, or is carried on."""
+
+    def __init__(
+        self, facts: Facts, unmet_needs: Mapping[str, str | None], memory: Memory, run_id: str
+    ) -> None:
+        self._facts, self._unmet_needs, self._memory, self._run_id = (
+            facts,
+            unmet_needs,
+            memory,
+            run_id,
         )
-        if place is None or place.offset is None or place.partition is None:
-            continue
-        replica = facts.replayed_logs.get((finding.copy, place.topic, place.partition))
-        log = replica and night.logs[replica.replica_id]
-        is_too_old = (finding.last_timestamp_ms or night.as_of_ms) < night.as_of_ms - MAX_AGE_MS
-        is_expired = is_too_old and place.topic in INTERNAL_TOPICS
-        if log and log.reason is None and place.offset >= log.cleaned_offset and not is_expired:
-            yield finding
+        self._logs = PresentLogs(facts)
+        self._fates = find_fates(self._logs, memory.proofs)
+        self._open = OpenRecords(
+            self._logs, filter(self._is_valid, memory.proofs), memory.other_keys
+        )
+        self._absent = {
+            proof.finding_id: proof for proof in memory.proofs if not proof.finding.end_reason
+        }
+        self._current: dict[str, Proof] = {}
+        self._ended: list[Proof] = []
 
+    def detect(self, map_detectors: finding_rows.MapDetectors) -> None:
+        valid = {key: proof for key, proof in self._absent.items() if self._is_valid(proof)}
+        facts = replace(self._facts, recalled_outcomes=self._open.list_recalled())
+        earlier = [proof.finding for proof in valid.values()]
+        findings = finding_rows.detect(facts, self._unmet_needs, map_detectors, earlier)
+        self._add(renewal.keep_earlier_ids(findings, valid))
 
-def _find_ended_and_deleted(facts: Facts, findings: list[Finding]) -> Iterator[str]:
-    """Yields the transactions that began before their partition's history, and that its brokers do not hold open."""
-    states = read_producer_states(facts)
-    logs: dict[tuple[str | None, int | None], list[PartitionCoverage]] = defaultdict(list)
-    for key, log in facts.coverage.partitions.items():
-        logs[key[1:]].append(log._replace(state=states.get(key, log.state)))
-    for finding in findings:
-        offset = finding.first_offset or 0
-        if any(
-            log.state
-            and offset < min(log.history_start_offset, log.state.offset)
-            and not log.state.holds_open(offset)
-            and (log.is_current or log.visit)
-            for log in logs.get((finding.topic, finding.partition), ())
+    def end_absent(self) -> None:
+        absent = list(self._absent.values())
+        valid = list(filter(self._is_valid, absent))
+        all_findings = [proof.finding for proof in (*self._current.values(), *valid)]
+        reasons, torn = find_endings(self._logs, valid, all_findings)
+        corrected = [proof for proof in absent if proof.is_corrected]
+        for proof in (*corrected, *(state for state, _ in pair_with_hangs(absent, corrected))):
+            reasons[proof.finding_id] = EndReason.RULE_CORRECTED
+        for proof in absent:
+            if reason := reasons.get(proof.finding_id) or self._find_end(proof):
+                self._end(proof, reason)
+        if torn:
+            self._add(finding_rows.complete_findings(self._facts, torn))
+
+    def prefer_exact_classes(self) -> None:
+        """Applies `Detector.more_exact`."""
+        proofs = [*self._current.values(), *filter(self._stays_open, self._absent.values())]
+        classes = {(renewal.get_place(proof.finding), proof.finding.label) for proof in proofs}
+        for proof in [*self._current.values(), *self._absent.values()]:
+            labels = get_detector(proof.finding.code).more_exact.get(proof.finding.label, ())
+            if any((renewal.get_place(proof.finding), label) in classes for label in labels):
+                self._current.pop(proof.finding_id, None)
+                if (
+                    proof.finding_id in self._absent
+                    or proof.finding_id in self._memory.previous_ids
+                ):
+                    self._end(proof, EndReason.REPLACED)
+
+    def conclude(self) -> Followed:
+        result = Followed([], [], {})
+        for key, proof in self._current.items():
+            result.findings.append(self._mark_current(proof.finding))
+            if key not in self._absent:
+                result.proofs.append(proof)
+        for key, proof in self._absent.items():
+            result.proofs.append(proof)
+            if key in self._current:
+                continue
+            finding = self._recall(proof)
+            if self._stays_open(proof):
+                result.findings.append(self._mark_current(finding))
+            else:
+                result.findings.append(replace(finding, status="not_seen"))
+                if obstacle := self._explain_unchecked(proof):
+                    result.unchecked[key] = obstacle
+        handled_ids = {proof.finding_id for proof in (*result.proofs, *self._ended)}
+        for proof in self._memory.proofs:
+            if proof.finding_id in handled_ids:
+                continue
+            if proof.finding_id in self._memory.previous_ids:
+                self._ended.append(
+                    proof
+                )  # The run that saw its end was killed, or is being repeated.
+            elif proof.points_to_commit and isinstance(self._fates[proof.finding_id], Presence):
+                result.proofs.append(
+                    proof
+                )  # An older copy or a stale replica may show the hang again.
+        for proof in self._ended:
+            status = "resolved" if proof.finding.end_reason == EndReason.REPAIRED else "ended"
+            result.findings.append(replace(self._recall(proof), status=status))
+            result.proofs.append(proof)
+        return result._replace(findings=finding_rows.sort_by_severity(result.findings))
+
+    def _add(self, findings: Iterable[Finding]) -> None:
+        proofs = []
+        for proof in renewal.make_proofs(self._logs, findings, self._run_id):
+            key, earlier = proof.finding_id, self._absent.get(proof.finding_id)
+            proof = replace(proof, outcome=self._open.remember(proof.finding))
+            if earlier and self._is_valid(earlier):
+                if renewal.knows_less(proof, earlier) and self._stays_open(earlier):
+                    continue
+                proof = renewal.renew(proof, earlier)
+            # The records of a stale or incomplete copy must not take the place of the proven ones.
+            if earlier and not (self._is_out_of_reach(earlier) and earlier.is_serious):
+                del self._absent[key]
+            proofs.append(proof)
+        self._current |= {proof.finding_id: proof for proof in add_checksums(self._logs, proofs)}
+
+    def _is_out_of_reach(self, proof: Proof) -> bool:
+        return (
+            self._fates[proof.finding_id] in (Presence.OTHER, Presence.UNREAD)
+            and bool(proof.records)
+            and proof.cluster_id != UNKNOWN_CLUSTER
+        )
+
+    def _end(self, proof: Proof, reason: EndReason) -> None:
+        self._absent.pop(proof.finding_id, None)
+        if proof.finding_id not in self._current:
+            self._ended.append(proof.with_finding(end_reason=reason.value))
+
+    def _is_valid(self, proof: Proof) -> bool:
+        """Whether the proof is about the logs of this run, and under its rules."""
+        is_outdated = proof.is_corrected or self._has_other_declaration(proof)
+        return not is_outdated and self._fates[proof.finding_id] not in OTHER_LOG
+
+    def _get_declaration(self, proof: Proof) -> str | None:
+        return get_detector(proof.finding.code).get_declaration(self._facts.config, proof.finding)
+
+    def _has_other_declaration(self, proof: Proof) -> bool:
+        return proof.declaration is not None and self._get_declaration(proof) not in (
+            None,
+            proof.declaration,
+        )
+
+    def _lacks_declaration(self, proof: Proof) -> bool:
+        return bool(proof.declaration) and self._get_declaration(proof) is None
+
+    def _find_end(self, proof: Proof) -> EndReason | None:
+        fate = self._fates[proof.finding_id]
+        if self._has_other_declaration(proof):
+            return EndReason.DECLARATION_CHANGED
+        if self._is_present(proof):
+            is_repaired = repairs.is_repaired(self._logs, proof, self._unmet_needs)
+            return EndReason.REPAIRED if is_repaired else None
+        return fate if isinstance(fate, EndReason) else None
+
+    def _is_present(self, proof: Proof) -> bool:
+        """A hang, a wrong store and a wrong setting outlive the records that showed them."""
+        fate = self._fates[proof.finding_id]
+        is_hang = proof.lifetime == ENDS_WITH_MARKER and proof.is_serious
+        outlives = is_hang or isinstance(proof.lifetime, Repair)
+        return fate is Presence.PRESENT or (fate is EndReason.RECORDS_GONE and outlives)
+
+    def _stays_open(self, proof: Proof) -> bool:
+        """Whether a proof counts in this run, although the detectors have not found its fault."""
+        if (
+            not self._is_present(proof)
+            or proof.lifetime is Lifetime.RUN
+            or self._lacks_declaration(proof)
         ):
-            yield finding.finding_id
+            return False
+        if not proof.is_proven:
+            return repairs.is_out_of_sight(self._logs, proof)
+        if proof.finding.severity == INFO:
+            return proof.lifetime is Lifetime.RECORDS
+        if proof.lifetime == ENDS_WITH_MARKER:
+            return self._open.find_open(proof.finding) is not None
+        return not repairs.list_absent_brokers(self._logs, proof)
 
+    def _explain_unchecked(self, proof: Proof) -> str | None:
+        """Inputs without a cluster id, such as pasted texts, may have nothing to do with each other."""
+        if brokers := repairs.list_absent_brokers(self._logs, proof):
+            return f"its evidence is on broker {', '.join(map(str, brokers))}, which is not in the copy"
+        is_fault = (
+            proof.is_proven
+            and proof.finding.severity != INFO
+            and proof.lifetime is not Lifetime.RUN
+        )
+        if not is_fault or proof.cluster_id == UNKNOWN_CLUSTER or self._lacks_declaration(proof):
+            return None
+        if self._fates[proof.finding_id] is Presence.OTHER:
+            return (
+                "the input has other records in its place, and may be older or from a stale replica"
+            )
+        return "the input neither holds its records nor shows what became of them"
 
-def _find_consequences(previous: list[Finding], resolved: set[str]) -> Iterator[str]:
-    """Yields the states that ended with their cause, such as an offset commit that was pending in a transaction."""
-    causes = group_rows(
-        (finding for finding in previous if finding.finding_id in resolved),
-        attrgetter("code", "producer_id"),
-    )
-    for finding in previous:
-        detector = BY_CODE.get(finding.code)
-        if detector and detector.ending and (rule := detector.caused_by):
-            candidates = causes[rule.code, finding.producer_id]
-            if any(rule.explains(cause, finding) for cause in candidates):
-                yield finding.finding_id
+    def _recall(self, proof: Proof) -> Finding:
+        finding = replace(proof.finding, advice=recall_advice(proof))
+        is_hang = finding.code == hanging_transaction.CODE and not finding.end_reason
+        if is_hang and self._is_valid(proof) and (txn := self._open.find_open(finding)):
+            basis = self._open.recall(txn)
+            extent = (
+                (txn.last_offset or 0) - (finding.first_offset or 0) + 1 if txn.batch_count else 0
+            )
+            finding = replace(
+                finding,
+                record_outcome=basis.outcome.value
+                if basis
+                else finding.record_outcome and "unknown",
+                extent=max(extent, finding.extent or 0) or None,
+            )
+        return finding if proof.is_proven else replace(finding, proven_by=None)
 
-
-@cache
-def _build_query(ending: Ending) -> Query[_Resolved]:
-    return Query(
-        _Resolved,
-        f"""SELECT /*+ BROADCAST(finding) */ DISTINCT finding_id
-        FROM (SELECT * FROM {{{ending.table.name}}} WHERE {ending.is_ended}) AS ended
-            JOIN {{findings}} AS finding USING ({", ".join(ending.key)})
-        WHERE ended.{ending.offset} {">" if ending.is_later else "="} finding.first_offset""",
-        needs=("findings", ending.table.name),
-        inputs={"findings": _FINDINGS},
-    )
+    def _mark_current(self, finding: Finding) -> Finding:
+        return replace(
+            finding,
+            status="open" if finding.finding_id in self._memory.previous_ids else "new",
+            proven_by=None if finding.proven_by == self._run_id else finding.proven_by,
+        )

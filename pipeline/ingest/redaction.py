@@ -39,6 +39,7 @@ NOTE = "bronze/_names"
 """This file below the output root says how names are written in it."""
 AS_THEY_ARE, PSEUDONYMS = "as they are", "as pseudonyms (redact: true)"
 KEY_NAME, COUNTS = "key_name", "transaction_state_partitions"
+IS_KEY_GIVEN = "is_key_given"
 _PATTERN = re.compile(r"[*?\[]")
 _PSEUDONYM = re.compile(r"(?:connect-cluster-)?id[0-9a-f]{16}\S*")
 _ERROR_CODE = re.compile(r"\((?:TOPIC|TRANSACTIONAL_ID|CLUSTER)_AUTHORIZATION_FAILED\)")
@@ -63,7 +64,12 @@ class Redaction(NamedTuple):
                 "other runs"
             )
         )
-        return {"text": text, KEY_NAME: self.names.key_name(), COUNTS: list(self.names.counts)}
+        return {
+            "text": text,
+            KEY_NAME: self.names.key_name(),
+            IS_KEY_GIVEN: self.is_given,
+            COUNTS: list(self.names.counts),
+        }
 
 
 def prepare_redaction(config: Config, plan: Plan) -> Redaction | None:
@@ -221,9 +227,14 @@ def claim(output: str, is_redacted: bool) -> None:
         )
 
 
+def get_key_name(redaction: Mapping[str, Any] | None) -> str | None:
+    """Returns what identifies the key in this entry of a summary."""
+    return None if redaction is None else str(redaction[KEY_NAME])
+
+
 def find_comparable_runs(history: Sequence[Row], redaction: Mapping[str, Any] | None) -> list[Row]:
     """Returns the earlier runs, except those with pseudonyms of another key than in this entry of a summary."""
-    key_name = None if redaction is None else redaction[KEY_NAME]
+    key_name = get_key_name(redaction)
     runs = []
     for row in history:
         stored_redaction = json.loads(row["summary"]).get("redaction")

@@ -97,6 +97,7 @@ class Finding:
     Attributes:
         copy: The copy of the cluster. It is not stored.
         places: What proves it. These are stored as `evidence`.
+        instance_names: Only `gold.proof` has this column.
     """
 
     label: str
@@ -122,9 +123,13 @@ class Finding:
     record_outcome: str | None = None
     record_count: int | None = None
     application: str | None = None
+    extent: int | None = None
+    end_reason: str | None = None
+    proven_by: str | None = None
     evidence: tuple[Evidence, ...] = ()
     copy: int = 0
     places: Sequence[Place] = ()
+    instance_names: tuple[str, ...] = ()
 
     @property
     def coordinates(self) -> Coordinates:

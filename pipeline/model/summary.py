@@ -219,6 +219,18 @@ class _Additions(TypedDict, total=False):
     lost_tables: list[str]
 
 
+class ProofFacts(TypedDict):
+    """Counts of the rows of `gold.proof` that have not ended. All but `rows` count major and critical proofs.
+
+    The run could not use those of `other_key` and `other_cluster`, and `rows` leaves them out.
+    """
+
+    rows: int
+    serious: int
+    other_key: int
+    other_cluster: int
+
+
 class RunFacts(DoubtFacts, _Additions):
     """What is known of a run before the gate judges it.
 
@@ -247,6 +259,7 @@ class RunFacts(DoubtFacts, _Additions):
     group_gaps: NotRequired[dict[str, GroupGaps]]
     duplicate_keys: NotRequired[dict[str, int]]
     finding_limit: NotRequired[dict[str, list[dict[str, Any]]]]
+    proofs: NotRequired[ProofFacts]
     lost_proofs: NotRequired[dict[str, str]]
     declared_applications: NotRequired[Sequence[Mapping[str, Any]]]
     redaction: NotRequired[Mapping[str, Any]]

@@ -14,7 +14,8 @@ from pipeline.model.text import sanitise
 
 EARLIER_ADVICE = {
     "resolved": "This finding is resolved. Its text describes the earlier state, and this advice no longer applies",
-    "not_seen": "This run could not check this finding. The earlier advice was",
+    "ended": "This finding has ended, and its text describes the earlier state",
+    "not_seen": "This run could not check this finding, so this advice rests on an earlier run",
 }
 """The heading of the advice for a finding of an earlier run. Its commands must not be run as they are."""
 

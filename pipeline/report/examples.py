@@ -6,13 +6,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pipeline.detect import get_detector, lso_pinned, streams_state
+from pipeline.detect import get_detector, get_offset_topic, lso_pinned, streams_state
 from pipeline.model.finding import INFO, PROVEN, Evidence, Finding
 from pipeline.model.text import format_count
 from pipeline.replay.application import application_name
 from pipeline.report.causes import find_effects
 from pipeline.report.words import Row
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import CURRENT, SEVERITIES
 
 _UNITS = {"without_plus_one": "repeated record"}
@@ -85,19 +84,6 @@ def format_reference(finding: Finding) -> str:
     return f"{finding.code}/{finding.label} {format_location(finding)}".rstrip()
 
 
-def get_offset_topic(finding: Finding) -> str | None:
-    """Returns the topic to which a finding's offsets refer.
-
-    For an offset commit they are those of its record, and for a missing marker that of the coordinator's decision.
-    A finding about an application has offsets of its own topic.
-    """
-    detector = get_detector(finding.code)
-    if finding.group_id is not None and not detector.is_about_applications:
-        return OFFSETS_TOPIC
-    is_decision = finding.label in detector.offset_elsewhere
-    return TXN_TOPIC if is_decision else finding.topic
-
-
 def covers(finding: Finding, topic: str, partition: int, offset: int) -> bool:
     """Whether a finding is about this offset of a partition."""
     first, last = finding.first_offset, finding.last_offset
@@ -157,10 +143,16 @@ def list_fields(finding: Finding, pattern: str | None) -> Row:
             "last_offset",
             "record_outcome",
             "record_count",
+            "extent",
+            "end_reason",
         ]
     }
     if finding.status == "open":
         fields["status"] = f"open (the finding was {_SEEN_BEFORE})"
+    if finding.proven_by:
+        fields["proven_by"] = (
+            f"run {finding.proven_by} (the texts and the evidence are from that run)"
+        )
     fields["application"] = name_application(finding, pattern) or None
     return {name: value for name, value in fields.items() if value is not None}
 

@@ -21,6 +21,7 @@ from pipeline.report.examples import (
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.words import format_instant, format_utc, join_some, mention_rest, spell_out
+from pipeline.settings.suppressions import format_entry
 from schemas.gold import CURRENT
 
 MAX_LISTED = 40
@@ -91,6 +92,16 @@ def print_details(
         print_whole(target, "  evidence:")
     for evidence in finding.evidence:
         print_line(target, format_evidence(evidence), prefix="    ")
+    if finding.status in (*CURRENT, "not_seen") and finding.severity != "info":
+        limit = "" if finding.extent is None else " Further damage is then reported again."
+        print_line(
+            target,
+            "To accept this finding after you have dealt with it, complete this entry and add it "
+ f"to your suppressions.{limit}",
+            prefix="  ",
+        )
+        for line in format_entry(finding):
+            print_whole(target, f"    {line}")
 
 
 def print_timeline(target: Console, timeline: Timeline) -> None:

@@ -84,7 +84,7 @@ def _list_properties(summary: Summary) -> Iterator[tuple[str, object]]:
 def _list_changes(code: str, findings: Sequence[Finding]) -> list[str]:
     return [
         f"{spell_out(status)}: {code}/{finding.label} {finding.title} [{finding.finding_id[:12]}]"
-        for status in ("new", "resolved", "not_seen")
+        for status in ("new", "resolved", "ended", "not_seen")
         for finding in findings
         if finding.code == code and finding.status == status
     ]

@@ -28,7 +28,11 @@ MAX_BYTES = 900_000
 MAX_FINDINGS = 100
 MAX_ITEMS = 20
 """How many items each of the other lists has."""
-_EARLIER = {"resolved": "Resolved", "not_seen": "Earlier findings that this run could not check"}
+_EARLIER = {
+    "resolved": "Resolved",
+    "ended": "Ended without a repair",
+    "not_seen": "Earlier findings that this run could not check",
+}
 
 
 def render_markdown(summary: Summary, findings: list[Finding], limit: int, output: str) -> str:

@@ -31,7 +31,7 @@ from pipeline.report.screen import COLOURS, make_console, print_labelled, print_
 from pipeline.report.words import COMMAND, Line, join_some, mention_rest, shorten
 from pipeline.storage import store
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
-from schemas.gold import CURRENT
+from schemas.gold import CURRENT, END_REASONS
 
 MAX_SHOWN = 5
 """How many causes the screen shows, and how many things that could not be checked."""
@@ -152,6 +152,16 @@ def _list_results(result: Result, fault_count: int) -> Iterator[Line]:
     yield from changes
     if resolved := [finding for finding in result.findings if finding.status == "resolved"]:
         yield Line("Resolved", join_some(list(map(format_reference, resolved)), "; "))
+    ended = [
+        finding
+        for finding in result.findings
+        if finding.status == "ended" and finding.severity != "info"
+    ]
+    for reason, sentence in END_REASONS.items():
+        if names := [
+            format_reference(finding) for finding in ended if finding.end_reason == reason
+        ]:
+            yield Line("Ended", f"{join_some(names, '; ')}. {sentence}")
     if count := summary["counts"]["by_status"].get("suppressed"):
         yield Line("Suppress", f"Your suppressions hide {format_count(count, 'finding')}.")
     yield from (Line("Suppress", text) for text in run_text.list_idle_suppressions(summary))

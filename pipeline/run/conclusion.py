@@ -99,7 +99,7 @@ def digest_findings(findings: Iterable[Finding]) -> str:
     """Hashes which findings a run has and how grave they are. Suppressions do not change the result."""
     lines = sorted(
         f"{finding.finding_id} {finding.code} {finding.label} {finding.severity} {finding.certainty} "
-        + (finding.status if finding.status in ("resolved", "not_seen") else "")
+        + (finding.status if finding.status in (*gold.ENDED, "not_seen") else "")
         for finding in findings
     )
     return hashlib.sha256("\n".join(lines).encode()).hexdigest()

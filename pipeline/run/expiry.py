@@ -75,7 +75,10 @@ def remove_results(output: str, run_id: str) -> None:
         withdraw_latest(output, run_id)
         store.remove_folder(store.join(output, "runs", run_id))
     for folder in _list_runs_by_table(output, ("gold", "silver")):
-        commits.remove_runs(folder, [run_id])
+        if folder != store.join(
+            output, gold.PROOF.layer, gold.PROOF.name
+        ):  # They belong to the output.
+            commits.remove_runs(folder, [run_id])
 
 
 def _list_runs_by_table(

@@ -33,7 +33,9 @@ def select_findings(findings: list[Finding], selection: Selection) -> list[Findi
     ongoing_ids = set()
     if selection.since_ms is not None:
         unresolved = [
-            replace(finding, status="open") for finding in findings if finding.status != "resolved"
+            replace(finding, status="open")
+            for finding in findings
+            if finding.status not in gold.ENDED
         ]
         ongoing_ids = {
             finding.finding_id for finding in findings if finding_rows.is_ongoing(finding)

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.coverage.night import FullRead
 from pipeline.detect import BY_CODE
+from pipeline.detect.common.detector import Lifetime
 from pipeline.inputs.inventory import LOG, Plan
 from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
 from pipeline.model.summary import NightFacts, parse_summary
@@ -101,7 +102,7 @@ def _lacks_files(output: str, run_id: str) -> bool:
 
 def _list_partitions_with_flawed_files(output: str, run_id: str) -> set[TopicPartition]:
     """A file can be repaired, and only a full read shows whether it was."""
-    columns = ("code", "severity", "topic", "partition")
+    columns = ("code", "class", "severity", "topic", "partition")
     statuses = {"status": [*gold.CURRENT, "suppressed"]}
     findings = RunTables(output, run_id).allow_lost().read(gold.FINDING, columns, statuses)
     return {
@@ -109,7 +110,7 @@ def _list_partitions_with_flawed_files(output: str, run_id: str) -> set[TopicPar
         for row in findings.to_pylist()
         if (detector := BY_CODE.get(row["code"])) and row["severity"] != "info"
         # A flawed segment is read again in any case, and a coordinator's full read would make all others full too.
-        if detector.compares_brokers or (detector.checks_files and row["topic"] != TXN_TOPIC)
+        if detector.get_lifetime(row["class"]) is Lifetime.FILES and row["topic"] != TXN_TOPIC
     }
 
 

@@ -36,6 +36,7 @@ from pipeline.run.conclusion import AuditResult
 from pipeline.run.latest import update_latest
 from pipeline.run.main_judgement import read_findings, select_findings, set_aside
 from pipeline.run.selection import check, check_read_topics, check_topics
+from pipeline.run.stored_proofs import read_open_ids
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.sections import Gate, Selection
@@ -125,7 +126,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, summary), summary)
     _check_selection(config, run)
     earlier_runs = _read_earlier_runs(config.output, run)
-    earlier_ids = _read_earlier_ids(run.tables, earlier_runs)
+    earlier_ids = read_open_ids(run.tables, earlier_runs)
     findings = [
         replace(finding, status="open" if finding.finding_id in earlier_ids else "new")
         if finding.status == "suppressed"
@@ -271,11 +272,3 @@ def _drop_varying_keys(summary: Summary) -> dict[str, object]:
 def _read_earlier_runs(output: str, run: CompletedRun) -> list[Row]:
     """Returns the rows of `gold.run` of the completed runs before this one, oldest first."""
     return [row for row in stored.read_completed_runs(output) if row["sequence"] < run.sequence]
-
-
-def _read_earlier_ids(tables: RunTables, earlier: Sequence[Row]) -> set[str]:
-    """Returns the ids of the findings that were unresolved in the previous completed run."""
-    if not earlier:
-        return set()
-    rows = tables.open_other(earlier[-1]["run_id"]).read(gold.FINDING, ("finding_id", "status"))
-    return {row["finding_id"] for row in rows.to_pylist() if row["status"] != "resolved"}

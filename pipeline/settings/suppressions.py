@@ -93,15 +93,35 @@ class Suppression(_SuppressionModel):
     reason: Text = Field(max_length=_MAX_LENGTH)
     owner: Text = Field(max_length=_MAX_LENGTH)
     expires_ms: Annotated[int, BeforeValidator(_parse_end_of_day)] = Field(alias="expires")
+    max_extent: Whole | None = Field(default=None, ge=0, exclude_if=lambda value: value is None)
     line: int = 0
 
     def fits(self, finding: Finding) -> bool:
         """Whether it matches a finding, even if it has expired."""
+        return self.is_about(finding) and (
+            self.max_extent is None
+            or (finding.extent is not None and finding.extent <= self.max_extent)
+        )
+
+    def is_about(self, finding: Finding) -> bool:
+        """Whether it would match a finding without `max_extent`."""
         return finding.code == self.code and self.scope.fits(finding)
 
     def is_expired(self, now_ms: int | None) -> bool:
         """Whether its last day has passed. Without a clock it counts as expired."""
         return now_ms is None or now_ms >= self.expires_ms
+
+
+def format_entry(finding: Finding) -> list[str]:
+    """Returns the lines of an entry that accepts a finding up to its present extent. The user fills in the rest."""
+    return [
+        f"- code: {finding.code}",
+        f'  scope: {{finding_id: "{finding.finding_id[:12]}"}}',
+        *([] if finding.extent is None else [f"  max_extent: {finding.extent}"]),
+        "  reason: TEXT",
+        "  owner: NAME",
+        "  expires: YYYY-MM-DD",
+    ]
 
 
 class _SuppressionFile(Strict):

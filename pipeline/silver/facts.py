@@ -17,6 +17,7 @@ from pipeline.model.query import Query, Select
 from pipeline.model.row_limit import RowCount
 from pipeline.replay.coordinator_activity import CoordinatorActivity
 from pipeline.replay.log_coverage import Coverage
+from pipeline.replay.markers.outcome import Basis
 from pipeline.settings.config import Config
 
 Item = TypeVar("Item")
@@ -39,6 +40,8 @@ class Facts:
         select: Runs a query. Its rows reach the driver, so they must not grow with a healthy history.
         night: None unless the audit is incremental.
         cuts: The counts of the queries that `select` has cut so far.
+        recalled_outcomes: By copy, topic, partition and producer id, the outcome of open records after the proofs of
+            earlier runs were applied.
     """
 
     plan: Plan
@@ -52,6 +55,9 @@ class Facts:
     select: Select
     night: Night | None = field(default=None, kw_only=True)
     cuts: Mapping[Query[Any], list[RowCount]] = field(default_factory=dict, kw_only=True)
+    recalled_outcomes: Mapping[tuple[int, str, int, int], Basis] = field(
+        default_factory=dict, kw_only=True
+    )
 
     def count_omitted(self, query: Query[Any], kind: str) -> Counter[tuple[int, str, int]]:
         """Returns how many rows of a kind the limit of a query leaves out, by copy, topic and partition.

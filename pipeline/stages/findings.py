@@ -1,4 +1,4 @@
-"""Runs the detectors on the bronze and silver tables, and writes `gold.finding`, `gold.metric` and `gold.figure`.
+"""Runs the detectors on the bronze and silver tables, and writes all gold tables but `gold.run`.
 
 Spark selects the few rows that may show a fault, and each detector makes findings of them in plain Python.
 """
@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import NamedTuple
 
+from pipeline.coverage.doubts import Doubt
 from pipeline.coverage.report import summarise_coverage
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.gate.policy import suppress
@@ -18,11 +18,13 @@ from pipeline.gold import lifecycle, metrics
 from pipeline.gold.figure_queries import write_figures
 from pipeline.gold.transaction_figures import measure_transactions
 from pipeline.model.finding import Finding
-from pipeline.model.summary import SuppressionUsage
+from pipeline.model.summary import ProofFacts, SuppressionUsage
 from pipeline.report.advice import fill_address
 from pipeline.report.causes import find_consequences
+from pipeline.report.examples import format_reference
 from pipeline.run import selection
-from pipeline.run.main_judgement import read_findings
+from pipeline.run.handover import Origin
+from pipeline.run.stored_proofs import StoredProofs
 from pipeline.silver.run import Run
 from schemas import gold
 
@@ -31,11 +33,14 @@ _QUERIES_AT_ONCE = 6
 
 
 class Detected(NamedTuple):
-    """The rows of `gold.finding`, what each suppression did, and why some detectors could not run."""
+    """The rows of `gold.finding`, and what the summary says about suppressions, detectors and proofs."""
 
     findings: list[Finding]
     suppressions: list[SuppressionUsage]
     unmet_needs: dict[str, str | None]
+    proof_counts: ProofFacts
+    lost_proofs: dict[str, str]
+    doubts: list[Doubt]
 
 
 def prepare_findings(run: Run) -> None:
@@ -44,8 +49,8 @@ def prepare_findings(run: Run) -> None:
         measure_transactions(run.select)
 
 
-def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
-    """Finds the faults of a replayed run, and compares them with those of the previous run.
+def detect_findings(run: Run, origin: Origin, begin_stage: Callable[[str], None]) -> Detected:
+    """Finds the faults of a replayed run, and compares them with what the output has proven.
 
     Raises:
         UsageError: The selection matches nothing in the run.
@@ -54,18 +59,20 @@ def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
     selection.check(config.selection, run.tables, summarise_coverage(facts))
 
     begin_stage("detecting")
-    unmet_needs, previous = find_unmet_needs(facts), _read_previous_findings(run)
+    stored_proofs = StoredProofs(run.tables, origin, run.plan.cluster_id)
+    unmet_needs, memory = find_unmet_needs(facts), stored_proofs.recall(run.earlier_runs)
     with ThreadPoolExecutor(_QUERIES_AT_ONCE) as pool:
         writing = pool.submit(metrics.write_metrics, run)
         drawing = pool.submit(write_figures, run, pool.map)
-        findings = finding_rows.detect(facts, unmet_needs, pool.map, previous)
-        findings += list(lifecycle.find_lasting(facts, previous, findings))
-        find_resolved = partial(lifecycle.find_resolved, facts, unmet_needs)
-        findings = finding_rows.assign_statuses(findings, previous, find_resolved)
+        findings, proofs, unchecked = lifecycle.follow_findings(
+            facts, unmet_needs, memory, run.run_id, pool.map
+        )
         writing.result()
         drawing.result()
 
     begin_stage("writing findings")
+    # The proofs come first, because they may stem from the findings that a repeated run is about to replace.
+    proof_counts = stored_proofs.write(proofs)
     if config.cluster.bootstrap_server and not config.redact:
         address, login_file = run.plan.roots[0], config.cluster.command_config
         findings = [fill_address(finding, address, login_file) for finding in findings]
@@ -74,13 +81,17 @@ def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
     )
     rows = finding_rows.to_stored_rows(findings, run.run_id)
     run.write_rows(rows, gold.FINDING)
-    return Detected(findings, suppressions, unmet_needs)
-
-
-def _read_previous_findings(run: Run) -> list[Finding]:
-    """Reads the previous run's findings that were not resolved."""
-    if not run.earlier_runs:
-        return []
-    unresolved = ("new", "open", "not_seen", "suppressed")
-    findings = read_findings(run.tables.open_other(run.earlier_runs[-1]["run_id"]))
-    return [finding for finding in findings if finding.status in unresolved]
+    lost_proofs = {
+        finding.finding_id: f"{format_reference(finding)} was found in an earlier run. It cannot be checked again, "
+        f"because {unchecked[finding.finding_id]}"
+        for finding in findings
+        if finding.finding_id in unchecked
+    }
+    return Detected(
+        findings,
+        suppressions,
+        unmet_needs,
+        proof_counts=proof_counts,
+        lost_proofs=lost_proofs,
+        doubts=stored_proofs.doubts,
+    )

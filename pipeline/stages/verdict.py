@@ -15,8 +15,7 @@ from pipeline.coverage.doubts import (
     read_doubts,
     store_doubts,
 )
-from pipeline.coverage.open_questions import find_lost_proofs, list_questions
-from pipeline.detect import COMPARING_CODES
+from pipeline.coverage.open_questions import list_questions
 from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.result import Validation
@@ -24,7 +23,6 @@ from pipeline.gold.cut_lists import count_cut_lists, list_cut_doubts
 from pipeline.gold.group_gaps import count_group_gaps
 from pipeline.model.query import Span
 from pipeline.records.measure import measure_records
-from pipeline.report.examples import format_reference
 from pipeline.run import expiry
 from pipeline.run.conclusion import AuditResult, build_run_row, conclude
 from pipeline.run.describe import describe_run
@@ -56,11 +54,9 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
             subject: [count._asdict() for count in counts] for subject, counts in cut_lists.items()
         }
     # The terminal shows only the first doubts.
-    doubts = [*list_cut_doubts(cut_lists), *read_doubts(summary), *questions]
+    doubts = [*list_cut_doubts(cut_lists), *detected.doubts, *read_doubts(summary), *questions]
     summary = {**summary, **store_doubts(doubts)}
-    summary["lost_proofs"] = find_lost_proofs(
-        facts, findings, comparing_codes=COMPARING_CODES, name_finding=format_reference
-    )
+    summary["proofs"], summary["lost_proofs"] = detected.proof_counts, detected.lost_proofs
     summary["group_gaps"] = count_group_gaps(facts, detected.unmet_needs)
     judge = partial(
         conclude, run.tables, summary, findings=findings, suppressions=detected.suppressions

@@ -90,7 +90,7 @@ class Audit(Facts):
     @cached_answer
     def findings(self):
         detected = findings.detect(self, find_unmet_needs(self))
-        return [finding.to_row() for finding in findings.assign_statuses(detected, [], None)]
+        return [finding.to_row() | {"status": "new"} for finding in detected]
 
     def read_rows(self, table, columns=(), **only):
         """Returns the rows with some values, in the order in which they were made."""

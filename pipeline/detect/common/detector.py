@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from enum import Enum
+from enum import Enum, auto
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -12,8 +12,8 @@ from pipeline.model.advice import Advice
 from pipeline.model.finding import (
     Finding,
     FindingClass,
-    Place,
 )
+from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from schemas.table import Table
 
@@ -29,27 +29,48 @@ class Need(Enum):
     DEEP = "deep"
 
 
+class Lifetime(Enum):
+    """How long a finding lasts if later runs do not find it again. `Ending` and `Repair` are the other choices."""
+
+    RECORDS = auto()
+    """Something has happened. It stays open for as long as its records are in the log."""
+    FILES = auto()
+    """A broker's file is wrong. The next night reads the partition in full, so that it notices a repair."""
+    RUN = auto()
+    """It describes only what one run has read."""
+
+
 class Ending(NamedTuple):
-    """The row that shows that a finding of an earlier run is resolved.
+    """The lifetime of a state, such as an open transaction: it lasts until a row shows its end.
 
     Attributes:
         table: The silver table of the row.
         is_ended: What has to be true of the row, in SQL.
         key: Columns in which row and finding are equal.
         offset: The column of the row that equals the finding's `first_offset`.
-        label: The class of findings that end this way; None for all classes.
         is_later: That column is greater instead. This holds even if the finding's own offset was deleted.
-        is_open_transaction: The finding is also resolved if retention has deleted that row, but a snapshot or the
-            running cluster shows that no transaction is open at its `first_offset` any more.
     """
 
     table: Table
     is_ended: str
     key: tuple[str, ...]
     offset: str
-    label: str | None = None
     is_later: bool = False
-    is_open_transaction: bool = False
+
+
+class Repair(NamedTuple):
+    """The lifetime of a fault outside the logs, such as a setting.
+
+    Attributes:
+        is_checked: Whether a run would have found the fault if it were still there.
+        step: How to get such a run, as the end of a sentence.
+    """
+
+    is_checked: Callable[[Facts, Finding], bool]
+    step: str
+
+
+AnyLifetime = Lifetime | Ending | Repair
 
 
 class CausedBy(NamedTuple):
@@ -82,12 +103,14 @@ class Detector(NamedTuple):
         is_about_health: Its minor findings are remarks on the use of transactions, which a healthy cluster can have.
         is_about_applications: Its findings are about what an application did, not a broker. They set `group_id`.
         second_instance: For each class that shows two instances of one id, what the health checklist says.
-        ending: How a finding is resolved; None for faults that stay in the log.
+        lifetime: How long its findings last, for all classes or for each. The default is `Lifetime.RECORDS`.
         not_in_id: Fields that may change from run to run while the fault stays the same.
         get_fault_key: Gives equal keys to findings, also of other detectors, that describe the same fault in different
             ways, and None to all others. The description of the first run that found the fault is kept.
-        more_exact: For some classes, the class that the same place gets if more is known. An earlier finding of
-            that class is kept when its evidence has left the logs.
+        more_exact: For some classes, those that the same place gets if more is known. A finding of such a class, of
+            this run or an earlier one, takes the place of the less exact one.
+        get_declaration: Returns the settings that say what counts as a fault, so that a finding ends when they change.
+            If it returns None for a finding that had some, the finding waits for a run that has them.
         cause_rank: Of several findings about the same bytes, the one with the lowest rank is the cause.
         caused_by: Which finding about other bytes can be the cause of one of its findings.
         offset_elsewhere: Classes whose `first_offset` is an offset of `__transaction_state`, not of their partition.
@@ -96,11 +119,6 @@ class Detector(NamedTuple):
         explain_unjudged: Says which part of the input it could not judge. Then it does not satisfy `gate.require`.
         list_exceptions: Names what this kind of copy does not let it judge. It still satisfies `gate.require`.
         list_doubts: Lists what it could not check. A run with a doubt cannot pass.
-        compares_brokers: A finding can only be checked again if all brokers of its evidence are in the copy.
-        checks_files: Its findings are about files that can be repaired, so the next incremental audit reads their
-            partitions in full.
-        locate_lasting: For an earlier finding that an incremental audit does not report, the place that keeps it open
-            (`pipeline.detect.common.lasting`). None if the audit would have found it again.
     """
 
     code: str
@@ -117,10 +135,10 @@ class Detector(NamedTuple):
     is_about_health: bool = False
     is_about_applications: bool = False
     second_instance: Mapping[str, str] = MappingProxyType({})
-    ending: Ending | None = None
+    lifetime: AnyLifetime | Mapping[str, AnyLifetime] = Lifetime.RECORDS
     not_in_id: tuple[str, ...] = ()
     get_fault_key: Callable[[Finding], Hashable | None] = lambda finding: None
-    more_exact: Mapping[str, str] = MappingProxyType({})
+    more_exact: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     cause_rank: int = 100
     caused_by: CausedBy | None = None
     offset_elsewhere: tuple[str, ...] = ()
@@ -129,6 +147,9 @@ class Detector(NamedTuple):
     explain_unjudged: Callable[[Facts], str | None] = lambda facts: None
     list_exceptions: Callable[[Facts], Iterable[str]] = lambda facts: ()
     list_doubts: Callable[[Facts], Iterable[Doubt]] = lambda facts: ()
-    compares_brokers: bool = False
-    checks_files: bool = False
-    locate_lasting: Callable[[Facts, Finding], Place | None] = lambda facts, finding: None
+    get_declaration: Callable[[Config, Finding], str | None] = lambda config, finding: None
+
+    def get_lifetime(self, label: str) -> AnyLifetime:
+        if isinstance(self.lifetime, Mapping):
+            return self.lifetime.get(label, Lifetime.RECORDS)
+        return self.lifetime

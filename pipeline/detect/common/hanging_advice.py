@@ -51,6 +51,7 @@ _WHY_UNKNOWN = {
     Basis.HISTORY_CUT: "The part of __transaction_state that was read does not cover the time at which the "
     "{records} were written.",
     Basis.HISTORY_NOT_READ: "The coordinator's history in __transaction_state could not be read.",
+    Basis.CONTRADICTED: "One run found that the {records} were committed, and another found that they were not.",
 }
 FIND_COORDINATOR_EPOCH = (
     "If the broker refuses coordinator epoch 0, use the current epoch from the broker's log."

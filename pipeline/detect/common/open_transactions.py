@@ -56,7 +56,6 @@ ENDS_WITH_MARKER = Ending(
     key=("topic", "partition", "producer_id"),
     offset="marker_offset",
     is_later=True,
-    is_open_transaction=True,
 )
 SKIPPED_PARTITION = (
     "The logs do not show why the marker was lost. One possible cause is KAFKA-20734 (from 4.3.0 "
@@ -177,7 +176,7 @@ def list_outlooks(facts: Facts, txns: Sequence[PartitionTxn]) -> Iterator[Outloo
     }
     applications = select_applications(facts, txns if has_deadlines else ())
     for txn in txns:
-        seen, timing = _find_visited(facts, txn), None
+        seen, timing = find_visited(facts, txn), None
         if txn.judgement in _ONGOING:
             timing = get_timing(seen) or timings.get(
                 (txn.copy, txn.transactional_id, txn.producer_id)
@@ -190,7 +189,7 @@ def list_outlooks(facts: Facts, txns: Sequence[PartitionTxn]) -> Iterator[Outloo
         yield Outlook(txn, explain_deadline(txn, timing), rescue, step, seen)
 
 
-def _find_visited(facts: Facts, txn: PartitionTxn) -> OpenTransaction | None:
+def find_visited(facts: Facts, txn: PartitionTxn) -> OpenTransaction | None:
     log = facts.coverage.partitions.get((txn.copy, txn.topic, txn.partition), NOT_COPIED)
     return log.visit.find_open(txn.producer_id, txn.open_offset) if log.visit else None
 
@@ -220,7 +219,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
     coordinator = coverage.everything.get(copy, NO_COORDINATOR)
     if txn.coordinator_partition is not None:
         coordinator = coverage.coordinators.get((copy, txn.coordinator_partition), coordinator)
-    if (seen := _find_visited(facts, txn)) and seen.doubt:
+    if (seen := find_visited(facts, txn)) and seen.doubt:
         return f"{FETCH_AGAIN}: {seen.doubt}"
     if txn.reason_code == Reason.BROKEN_LOG:
         return f"copy the whole folder of the partition and audit again, or {ASK_CLUSTER}"

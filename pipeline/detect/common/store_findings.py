@@ -12,7 +12,7 @@ from operator import attrgetter
 
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import CONSISTENT_WITH, PROVEN, Finding, Place
-from pipeline.model.text import format_count
+from pipeline.model.text import format_count, sanitise
 from pipeline.silver.facts import group_rows
 from pipeline.silver.streams.changelogs import ChangelogRow
 from pipeline.silver.streams.state_stores import StoreRow
@@ -102,6 +102,7 @@ def _describe_store(
         last_timestamp_ms=row.abort_ms or row.written_ms,
         refuted_by=_OTHER_DIRECTORY,
         places=[place, abort],
+        instance_names=tuple(sanitise(name) for name in (row.instance, row.process_id) if name),
     )
     wrong_count, differences = _describe_differences(row)
     if row.status == StoreStatus.BEYOND_END:

@@ -46,6 +46,8 @@ class Basis(StrEnum):
     HISTORY_CUT = "history_cut"
     """The coordinator's log does not cover the time of every batch."""
     HISTORY_NOT_READ = "history_not_read"
+    CONTRADICTED = "contradicted"
+    """Two runs have proven opposite outcomes. Only `gold.proof` has this value."""
 
     @property
     def outcome(self) -> RecordOutcome:
@@ -56,7 +58,12 @@ class Basis(StrEnum):
     @property
     def points_to_commit(self) -> bool:
         """Whether an abort would certainly or probably hide committed records."""
-        return self in (Basis.LOST_COMMIT, Basis.PARTLY_LOST_COMMIT, Basis.SIGNS_OF_LOST_COMMIT)
+        return self in (
+            Basis.LOST_COMMIT,
+            Basis.PARTLY_LOST_COMMIT,
+            Basis.SIGNS_OF_LOST_COMMIT,
+            Basis.CONTRADICTED,
+        )
 
 
 class Records(NamedTuple):
@@ -141,6 +148,33 @@ def decide_outcome(
     if (has_just_committed or is_within_commit) and not basis.points_to_commit:
         return Basis.SIGNS_OF_LOST_COMMIT
     return basis
+
+
+def combine_outcomes(
+    earlier: Basis, present: Basis | None, *, has_same_batches: bool
+) -> Basis | None:
+    """Adds what an earlier run knew about the records. This allows an abort only where that run allowed the same one.
+
+    Args:
+        present: None if this run leaves the outcome to a coordinator.
+        has_same_batches: Otherwise the earlier run knew only some of them.
+    """
+    outcome = present.outcome if present else RecordOutcome.UNKNOWN
+    if earlier.outcome is RecordOutcome.NOT_COMMITTED:
+        if outcome is RecordOutcome.COMMITTED:
+            return Basis.CONTRADICTED
+        is_forgotten = outcome is RecordOutcome.UNKNOWN and not (
+            present and present.points_to_commit
+        )
+        return earlier if is_forgotten and has_same_batches else present
+    if earlier is Basis.SIGNS_OF_LOST_COMMIT:
+        knows_more = outcome is not RecordOutcome.UNKNOWN or present is Basis.PARTLY_LOST_COMMIT
+        return present if knows_more else earlier
+    if earlier is Basis.CONTRADICTED or outcome is RecordOutcome.NOT_COMMITTED:
+        return Basis.CONTRADICTED
+    if outcome is RecordOutcome.COMMITTED:
+        return present
+    return earlier if has_same_batches else Basis.PARTLY_LOST_COMMIT
 
 
 def _weigh_commits(

@@ -29,7 +29,7 @@ from schemas.applications import (
     OutputReason,
 )
 from schemas.codes import INTERNAL_TOPICS
-from schemas.gold import CURRENT
+from schemas.gold import CURRENT, ENDED
 from schemas.streams import CHANGELOG, STATE_STORE
 from schemas.table import Table
 
@@ -119,7 +119,7 @@ class _Context:
         self._doubts: dict[str, list[str]] = defaultdict(list)
         self.accused_groups: set[str] = set()
         for finding in sort_findings(findings):
-            if finding.group_id is not None and finding.status != "resolved":
+            if finding.group_id is not None and finding.status not in ENDED:
                 self._findings[finding.group_id].append(finding)
                 if get_detector(finding.code).is_about_applications:
                     self.accused_groups.add(finding.group_id)

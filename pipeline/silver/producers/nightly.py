@@ -12,7 +12,6 @@ from pipeline.coverage.night import FullRead, Night, NightLog
 from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.log_coverage import Coverage
 from pipeline.replay.markers.intervals import NONE
-from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.silver.producers import expected_markers, verdicts
 from pipeline.silver.producers.alignment import Judged, judge
 from pipeline.silver.producers.partition_txns import convert_partition_txns, list_partition_txns
@@ -23,13 +22,11 @@ from pipeline.silver.stateful import SavedRows
 from pipeline.storage.arrow_arrays import to_longs
 from pipeline.storage.parquet import TableRows
 
-_RECORDS = ("producer_id", "first_offset", "batch_count")
-"""While these columns stay the same, a partition transaction has the same records."""
 _IS_PROVISIONAL = "is_provisional"
 
 
 class NightlyPartitionReplay(PartitionReplay):
-    """It saves the state of each producer, the rows that `settled` selects, and the outcomes that were proven."""
+    """It saves the state of each producer, and the rows that `settled` selects."""
 
     def __init__(
         self, partitions: Partitions, night: Night, replica_id: int, attached: pa.Table
@@ -41,7 +38,6 @@ class NightlyPartitionReplay(PartitionReplay):
             self._coverage = _cut_history(self._coverage, night.kept_since_ms)
         self._is_expected_due = np.ones(len(self._expected), np.bool_)
         self._provisional_markers: Longs = np.empty(0, np.int64)
-        self._proven: dict[tuple[int, ...], Basis] = {}
         self._restored: dict[str, pa.Table] = {}
         self._saved: list[SavedRows] = []
 
@@ -53,9 +49,6 @@ class NightlyPartitionReplay(PartitionReplay):
             self._builder.restore(
                 _to_arrays(saved["producers"]) if "producers" in saved else {}, txns
             )
-        if "outcomes" in saved:
-            rows = zip(*saved["outcomes"].to_pydict().values())
-            self._proven = {tuple(records): Basis(basis) for *records, basis in rows}
         if "expected" in saved:
             self._add_expected(saved["expected"])
 
@@ -67,7 +60,6 @@ class NightlyPartitionReplay(PartitionReplay):
         txns, expected = self._add_owners(convert_partition_txns(arrays)), self._expected
         judged = judge(self._key, txns, expected, self._coverage)
         judged = self._restore_verdicts(txns, judged)
-        self._keep_proven_outcomes(txns, judged)
         marker_offsets = to_longs(txns["marker_offset"], NONE)
         is_restored = (marker_offsets != NONE) & (marker_offsets < self._night_log.start_offset)
         is_due = ~is_restored | np.isin(marker_offsets, self._provisional_markers)
@@ -135,26 +127,6 @@ class NightlyPartitionReplay(PartitionReplay):
         if (is_settled := is_provisional & find_settled(partition, self._night)).any():
             rows = verdicts.list_verdicts(txns, judged.txn_columns, is_settled)
             self._saved.append(SavedRows("verdicts", rows))
-
-    def _keep_proven_outcomes(self, txns: pa.Table, judged: Judged) -> None:
-        """An outcome stays proven after the cleaner has removed the coordinator's records that proved it."""
-        if (bases := judged.txn_columns.get("outcome_basis")) is None:
-            return
-        rows = np.flatnonzero(to_longs(bases.is_valid(), 0))
-        values = np.full(len(txns), None)
-        proven = []
-        for row, records in zip(rows, zip(*txns.select(_RECORDS).take(rows).to_pydict().values())):
-            basis, earlier = Basis(bases[row].as_py()), self._proven.get(records)
-            is_forgotten = basis is Basis.HISTORY_CUT or earlier is Basis.LOST_COMMIT
-            if earlier and is_forgotten and basis.outcome is RecordOutcome.UNKNOWN:
-                basis = earlier
-            values[row] = basis.value
-            if basis.outcome is not RecordOutcome.UNKNOWN:
-                proven.append((*records, basis.value))
-        judged.txn_columns["outcome_basis"] = pa.array(values, pa.string())
-        if proven:
-            columns = dict(zip((*_RECORDS, "basis"), map(list, zip(*proven)), strict=True))
-            self._saved.append(SavedRows("outcomes", pa.table(columns)))
 
 
 def _to_arrays(rows: pa.Table) -> dict[str, Longs]:

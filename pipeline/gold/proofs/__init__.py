@@ -1,0 +1,1 @@
+"""What earlier runs have proven, and what this run shows about it. `pipeline.gold.lifecycle` combines the parts."""

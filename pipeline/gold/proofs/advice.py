@@ -1,0 +1,59 @@
+"""The advice of a finding that this run has not found itself. Steps that destroy data are never given from memory."""
+
+from __future__ import annotations
+
+from pipeline.detect import hanging_transaction
+from pipeline.detect.common.detector import Repair
+from pipeline.gold.proofs.proof import Proof
+from pipeline.model.advice import Advice, Step
+from pipeline.replay.markers.outcome import Basis
+from schemas.gold import END_REASONS, EndReason
+
+_AUDIT_AGAIN = Step(
+    "To get the steps that are safe now, audit the running cluster, or a new copy of all brokers, with the same "
+    "--output."
+)
+_NEXT_MARKER = (
+    "Do not abort. The producer's next marker in this partition also ends the records. A COMMIT marker commits them, "
+    "and an ABORT marker discards them permanently."
+)
+_AFTER_END = {
+    EndReason.WRONG_MARKER: "Follow the advice of the open finding about this producer and partition, usually "
+    "marker_audit/torn.",
+    EndReason.OUTCOME_UNKNOWN: "Check whether the consumers got exactly the records that the application committed.",
+    EndReason.RULE_CORRECTED: "Do not follow the advice that earlier runs gave for it.",
+}
+_OUTDATED_ADVICE = (
+    "committed_offset",
+    "fencing_storm",
+    "id_hygiene",
+    "lso_pinned",
+    "slow_transaction",
+)
+"""Some advice of these detectors could cause damage before rule version 1."""
+
+
+def recall_advice(proof: Proof) -> Advice:
+    finding = proof.finding
+    if finding.end_reason not in (None, EndReason.REPAIRED):
+        reason = EndReason(str(finding.end_reason))
+        return Advice(END_REASONS[reason], _AFTER_END.get(reason, ""))
+    if finding.code == hanging_transaction.CODE:
+        if finding.end_reason:
+            return Advice()
+        if proof.outcome and proof.points_to_commit:
+            verb = "were" if proof.outcome.basis is Basis.LOST_COMMIT else "may have been"
+            offsets = f"{finding.first_offset}..{proof.outcome.last_offset}"
+            return Advice(
+                f"The records at offsets {offsets} {verb} committed.", _NEXT_MARKER, _AUDIT_AGAIN
+            )
+        return Advice(
+            "Do not abort yet. This run could not check whether an abort is safe.", _AUDIT_AGAIN
+        )
+    if isinstance(proof.lifetime, Repair) and not finding.end_reason:
+        return Advice(
+            "This run could not check whether the fault was repaired.",
+            Step(f"To find out, and to get the steps that are safe now, {proof.lifetime.step}."),
+        )
+    is_outdated = not proof.rule_version and finding.code in _OUTDATED_ADVICE
+    return Advice() if is_outdated else finding.advice

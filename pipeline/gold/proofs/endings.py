@@ -1,0 +1,208 @@
+"""Finds the states that have ended, such as a hang or a missing marker, and says whether they ended well."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cache
+from operator import attrgetter
+from typing import NamedTuple
+
+from pipeline.detect import get_detector, marker_audit
+from pipeline.detect.common.detector import Ending
+from pipeline.detect.common.open_transactions import ENDS_WITH_MARKER
+from pipeline.detect.common.rows import PartitionTxn
+from pipeline.gold.proofs.logs import PresentLogs
+from pipeline.gold.proofs.proof import Proof
+from pipeline.model.finding import Finding
+from pipeline.model.query import Query, Span
+from pipeline.replay.markers.outcome import Basis, RecordOutcome
+from pipeline.silver.facts import group_rows
+from pipeline.silver.producers.open_at_snapshot import read_producer_states
+from schemas.codes import OFFSETS_TOPIC, ControlType
+from schemas.gold import EndReason
+
+_FINDINGS = (
+    "finding_id string, topic string, partition int, producer_id bigint, transactional_id string, group_id string, "
+    "first_offset bigint"
+)
+_get_columns = attrgetter(*(column.split()[0] for column in _FINDINGS.split(",")))
+_get_producer = attrgetter("topic", "partition", "producer_id")
+_get_place = attrgetter("topic", "partition", "producer_id", "first_offset")
+
+
+class _Ended(NamedTuple):
+    finding_id: str
+
+
+_NEXT_MARKERS = Query(
+    PartitionTxn,
+    """SELECT * FROM (
+        SELECT *, row_number() OVER (
+            PARTITION BY topic, partition, producer_id, open_offset ORDER BY marker_offset, copy
+        ) AS number
+        FROM {partition_txn} JOIN {hangs} USING (topic, partition, producer_id) WHERE marker_offset > open_offset
+    ) WHERE number = 1""",
+    needs=("hangs", "partition_txn"),
+    inputs={"hangs": "topic string, partition int, producer_id bigint, open_offset bigint"},
+    span=Span.NIGHTS,
+)
+
+
+class Endings(NamedTuple):
+    """Why each state has ended, by its id, and a new finding for each marker that contradicts a proof."""
+
+    reasons: dict[str, EndReason]
+    torn: list[Finding]
+
+
+def find_endings(logs: PresentLogs, absent: Sequence[Proof], others: Sequence[Finding]) -> Endings:
+    """Checks the proofs that this run has not found again. `others` are all present and earlier findings."""
+    states = [proof for proof in absent if isinstance(proof.lifetime, Ending)]
+    ended_ids = {*_find_ending_rows(logs, states), *_find_ended_and_deleted(logs, states)}
+    endings = Endings(dict.fromkeys(ended_ids, EndReason.REPAIRED), [])
+    ended = [proof for proof in states if proof.finding_id in ended_ids]
+    hangs = [proof for proof in ended if proof.is_serious and proof.lifetime == ENDS_WITH_MARKER]
+    places = sorted({_get_place(proof.finding) for proof in hangs})
+    markers = group_rows(logs.facts.select(_NEXT_MARKERS, hangs=places), _get_producer)
+    by_producer = group_rows(others, _get_producer)
+    for proof in hangs:
+        producer = _get_producer(proof.finding)
+        marker = _find_own_marker(logs, proof.finding, markers[producer])
+        reason = endings.reasons[proof.finding_id] = _compare(proof, marker, by_producer[producer])
+        if marker and reason is EndReason.WRONG_MARKER:
+            endings.torn.extend(_describe_damage(proof, marker, by_producer[producer]))
+    for consequence, cause in pair_with_hangs(states, ended):
+        endings.reasons[consequence.finding_id] = endings.reasons[cause.finding_id]
+    return endings
+
+
+def pair_with_hangs(
+    proofs: Sequence[Proof], hangs: Sequence[Proof]
+) -> Iterator[tuple[Proof, Proof]]:
+    """Yields the states that last as long as a hang, such as a pending offset commit, each with that hang."""
+    by_producer = group_rows(hangs, attrgetter("finding.code", "finding.producer_id"))
+    for proof in proofs:
+        finding, rule = proof.finding, get_detector(proof.finding.code).caused_by
+        if rule and isinstance(proof.lifetime, Ending):
+            for hang in by_producer[rule.code, finding.producer_id]:
+                if rule.explains(hang.finding, finding):
+                    yield proof, hang
+
+
+def _find_own_marker(
+    logs: PresentLogs, hang: Finding, markers: Sequence[PartitionTxn]
+) -> PartitionTxn | None:
+    """Returns the producer's next marker, unless an earlier one may have been deleted or not copied."""
+    first = hang.first_offset or 0
+    last = max(first, hang.last_offset or 0)
+    later = (txn for txn in markers if (txn.marker_offset or 0) > first)
+    if (txn := min(later, key=attrgetter("marker_offset"), default=None)) is None:
+        return None
+    log = logs.facts.replayed_logs[txn.copy, txn.topic, txn.partition]
+    # The cleaner keeps a marker for as long as it keeps one of its records.
+    has_records = (
+        txn.first_offset is not None
+        and logs.get_first_copied(log) <= txn.first_offset <= last
+        and logs.is_intact(log)
+    )
+    is_unbroken = (
+        max(log.unbroken_offset, logs.facts.get_night_log(log.replica_id).kept_offset) <= last + 1
+    )
+    is_followed = log.unbroken_offset <= last + 1 and txn.first_offset == first
+    return (
+        txn if txn.marker_type is not None and (has_records or is_unbroken or is_followed) else None
+    )
+
+
+def _compare(proof: Proof, marker: PartitionTxn | None, related: Sequence[Finding]) -> EndReason:
+    if marker and _is_reported(marker, related):
+        return EndReason.WRONG_MARKER
+    if proof.outcome is None:
+        return EndReason.REPAIRED
+    basis = proof.outcome.basis
+    if marker is None or basis is Basis.CONTRADICTED:
+        return EndReason.OUTCOME_UNKNOWN
+    if (marker.marker_type == ControlType.COMMIT) == basis.points_to_commit:
+        return EndReason.REPAIRED
+    return (
+        EndReason.OUTCOME_UNKNOWN if basis is Basis.SIGNS_OF_LOST_COMMIT else EndReason.WRONG_MARKER
+    )
+
+
+def _is_reported(marker: PartitionTxn, related: Sequence[Finding]) -> bool:
+    return any(
+        finding.label in ("torn", "wrong_outcome") and finding.first_offset == marker.marker_offset
+        for finding in related
+    )
+
+
+def _describe_damage(
+    proof: Proof, marker: PartitionTxn, related: Sequence[Finding]
+) -> Iterator[Finding]:
+    """Records that no transaction wrote tear none, and already have a finding that lasts as long as they do."""
+    hang = proof.finding
+    if proof.outcome is None or _is_reported(marker, related):
+        return
+    basis = proof.outcome.basis
+    if basis is Basis.NO_TRANSACTION and any(
+        get_detector(finding.code).get_fault_key(finding) == _get_place(hang) for finding in related
+    ):
+        return
+    is_partial = basis.outcome is RecordOutcome.UNKNOWN
+    # A commit has records in each partition that it lists, but it need not have offsets.
+    has_lost_marker = hang.topic != OFFSETS_TOPIC and (
+        hang.label == "prepare_stuck"
+        or any(marker_audit.lacks_marker(hang, finding) for finding in related)
+    )
+    yield marker_audit.describe_wrong_end(
+        marker._replace(
+            first_offset=hang.first_offset,
+            last_offset=proof.outcome.last_offset,
+            transactional_id=hang.transactional_id or marker.transactional_id,
+        ),
+        is_partial=is_partial,
+        is_proven=has_lost_marker or not is_partial,
+    )
+
+
+def _find_ending_rows(logs: PresentLogs, states: Sequence[Proof]) -> Iterator[str]:
+    for ending, proofs in group_rows(states, attrgetter("lifetime")).items():
+        # An earlier night may have read the end, before an audit of an older copy found the fault again.
+        span = Span.NIGHTS if any(proof.is_serious for proof in proofs) else Span.RUN
+        findings = [_get_columns(proof.finding) for proof in proofs]
+        for row in logs.facts.select(_build_query(ending, span), findings=findings):
+            yield row.finding_id
+
+
+def _find_ended_and_deleted(logs: PresentLogs, states: Sequence[Proof]) -> Iterator[str]:
+    """Yields the transactions that began before their partition's history, and that its brokers do not hold open."""
+    findings = [proof.finding for proof in states if proof.lifetime == ENDS_WITH_MARKER]
+    snapshots = read_producer_states(logs.facts) if findings else {}
+    for finding in findings:
+        if replica := logs.replayed.get((finding.topic or "", finding.partition or 0)):
+            key, offset = (
+                (replica.copy, replica.topic, replica.partition),
+                finding.first_offset or 0,
+            )
+            log = logs.facts.coverage.partitions[key]
+            if (
+                (state := snapshots.get(key, log.state))
+                and offset < min(log.history_start_offset, state.offset)
+                and not state.holds_open(offset)
+                and (log.is_current or log.visit)
+            ):
+                yield finding.finding_id
+
+
+@cache
+def _build_query(ending: Ending, span: Span) -> Query[_Ended]:
+    return Query(
+        _Ended,
+        f"""SELECT /*+ BROADCAST(finding) */ DISTINCT finding_id
+        FROM (SELECT * FROM {{{ending.table.name}}} WHERE {ending.is_ended}) AS ended
+            JOIN {{findings}} AS finding USING ({", ".join(ending.key)})
+        WHERE ended.{ending.offset} {">" if ending.is_later else "="} finding.first_offset""",
+        needs=("findings", ending.table.name),
+        inputs={"findings": _FINDINGS},
+        span=span,
+    )

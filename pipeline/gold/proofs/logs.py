@@ -1,0 +1,140 @@
+"""What the input of a run proves about its logs: how new they are, where they start, and which topics are gone."""
+
+from __future__ import annotations
+
+from functools import cache
+from operator import attrgetter
+
+from pipeline.detect import get_detector
+from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
+from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.coverage.visits import find_visits
+from pipeline.gold.proofs.proof import InputKind
+from pipeline.inputs.inventory import LOG
+from pipeline.settings.patterns import fits
+from pipeline.silver.facts import Facts, group_rows
+from schemas.codes import INTERNAL_TOPICS, METADATA_TOPIC
+
+
+class PresentLogs:
+    """Of several copies of a partition, the newest counts.
+
+    Attributes:
+        replayed: The replayed replica of each topic and partition.
+        replicas: All replicas of each copy, topic and partition.
+        as_of_ms: The newest time that a broker wrote, or at which a fetch began.
+    """
+
+    def __init__(self, facts: Facts) -> None:
+        self.facts, plan = facts, facts.plan
+        times = [
+            *((log.copy, log.read_until_ms or 0) for log in facts.replicas),
+            *((copy, history.read_until_ms) for copy, history in plan.histories.items()),
+            *(
+                (disk.copy, disk.manifest.started_ms)
+                for disk in plan.log_dirs
+                if disk.manifest and disk.fetch
+            ),
+        ]
+        self._copied_ms = dict(sorted(times))
+        self.as_of_ms = max(self._copied_ms.values(), default=0)
+        by_age = sorted(facts.replayed_logs.values(), key=lambda log: self._copied_ms[log.copy])
+        self.replayed = {(log.topic, log.partition): log for log in by_age}
+        get_partition = attrgetter("copy", "topic", "partition")
+        self.replicas = group_rows(facts.replicas, get_partition)
+        self._incomplete = set(map(get_partition, facts.missing_pieces))
+        self._folders = {folder.replica_id: folder for folder in plan.replicas}
+        bases = ((segment.replica_id, segment.base_offset) for segment in facts.segments)
+        self._first_offsets = dict(sorted(bases, reverse=True))
+        # Thousands of findings may ask the same.
+        self.is_deleted = cache(self._is_deleted)
+        self.list_doubted = cache(self._list_doubted)
+
+    def get_input_kind(self, log: ReplicaFacts) -> InputKind:
+        folder = self._folders[log.replica_id]
+        if folder.source != LOG:
+            return InputKind.TEXT
+        if self.facts.plan.log_dir_by_path[log.log_dir].fetch:
+            return InputKind.FETCHED
+        return InputKind.FILES if folder.has_payloads else InputKind.COLLECTED
+
+    def is_intact(self, log: ReplicaFacts) -> bool:
+        """Whether a batch that the copy lacks is also missing on the broker."""
+        return not (
+            log.is_damaged
+            or (log.copy, log.topic, log.partition) in self._incomplete
+            or self.get_input_kind(log) is InputKind.TEXT
+        )
+
+    def is_newer(self, log: ReplicaFacts, time_ms: int) -> bool:
+        """Whether a replica shows its partition as it was after a time."""
+        is_copied_later = bool(log.is_current) and self._copied_ms[log.copy] > time_ms
+        return is_copied_later or (log.read_until_ms or 0) > time_ms
+
+    def get_first_copied(self, log: ReplicaFacts) -> int:
+        return self._first_offsets[log.replica_id]
+
+    def find_start(self, log: ReplicaFacts) -> int:
+        """Returns an offset below which the broker has certainly deleted everything.
+
+        A broker checkpoints the log start only if the name of its first segment does not show it. It also removes the
+        deleted offsets from `leader-epoch-checkpoint`, which tells retention from a segment that was not copied.
+        """
+        if not self.is_intact(log) or self.get_input_kind(log) is InputKind.FETCHED:
+            return log.log_start_offset or 0
+        if log.local_log_start_offset is not None:
+            return log.log_start_offset or 0
+        epoch_starts = (offset for _, offset in self._folders[log.replica_id].leader_epochs)
+        return max(log.log_start_offset or 0, min([self.get_first_copied(log), *epoch_starts]))
+
+    def find_cleaned_offset(self, log: ReplicaFacts) -> int:
+        """Returns the offset below which the files may lack batches, even if earlier nights have read them."""
+        night_log = self.facts.get_night_log(log.replica_id)
+        return max(log.history_start_offset, night_log.cleaned_offset)
+
+    def find_leader_epoch(self, log: ReplicaFacts) -> int:
+        """Returns the newest leader epoch that a replica knows, even if nothing was written in it."""
+        epochs = [epoch for epoch, _ in self._folders[log.replica_id].leader_epochs]
+        notes = self.facts.plan.log_dir_by_path[log.log_dir].fetch
+        if notes and (fetched := notes.get_log(log.topic, log.partition)):
+            epochs.append(fetched.leader_epoch)
+        return max([log.max_leader_epoch or 0, *epochs])
+
+    def find_absent_brokers(self, log: ReplicaFacts, brokers: set[int]) -> set[int]:
+        """Returns those of the brokers whose replica is not in the copy, unless the partition has left them."""
+        history = self.facts.plan.histories.get(log.copy)
+        if history and (states := history.list_states(log.topic, log.partition, log.topic_id)):
+            brokers = brokers & set(states[-1].replicas)
+        return brokers - {
+            row.broker_id for row in self.replicas[log.copy, log.topic, log.partition]
+        }
+
+    def _list_doubted(self, code: str) -> set[tuple[str, int]]:
+        """Returns the partitions that a detector could not check completely."""
+        return {key for doubt in get_detector(code).list_doubts(self.facts) for key in doubt.partitions}
+
+    def _is_deleted(self, topic: str, existed_ms: int) -> bool:
+        """Whether the metadata log, or a fetch from which nothing was hidden, shows that a topic is gone."""
+        if topic in INTERNAL_TOPICS or topic == METADATA_TOPIC or self.as_of_ms <= existed_ms:
+            return False
+        plan, copy = self.facts.plan, max(self._copied_ms, key=self._copied_ms.__getitem__)
+        if notes := list_notes(plan, copy):
+            visit, patterns = find_visits(plan).get(copy), notes[0].topics
+            if patterns and self.facts.config.redact:
+                return False  # Redaction has removed the patterns.
+            return (
+                visit is not None
+                and fits(topic, patterns or "*")
+                and topic not in find_partition_counts(notes)
+                and topic not in visit.examined
+                and all(failure.topic != topic for note in notes for failure in note.failures)
+                and all(doubt.partitions for doubt in visit.list_doubts())
+                and not visit.may_miss_denied_topics
+            )
+        history = plan.histories.get(copy)
+        return (
+            history is not None
+            and history.read_until_ms > existed_ms
+            and topic not in history.live_topics
+            and any(row.topic == topic or row.is_snapshot for row in history.topics)
+        )

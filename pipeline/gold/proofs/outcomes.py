@@ -1,0 +1,145 @@
+"""Remembers whether hanging records were committed, after the cleaner has removed the history that showed it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cached_property
+from operator import attrgetter
+
+from pipeline.detect import hanging_transaction
+from pipeline.detect.common.open_transactions import find_visited
+from pipeline.detect.common.rows import UNUSUAL_MARKERS, UNUSUAL_TXNS, PartitionTxn
+from pipeline.detect.common.visited import list_unreplayed
+from pipeline.gold.proofs.batches import BatchTotals, sum_batches
+from pipeline.gold.proofs.logs import PresentLogs
+from pipeline.gold.proofs.proof import Proof, ProvenOutcome
+from pipeline.model.finding import Finding
+from pipeline.replay.markers.outcome import Basis, RecordOutcome, combine_outcomes
+from pipeline.replay.markers.reasons import Reason
+from pipeline.silver.facts import group_rows
+from schemas.codes import ControlType
+
+_get_producer = attrgetter("topic", "partition", "producer_id")
+
+
+class OpenRecords:
+    """The open transactions of a run, together with what earlier runs have proven about them.
+
+    Args:
+        proofs: Those whose offsets still mean the same records.
+        unusable: Proofs under another redaction key. They prove nothing, but a commit among them prevents an abort.
+    """
+
+    def __init__(
+        self, logs: PresentLogs, proofs: Iterable[Proof], unusable: Iterable[Proof]
+    ) -> None:
+        self._logs, self._facts = logs, logs.facts
+        self._proofs = {
+            txn: proof
+            for proof in proofs
+            if proof.outcome
+            for txn in self._list_open(proof.finding)
+        }
+        self._held_back = {
+            txn
+            for proof in unusable
+            if proof.points_to_commit
+            for txn in self._list_open(proof.finding)
+        }
+
+    def find_open(self, finding: Finding) -> PartitionTxn | None:
+        """Returns the transaction of a finding, if this run shows that it is still open."""
+        txns = [
+            txn
+            for txn in self._list_open(finding)
+            if txn.judgement != "context" and txn.reason_code != Reason.BROKEN_LOG
+        ]
+        return min(txns, key=lambda txn: txn.copy != finding.copy, default=None)
+
+    def list_recalled(self) -> dict[tuple[int, str, int, int], Basis]:
+        """Returns `Facts.recalled_outcomes`."""
+        txns = {*self._proofs, *self._held_back}
+        return {txn[:4]: basis for txn in txns if (basis := self.recall(txn))}
+
+    def recall(self, txn: PartitionTxn) -> Basis | None:
+        """Returns what this run and the earlier ones together know about the records."""
+        if (proof := self._proofs.get(txn)) and proof.outcome:
+            is_same = self._has_same_batches(txn, proof.outcome, proof.as_of_ms)
+            return combine_outcomes(proof.outcome.basis, txn.basis, has_same_batches=is_same)
+        if txn in self._held_back:
+            return combine_outcomes(Basis.SIGNS_OF_LOST_COMMIT, txn.basis, has_same_batches=False)
+        return txn.basis
+
+    def remember(self, finding: Finding) -> ProvenOutcome | None:
+        """Returns what the proof of a finding has to store. What was proven about the first batches stays true."""
+        if finding.code != hanging_transaction.CODE or (txn := self.find_open(finding)) is None:
+            return None
+        earlier = self._proofs[txn].outcome if txn in self._proofs else None
+        basis = self.recall(txn) or (Basis.PARTLY_LOST_COMMIT if self._awaits_commit(txn) else None)
+        if basis is None or (basis.outcome is RecordOutcome.UNKNOWN and not basis.points_to_commit):
+            return earlier
+        if earlier and basis is not Basis.CONTRADICTED:
+            is_weaker = earlier.basis is Basis.LOST_COMMIT and basis is not Basis.LOST_COMMIT
+            if is_weaker or (basis is earlier.basis and basis is not txn.basis):
+                return earlier
+        totals = self._sum_batches(txn)
+        checksum = totals.checksum if totals else None
+        return ProvenOutcome(basis, txn.last_offset, txn.max_epoch, txn.batch_count, checksum)
+
+    def _awaits_commit(self, txn: PartitionTxn) -> bool:
+        """Whether the coordinator has decided to commit, and cannot deliver the marker."""
+        return txn.judgement == "prepare_stuck" and any(
+            (marker.status, marker.outcome) == ("prepare_stuck", ControlType.COMMIT)
+            and _get_producer(marker) == _get_producer(txn)
+            for marker in self._facts.select(UNUSUAL_MARKERS)
+        )
+
+    def _has_same_batches(self, txn: PartitionTxn, earlier: ProvenOutcome, as_of_ms: int) -> bool:
+        """A commit stays true of what retention has left. Any other outcome needs exactly the same batches."""
+        seen = find_visited(self._facts, txn)
+        if txn.max_epoch != earlier.epoch or (seen and seen.producer_epoch != earlier.epoch):
+            return False
+        if earlier.basis.points_to_commit:
+            return txn.batch_count == 0 or (txn.last_offset or 0) <= (earlier.last_offset or 0)
+        log = self._facts.replica_by_id.get(txn.replica_id)
+        if log is None or not log.is_current or not self._logs.is_intact(log):
+            return False
+        if (txn.last_offset, txn.batch_count) != (earlier.last_offset, earlier.batch_count):
+            return False
+        totals = self._sum_batches(txn)
+        last_ms = totals and totals.last_timestamp_ms
+        if seen and seen.high_watermark > log.log_end_offset and seen.last_timestamp_ms != last_ms:
+            return False  # The producer may have written again behind the end of the fetched log.
+        if totals and earlier.checksum is not None:
+            is_same = totals.checksum == earlier.checksum
+        else:  # Their rows have expired, but each night has checked that the log only grew.
+            is_same = txn.open_offset < self._facts.get_night_log(log.replica_id).kept_offset
+        return is_same and self._logs.as_of_ms >= as_of_ms
+
+    def _list_open(self, finding: Finding) -> list[PartitionTxn]:
+        """Retention may have removed the first batches of a hang, so that it now seems to begin later."""
+        first = finding.first_offset or 0
+        last = (finding.last_offset or 0) if finding.code == hanging_transaction.CODE else 0
+        txns = self._by_producer.get(_get_producer(finding), ())
+        return [txn for txn in txns if first <= txn.open_offset <= max(first, last)]
+
+    @cached_property
+    def _by_producer(self) -> dict[tuple[str, int, int], list[PartitionTxn]]:
+        replayed = (txn for txn in self._facts.select(UNUSUAL_TXNS) if txn.is_open)
+        visited = (outlook.txn for outlook in list_unreplayed(self._facts))
+        return group_rows([*replayed, *visited], _get_producer)
+
+    def _sum_batches(self, txn: PartitionTxn) -> BatchTotals | None:
+        """Returns None unless the tables have all batches of the transaction."""
+        totals = self._totals.get((txn.replica_id, txn.open_offset))
+        return totals if totals and totals.batch_count == txn.batch_count else None
+
+    @cached_property
+    def _totals(self) -> dict[tuple[int, int], BatchTotals]:
+        ranges = (
+            (txn.replica_id, txn.open_offset, txn.last_offset or 0, txn.producer_id)
+            for txns in self._by_producer.values()
+            for txn in txns
+            if txn.batch_count and (txn.basis or txn in self._proofs)
+        )
+        return sum_batches(self._facts, ranges)

@@ -1,0 +1,242 @@
+"""Notes which records a finding is about, and later finds out what has become of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from enum import Enum, auto
+
+from pipeline.coverage.night import MAX_AGE_MS
+from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.detect import get_detector, get_offset_topic
+from pipeline.detect.common.detector import Ending, Lifetime
+from pipeline.gold.proofs.batches import FirstBatch, read_first_batches, sum_batches
+from pipeline.gold.proofs.logs import PresentLogs
+from pipeline.gold.proofs.proof import LogRange, Proof
+from pipeline.inputs.plan import UNKNOWN_CLUSTER
+from pipeline.model.finding import MAJOR, PROVEN, Finding
+from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
+from schemas.gold import EndReason
+
+
+class Presence(Enum):
+    """What a run knows about records that have not certainly left their log. Of several ranges, the first counts."""
+
+    PRESENT = auto()
+    UNCONFIRMED = auto()
+    """The input has a log of that name, but neither an id nor a checksum shows that it is the same one."""
+    UNREAD = auto()
+    OTHER = auto()
+    """The input has other records there, but it may be older or stale."""
+
+
+Fate = Presence | EndReason
+OTHER_LOG = (Presence.OTHER, EndReason.TRUNCATED, EndReason.RECREATED, EndReason.TOPIC_DELETED)
+"""With these fates, the same offsets do not mean the same records."""
+
+
+def locate_records(
+    finding: Finding, logs: Mapping[str, Mapping[int, ReplicaFacts]], outputs: Sequence[str] = ()
+) -> tuple[LogRange, ...]:
+    """Returns the finding's own offsets, or else those that it cites, or else all that its partitions hold.
+
+    `logs` are by topic and partition. The damage of an application is in its topic, or in its declared `outputs`. It
+    does not end when the cleaner removes the commits that proved it.
+    """
+    detector = get_detector(finding.code)
+
+    def cover(log: ReplicaFacts, first: int, last: int) -> LogRange:
+        return LogRange(log.topic, log.topic_id, log.partition, first, last, log.max_leader_epoch)
+
+    own = [
+        log
+        for topic in outputs or [finding.topic or ""]
+        for log in _list_logs(logs, topic, finding.partition)
+    ]
+    is_damage = detector.is_about_applications and (finding.severity, finding.certainty) == (
+        MAJOR,
+        PROVEN,
+    )
+    if not (is_damage or finding.label in detector.offset_elsewhere):
+        if has_own_offsets(finding):
+            first = finding.first_offset or 0
+            last = max(first, finding.last_offset or 0)
+            unread = LogRange(finding.topic or "", None, finding.partition or 0, first, last, None)
+            return (cover(own[0], first, last) if own else unread,)
+        for place in finding.places[:1]:
+            for log in _list_logs(logs, place.topic, place.partition)[:1]:
+                offsets = [other.offset or 0 for other in finding.places if other[:2] == place[:2]]
+                return (cover(log, min(offsets), max(offsets)),)
+    filled = [
+        log
+        for log in own
+        if log.log_end_offset > (log.log_start_offset or 0) and log.max_leader_epoch is not None
+    ]
+    # If retention has emptied all partitions, the finding lasts as long as their next records.
+    return tuple(cover(log, 0, log.log_end_offset - bool(filled)) for log in filled or own)
+
+
+def _list_logs(
+    logs: Mapping[str, Mapping[int, ReplicaFacts]], topic: str, partition: int | None
+) -> list[ReplicaFacts]:
+    of_topic = logs.get(topic, {})
+    numbers = sorted(of_topic) if partition is None else [partition]
+    return [of_topic[number] for number in numbers if number in of_topic]
+
+
+def has_own_offsets(finding: Finding) -> bool:
+    """Whether the offsets of a finding are those of faulty records in its own partition."""
+    return (
+        finding.first_offset is not None
+        and finding.partition is not None
+        and get_offset_topic(finding) == finding.topic
+        and not get_detector(finding.code).is_about_applications
+    )
+
+
+def _is_about_batches(proof: Proof) -> bool:
+    """Whether a checksum identifies it. The repair of a file may change the batch at its offset."""
+    lasts = proof.lifetime is Lifetime.RECORDS or isinstance(proof.lifetime, Ending)
+    return (
+        lasts
+        and proof.is_serious
+        and proof.finding.producer_id is not None
+        and has_own_offsets(proof.finding)
+    )
+
+
+def _pair_with_logs(
+    logs: PresentLogs, proofs: Sequence[Proof]
+) -> Iterator[tuple[Proof, LogRange, ReplicaFacts]]:
+    for proof in filter(_is_about_batches, proofs):
+        for records in proof.records:
+            if log := logs.replayed.get((records.topic, records.partition)):
+                yield proof, records, log
+
+
+def add_checksums(logs: PresentLogs, proofs: Sequence[Proof]) -> list[Proof]:
+    """Gives the proofs that this run has found the checksum of their first batch, unless they have it."""
+    places = {
+        proof.finding_id: (log.replica_id, records.first_offset)
+        for proof, records, log in _pair_with_logs(logs, proofs)
+        if records.crc is None and log.copy == proof.finding.copy
+    }
+    batches = read_first_batches(logs.facts, places.values())
+    crcs = {key: batches[place].crc for key, place in places.items() if place in batches}
+    return [
+        replace(proof, records=(proof.records[0]._replace(crc=crcs[proof.finding_id]),))
+        if proof.finding_id in crcs
+        else proof
+        for proof in proofs
+    ]
+
+
+def find_fates(logs: PresentLogs, proofs: Sequence[Proof]) -> dict[str, Fate]:
+    """Says for the id of each proof what has become of its records."""
+    pairs = list(_pair_with_logs(logs, proofs))
+    batches = read_first_batches(
+        logs.facts, ((log.replica_id, records.first_offset) for _, records, log in pairs)
+    )
+    cleaned = {
+        proof.finding_id: (
+            log.replica_id,
+            records.first_offset,
+            records.last_offset,
+            proof.finding.producer_id or 0,
+        )
+        for proof, records, log in pairs
+        if (log.replica_id, records.first_offset) not in batches
+        and _has_rows(logs, log, records)
+        and _is_cleaned(logs, log, records)
+    }
+    remains = sum_batches(logs.facts, (span for span in cleaned.values() if span[1] < span[2]))
+    emptied = {key for key, span in cleaned.items() if span[:2] not in remains}
+
+    def find_fate(proof: Proof) -> Fate:
+        topic = proof.finding.topic
+        if topic and logs.is_deleted(topic, proof.as_of_ms):
+            return EndReason.TOPIC_DELETED
+        fates = [
+            _check_range(logs, proof, records, batches, is_emptied=proof.finding_id in emptied)
+            for records in proof.records
+        ] or [Presence.UNREAD]
+        return next((presence for presence in Presence if presence in fates), fates[0])
+
+    return {proof.finding_id: find_fate(proof) for proof in proofs}
+
+
+def _has_rows(logs: PresentLogs, log: ReplicaFacts, records: LogRange) -> bool:
+    night_log = logs.facts.get_night_log(log.replica_id)
+    return records.first_offset >= min(night_log.kept_offset, night_log.start_offset)
+
+
+def _is_cleaned(logs: PresentLogs, log: ReplicaFacts, records: LogRange) -> bool:
+    """Whether the cleaner has passed the records, in a part of the log that was copied."""
+    return (
+        records.last_offset < logs.find_cleaned_offset(log)
+        and logs.is_intact(log)
+        and logs.get_first_copied(log) <= records.first_offset
+        # Only a fetched copy has holes without a checkpoint of the cleaner.
+        and (
+            not log.lacks_segment or logs.facts.plan.log_dir_by_path[log.log_dir].fetch is not None
+        )
+    )
+
+
+def _check_range(
+    logs: PresentLogs,
+    proof: Proof,
+    records: LogRange,
+    batches: Mapping[tuple[int, int], FirstBatch],
+    *,
+    is_emptied: bool,
+) -> Fate:
+    if (log := logs.replayed.get((records.topic, records.partition))) is None:
+        is_deleted = logs.is_deleted(records.topic, proof.as_of_ms)
+        return EndReason.TOPIC_DELETED if is_deleted else Presence.UNREAD
+    has_ids = bool(log.topic_id and records.topic_id)
+    is_same_cluster = proof.cluster_id == logs.facts.plan.cluster_id != UNKNOWN_CLUSTER
+    is_newer = logs.is_newer(log, proof.as_of_ms)
+    if has_ids and log.topic_id != records.topic_id:
+        return EndReason.RECREATED if is_newer and is_same_cluster else Presence.OTHER
+    is_same_log = has_ids or is_same_cluster
+    if is_same_log and (is_emptied or _has_left(logs, log, proof, records)):
+        return EndReason.RECORDS_GONE
+    if _is_about_batches(proof):
+        can_end = is_same_log and is_newer and logs.is_intact(log)
+        batch = batches.get((log.replica_id, records.first_offset))
+        if batch and records.crc is not None and batch.crc == records.crc:
+            return Presence.PRESENT
+        if log.log_end_offset <= records.first_offset:
+            has_new_leader = logs.find_leader_epoch(log) > (records.leader_epoch or 0)
+            has_gone_on = has_new_leader or (log.read_until_ms or 0) > proof.as_of_ms
+            return EndReason.TRUNCATED if can_end and has_gone_on else Presence.UNREAD
+        if _has_other_batch(logs, log, proof, batch):
+            return EndReason.TRUNCATED if can_end else Presence.OTHER
+    return Presence.PRESENT if is_same_log else Presence.UNCONFIRMED
+
+
+def _has_left(logs: PresentLogs, log: ReplicaFacts, proof: Proof, records: LogRange) -> bool:
+    """For a lesser finding, no query asks whether the cleaner has left its records."""
+    if records.last_offset < logs.find_start(log):
+        return True
+    if proof.is_serious:
+        return False
+    time_ms = proof.finding.last_timestamp_ms or proof.as_of_ms
+    is_expired = log.topic in INTERNAL_TOPICS and time_ms < logs.as_of_ms - MAX_AGE_MS
+    return is_expired or _is_cleaned(logs, log, records)
+
+
+def _has_other_batch(
+    logs: PresentLogs, log: ReplicaFacts, proof: Proof, batch: FirstBatch | None
+) -> bool:
+    """The cleaner changes the checksum of a batch, and so may a copy that blanks the metadata of offset commits."""
+    (records,) = proof.records
+    if batch and log.topic != TXN_TOPIC and batch.producer_id != proof.finding.producer_id:
+        return True
+    if records.crc is None or records.first_offset < logs.find_cleaned_offset(log):
+        return False
+    if batch is None:
+        return _has_rows(logs, log, records) and logs.is_intact(log)
+    is_comparable = log.topic != OFFSETS_TOPIC or logs.get_input_kind(log) == proof.input_kind
+    return is_comparable and batch.crc is not None

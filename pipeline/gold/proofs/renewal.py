@@ -1,0 +1,141 @@
+"""Makes the proofs of a run's findings, and merges each with the earlier proof of the same fault."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from operator import attrgetter
+
+from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.detect import get_detector
+from pipeline.detect.common.detector import Lifetime, Repair
+from pipeline.gold.proofs.logs import PresentLogs
+from pipeline.gold.proofs.proof import InputKind, LastCount, Proof
+from pipeline.gold.proofs.records import locate_records
+from pipeline.model.finding import PROVEN, Finding
+from pipeline.model.text import format_count
+from schemas import gold
+
+get_place = attrgetter("topic", "partition", "producer_id", "first_offset", "group_id")
+
+
+def make_proofs(logs: PresentLogs, findings: Iterable[Finding], run_id: str) -> Iterator[Proof]:
+    """Yields what this run alone knows about its findings, without checksums and outcomes."""
+    facts = logs.facts
+    by_copy: dict[int, dict[str, dict[int, ReplicaFacts]]] = defaultdict(lambda: defaultdict(dict))
+    for log in facts.replayed_logs.values():
+        by_copy[log.copy][log.topic][log.partition] = log
+    outputs: dict[tuple[str | None, str | None], tuple[str, ...]] = {
+        (entry.group, min(entry.outputs)): entry.outputs for entry in facts.config.applications
+    }
+    for finding in findings:
+        of_copy = by_copy[finding.copy]
+        records = locate_records(
+            finding, of_copy, outputs.get((finding.group_id, finding.topic), ())
+        )
+        kinds = (
+            logs.get_input_kind(of_copy[item.topic][item.partition])
+            for item in records
+            if item.partition in of_copy[item.topic]
+        )
+        yield Proof(
+            finding=replace(finding, proven_by=run_id),
+            is_proven=finding.certainty == PROVEN,
+            cluster_id=facts.plan.cluster_id,
+            as_of_ms=logs.as_of_ms,
+            input_kind=next(kinds, InputKind.FILES),
+            records=records,
+            declaration=get_detector(finding.code).get_declaration(facts.config, finding),
+            counted=note_count(finding),
+        )
+
+
+def note_count(finding: Finding) -> LastCount | None:
+    """Returns the count of a finding that sums up an application's damage under one id."""
+    if not finding.record_count or finding.first_offset is not None or finding.certainty != PROVEN:
+        return None
+    offset = max((item.offset or 0 for item in finding.evidence), default=0)
+    return LastCount(
+        finding.record_count, finding.first_timestamp_ms, finding.last_timestamp_ms, offset
+    )
+
+
+def keep_earlier_ids(findings: list[Finding], earlier: Mapping[str, Proof]) -> Iterator[Finding]:
+    """Gives a fault the id that it had. If it now has another class, its earlier proof describes it instead."""
+    ids = {finding.finding_id for finding in findings}
+    absent = {
+        key: proof.finding
+        for proof in earlier.values()
+        if proof.finding_id not in ids
+        and proof.is_proven
+        and (key := _identify_fault(proof.finding))
+    }
+    for finding in findings:
+        before = (
+            None if finding.finding_id in earlier else absent.pop(_identify_fault(finding), None)
+        )
+        if before is None:
+            yield finding
+        elif before.label == finding.label:
+            name = finding.transactional_id or before.transactional_id
+            yield replace(finding, finding_id=before.finding_id, transactional_id=name)
+        else:
+            yield replace(before, copy=finding.copy, extent=finding.extent)
+
+
+def _identify_fault(finding: Finding) -> Hashable | None:
+    """The key leaves out the transactional id, which the logs forget when it expires."""
+    if finding.producer_id is None or finding.first_offset is None:
+        return None
+    key = get_detector(finding.code).get_fault_key(finding)
+    return key or (finding.code, finding.label, get_place(finding))
+
+
+def knows_less(new: Proof, earlier: Proof) -> bool:
+    """Whether a run has found a proven fault again, but with a lower certainty or severity."""
+    if not earlier.is_proven or new.lifetime is Lifetime.RUN or isinstance(new.lifetime, Repair):
+        return False
+    rank = gold.SEVERITIES.index
+    return not new.is_proven or rank(new.finding.severity) > rank(earlier.finding.severity)
+
+
+def renew(new: Proof, earlier: Proof) -> Proof:
+    """Returns the proof of a fault that was found again."""
+    new = replace(
+        new, outcome=new.outcome or earlier.outcome, as_of_ms=max(new.as_of_ms, earlier.as_of_ms)
+    )
+    if new.counted and earlier.counted:
+        growth = count_growth(new.counted, earlier.counted)
+        total = max((earlier.finding.extent or 0) + growth, new.counted.records)
+        if total > new.counted.records:
+            if not growth:
+                is_later = new.counted.offset >= earlier.counted.offset
+                return replace(earlier, counted=new.counted) if is_later else earlier
+            new = new.with_finding(
+                extent=total,
+                record_count=total,
+                explanation=f"{new.finding.explanation} Together with what earlier runs have proven, this affects "
+                f"at least {format_count(total, 'record')}.",
+            )
+    extent = new.finding.extent
+    is_unchanged = extent is not None and extent == earlier.finding.extent
+    if not new.records or (is_unchanged and earlier.records and earlier.rule_version):
+        return replace(new, records=earlier.records, input_kind=earlier.input_kind)
+    return new
+
+
+def count_growth(new: LastCount, earlier: LastCount) -> int:
+    """Returns a lower bound of the damage since the earlier count, whose transactions may be out of sight now."""
+    if new.offset < earlier.offset:
+        return 0
+    if new.offset == earlier.offset and new.since_ms != earlier.since_ms:
+        return 0  # The same damage, in more or fewer transactions.
+    if new.since_ms and earlier.until_ms and new.since_ms > earlier.until_ms:
+        return new.records
+    has_same_start = new.offset == earlier.offset or (
+        new.since_ms and new.since_ms == earlier.since_ms
+    )
+    if new.since_ms and earlier.since_ms and new.since_ms < earlier.since_ms:
+        return 1  # The difference may be older damage that has come into sight again.
+    return max(new.records - earlier.records, 0 if has_same_start else 1)
