@@ -51,6 +51,7 @@ nav:
       - Automate:
           - nightly.md
           - Read only what is new: incremental.md
+          - What stays proven: proofs.md
           - steps.md
           - ci.md
           - examples/eos-test/README.md

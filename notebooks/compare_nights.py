@@ -51,7 +51,8 @@ kta.display(
 # A finding keeps its `finding_id` from run to run, and its status says what became of it:
 #
 # * `new`: The previous run did not have this finding.
-# * `resolved`: The audit checked again, and the fault has ended.
+# * `resolved`: The audit checked again, and the fault has ended well.
+# * `ended`: It has ended without a known repair. The column `end_reason` says why.
 # * `not_seen`: The audit could not check again, so the fault may still be there.
 #
 # If a run does not have the finding, its status is empty. The table leaves out findings that only changed from `new`
@@ -73,7 +74,7 @@ kta.display(differences)
 # %% [markdown]
 # ## The number of findings of each class
 #
-# These counts include suppressed findings. They leave out findings that are `resolved` or `not_seen`.
+# These counts include suppressed findings. They leave out findings that are `resolved`, `ended` or `not_seen`.
 
 # %%
 kta.display(

@@ -97,7 +97,7 @@ def print_details(
         print_line(
             target,
             "To accept this finding after you have dealt with it, complete this entry and add it "
- f"to your suppressions.{limit}",
+            f"to your suppressions.{limit}",
             prefix="  ",
         )
         for line in format_entry(finding):

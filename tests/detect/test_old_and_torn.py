@@ -3,8 +3,6 @@
 import pytest
 
 from pipeline.detect.common.open_transactions import ALL_BROKERS, GIVE_COPY_TIME, SECOND_COPY
-from pipeline.gold.lifecycle import find_resolved
-from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
 from tests.detect.small import (
     COMPLETE,
@@ -20,6 +18,7 @@ from tests.detect.small import (
 from tests.support import builders, harness, log_layout
 from tests.support.builders import ABORT, COMMIT, NOW_MS, ONGOING
 from tests.support.doubts import list_doubts
+from tests.support.following import follow
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
@@ -63,7 +62,11 @@ def hang_without_first_offset(root, has_batch):
     (hang,) = select_hangs(first)
 
     def follow_up(audit):
-        resolved = find_resolved(audit, {hang["code"]: None}, [Finding.from_row(hang)])
+        resolved = [
+            row
+            for row in follow(first, audit)[-1].findings
+            if (row.code, row.status) == (hang["code"], "resolved")
+        ]
         return select_hangs(audit), resolved
 
     return hang, map_together(follow_up, later)

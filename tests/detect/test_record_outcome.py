@@ -6,13 +6,10 @@ from pathlib import Path
 import pytest
 
 from pipeline.detect.common.hanging_advice import OUTCOME_UNKNOWN, STOP_PRODUCER
-from pipeline.detect.extents import find_unmet_needs
-from pipeline.gold import lifecycle
-from pipeline.gold.findings import assign_statuses
-from pipeline.model.finding import Finding
 from tests.detect.small import OTHER, STATE_TOPIC, TAGS, TOPIC, start
 from tests.support import builders, harness, log_layout
 from tests.support.builders import ABORT, EMPTY, NOW_MS, ONGOING
+from tests.support.following import follow
 from tests.support.score import find_mismatches, read_expectation
 from tests.support.shared_fixtures import shared_fixture
 
@@ -258,14 +255,7 @@ def test_a_lost_commit_in_a_misleading_history_is_not_accused(findings_of_mislea
 
 def list_statuses(before, audit):
     """Returns the status of each finding above info in a second audit into the same output."""
-    earlier, later = harness.detect_together(before, audit)
-    previous = [Finding.from_row(row) for row in earlier]
-    attempts = find_unmet_needs(audit)
-    findings = assign_statuses(
-        [Finding.from_row(row) for row in later],
-        previous,
-        lambda absent: lifecycle.find_resolved(audit, attempts, absent),
-    )
+    findings = follow(before, audit)[-1].findings
     return {(row.code, row.status) for row in findings if row.severity != "info"}
 
 
@@ -310,12 +300,18 @@ def statuses_after_action(root, history, action):
         (lost_commit_of_version_2, commit_again, RESOLVED | {("marker_audit", "open")}),
         (compacted_lost_commit, commit_again, RESOLVED),
         (compacted_lost_commit, abort_by_hand, RESOLVED),
-        (lost_commit_of_a_replaced_producer_id, abort_by_hand, RESOLVED | {("marker_audit", "open")}),
         (late_write, restart, {(code, "open") for code in ("hanging_transaction", "lso_pinned", ACCUSATIONS[1])}),
     ],
 )  # fmt: skip
 def test_following_the_advice_raises_no_new_finding(statuses_after_action, statuses):
     assert statuses_after_action == statuses
+
+
+@pytest.mark.parametrize(
+    ("history", "action"), [(lost_commit_of_a_replaced_producer_id, abort_by_hand)]
+)
+def test_an_unavoidable_abort_of_committed_records_is_still_a_loss(statuses_after_action):
+    assert statuses_after_action >= {("hanging_transaction", "ended"), ("marker_audit", "new")}
 
 
 @shared_fixture
@@ -355,7 +351,7 @@ def statuses_after_retention(root, is_aborted, has_snapshot):
 
 @pytest.mark.parametrize(
     ("is_aborted", "has_snapshot", "status"),
-    [(True, True, "resolved"), (False, True, "open"), (True, False, "not_seen")],
+    [(True, True, "ended"), (False, True, "open"), (True, False, "not_seen")],
 )
 def test_a_hang_whose_records_and_marker_are_deleted(statuses_after_retention, status):
     assert {("hanging_transaction", status), ("lso_pinned", status)} <= statuses_after_retention

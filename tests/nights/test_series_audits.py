@@ -165,7 +165,7 @@ def test_a_hang_keeps_its_proven_outcome_until_its_abort_resolves_it(series):
 
 def test_a_duplicate_across_two_nights_stays_open_until_retention_removes_it(series):
     statuses = [run.find("duplicate_batch", "duplicate")["status"] for run in series.runs]
-    assert statuses == [None, "new", "open", "open", "not_seen"]
+    assert statuses == [None, "new", "open", "open", "ended"]
 
 
 def test_a_gap_left_by_retention_is_not_checked(series):

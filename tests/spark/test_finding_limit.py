@@ -84,7 +84,7 @@ def runs(spark, tmp_path_factory):
 
 def list_open(result, code):
     return [
-        finding for finding in result.findings if (finding.code, finding.status) == (code, "open")
+        finding for finding in result.findings if (finding.code, finding.status, finding.proven_by) == (code, "open", None)
     ]
 
 
@@ -118,7 +118,7 @@ def test_the_first_of_each_kind_are_kept(runs):
 
 def test_a_cut_neither_adds_nor_changes_nor_resolves_a_finding(runs):
     whole, cut = runs
-    assert {finding.status for finding in cut.findings} == {"open", "not_seen"}
+    assert {finding.status for finding in cut.findings} == {"open"}
     before, after = (
         {finding.finding_id: (finding.severity, finding.explanation) for finding in run.findings}
         for run in (whole, cut)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from functools import cache
 from operator import attrgetter
 
-from pipeline.detect import get_detector
 from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.visits import find_visits
+from pipeline.detect import get_detector
 from pipeline.gold.proofs.proof import InputKind
 from pipeline.inputs.inventory import LOG
 from pipeline.settings.patterns import fits
@@ -111,7 +111,9 @@ class PresentLogs:
 
     def _list_doubted(self, code: str) -> set[tuple[str, int]]:
         """Returns the partitions that a detector could not check completely."""
-        return {key for doubt in get_detector(code).list_doubts(self.facts) for key in doubt.partitions}
+        return {
+            key for doubt in get_detector(code).list_doubts(self.facts) for key in doubt.partitions
+        }
 
     def _is_deleted(self, topic: str, existed_ms: int) -> bool:
         """Whether the metadata log, or a fetch from which nothing was hidden, shows that a topic is gone."""
@@ -128,7 +130,8 @@ class PresentLogs:
                 and topic not in find_partition_counts(notes)
                 and topic not in visit.examined
                 and all(failure.topic != topic for note in notes for failure in note.failures)
-                and all(doubt.partitions for doubt in visit.list_doubts())
+                # A doubt that names no partition may be about hidden topics.
+                and len(visit.doubts) == sum(bool(doubt.partitions) for doubt in visit.typed_doubts)
                 and not visit.may_miss_denied_topics
             )
         history = plan.histories.get(copy)

@@ -17,10 +17,14 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.detect import application_offsets, declared_application, get_detector
+from pipeline.detect import (
+    application_offsets,
+    declared_application,
+    get_detector,
+    get_offset_topic,
+)
 from pipeline.model.finding import Coordinates, Evidence, Finding
 from pipeline.model.query import Span
-from pipeline.detect import get_offset_topic
 from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
 from pipeline.report.words import Row
 from pipeline.tables.run_tables import RunTables

@@ -1,0 +1,18 @@
+"""Several audits of the harness, as if they had one output."""
+
+from pipeline.detect.extents import find_unmet_needs
+from pipeline.gold.lifecycle import Memory, follow_findings
+from pipeline.gold.proofs.proof import Proof
+from schemas import gold
+
+
+def follow(*audits, memory=None):
+    """Returns the result of each audit. The proofs pass from one to the next as rows."""
+    results, memory = [], memory or Memory()
+    for number, audit in enumerate(audits):
+        result = follow_findings(audit, find_unmet_needs(audit), memory, f"n{number}")
+        rows = (dict(zip(gold.PROOF.names, proof.to_row("", 0))) for proof in result.proofs)
+        open_ids = {row.finding_id for row in result.findings if row.status not in gold.ENDED}
+        memory = Memory(list(map(Proof.from_row, rows)), open_ids)
+        results.append(result)
+    return results
