@@ -52,6 +52,7 @@ nav:
           - nightly.md
           - Read only what is new: incremental.md
           - What stays proven: proofs.md
+          - publish.md
           - steps.md
           - ci.md
           - examples/eos-test/README.md

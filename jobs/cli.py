@@ -21,8 +21,11 @@ from jobs.options import (
     JOB,
     PAGE,
     POLICY,
+    PUBLISH,
     READING,
     SELECTION,
+    SETTINGS,
+    WAIT,
     Options,
     refuse_empty,
 )
@@ -156,9 +159,26 @@ def _add_job(name: str, options: Options) -> None:
 
 
 for _name in attempts.STEPS:
-    _add_job(_name, READING + CONNECTION + FETCHING + COPY + SELECTION + POLICY)
+    _add_job(_name, READING + CONNECTION + FETCHING + COPY + SELECTION + POLICY + (PUBLISH,))
 _add_job("gate", SELECTION + POLICY)
 _add_job("report", SELECTION)
+
+
+@cli.command("publish")
+@click.argument("target", required=False)
+@PUBLISH
+@click.option(
+    "--output", metavar="DIR", help="The output that holds the run.  [default: ./audit-output]"
+)
+@click.option("--run-id", metavar="ID", help="The run to publish.  [default: the newest run]")
+@SETTINGS
+@WAIT
+def _publish(target: str | None, conf: str | None, wait: float, **values: Any) -> None:
+    if target and values["publish"]:
+        raise click.UsageError("publish takes either TARGET or --publish TARGET, not both")
+    values["publish"] = target or values["publish"]
+    config = job.load_config(_name_settings(values), conf)
+    job.publish_stored(config, wait, click.get_current_context().obj)
 
 
 def _fetch(conf: str | None, style: str, wait: float, **values: Any) -> int:
@@ -200,9 +220,7 @@ cli.command("blocked")(_ask_blocked)
 @click.option(
     "--output", metavar="DIR", help="The output folder to check.  [default: ./audit-output]"
 )
-@click.option(
-    "--conf", metavar="FILE", help="A YAML file with settings.  [default: conf/audit.yaml]"
-)
+@SETTINGS
 def _run_doctor(conf: str | None, **values: Any) -> int:
     config = job.load_config({name: value for name, value in values.items() if value}, conf)
     if conf:

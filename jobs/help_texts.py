@@ -157,6 +157,14 @@ COMMANDS = {
         "the newest run.",
         {"Print the summary with all details": "report --details"},
     ),
+    "publish": Help(
+        "Merge a finished run into your Delta tables.",
+        "This command does for a finished run what --publish does after an audit. Use it if publishing has failed, "
+        "or after gate has changed a verdict. Publishing a run twice changes nothing, and an older run never "
+        "overwrites a newer one. Without TARGET, the command uses the setting publish. It exits with 0 even if "
+        "the verdict is FAILED.",
+        {"Publish the newest run to a folder": "publish ./lakehouse"},
+    ),
     "sql": Help(
         "Query the tables of an audit with SQL.",
         "QUESTION is a Spark SQL query, or the number of a ready-made query. Without QUESTION, the command lists the "

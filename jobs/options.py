@@ -280,6 +280,13 @@ PAGE: Options = (
     ),
 )
 
+PUBLISH = click.option(
+    "--publish",
+    metavar="TARGET",
+    help="Merge the run into the Delta tables finding, run and metric. TARGET is a schema of Spark's catalog, or "
+    "a folder if it contains a /.",
+)
+
 _NOW = click.option("--now", "now_ms", type=Time(), help="Use this time as the current time.")
 
 RUN: Options = (
@@ -297,10 +304,12 @@ RUN: Options = (
     ),
 )
 
+SETTINGS = click.option(
+    "--conf", metavar="FILE", help="A YAML file with settings.  [default: conf/audit.yaml]"
+)
+
 _SETTINGS_AND_FORMAT: Options = (
-    click.option(
-        "--conf", metavar="FILE", help="A YAML file with settings.  [default: conf/audit.yaml]"
-    ),
+    SETTINGS,
     click.option(
         "--format",
         "style",
@@ -310,16 +319,15 @@ _SETTINGS_AND_FORMAT: Options = (
     ),
 )
 
-JOB: Options = (
-    *_SETTINGS_AND_FORMAT,
-    click.option(
-        "--wait",
-        type=click.FloatRange(min=0),
-        default=0.0,
-        metavar="SECONDS",
-        help="If another run is using the output, wait at most this long for it to finish.",
-    ),
+WAIT = click.option(
+    "--wait",
+    type=click.FloatRange(min=0),
+    default=0.0,
+    metavar="SECONDS",
+    help="If another run is using the output, wait at most this long for it to finish.",
 )
+
+JOB: Options = (*_SETTINGS_AND_FORMAT, WAIT)
 
 COMMON = RUN + JOB
 

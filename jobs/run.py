@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import os
-import re
 import signal
 import sys
-import tempfile
 import threading
 import time
-import traceback
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -18,13 +15,12 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from jobs import attempts, lock, self_check, set_up
+from jobs import attempts, failures, lock, publish, self_check, set_up
 from jobs.levels import Level
 from jobs.progress import StageCallback, show_progress
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import CONF
 from pipeline.model.summary import describe_loss
-from pipeline.model.text import sanitise
 from pipeline.settings.config import Config, load
 from pipeline.spark import java, options, tuning
 from pipeline.storage import store, unfinished
@@ -37,13 +33,8 @@ if TYPE_CHECKING:
     from pipeline.run.handover import StepRecord
 
 DEFAULTS = CONF / "audit.yaml"
-LOG = "spark.log"
 CLOCKS_DIFFER_MS = 60_000
 """How far the clock of the machine that took the copy may be ahead of this one."""
-_CAUSE = re.compile(
-    r"(?:Caused by: )?(?:[\w$]+\.)*([\w$]*(?:Error|Exception|Invalid)): (?!Traceback)(.+)"
-)
-"""Matches the line of a Java or Python trace that names an exception."""
 
 
 def load_config(overrides: dict[str, Any], conf: str | None, *, are_options: bool = True) -> Config:
@@ -94,10 +85,15 @@ def run(
             "--state-dir needs --input or --bootstrap-server, because stores are checked against their changelogs. "
             "If you run the steps separately, give it to ingest."
         )
-    if has_run:
-        result, is_sample = _continue_run(config, wait_s, spark, given_options), False
-    else:
-        result = execute(config, wait_s, spark, is_sample=is_sample)
+    try:
+        if has_run:
+            result, is_sample = _continue_run(config, wait_s, spark, given_options), False
+        else:
+            result = execute(config, wait_s, spark, is_sample=is_sample)
+    except publish.NotPublished as error:
+        if error.result is not None:
+            _show(error.result, style, config.run_id, with_details=with_details)
+        raise
     _show(result, style, config.run_id, with_details=with_details)
     if is_sample and config.stage in ("detect", "audit"):
         return self_check.compute_exit_code(result)
@@ -207,11 +203,21 @@ def revisit(
         except AuditError:
             raise
         except Exception as error:
-            raise _make_failure(error, _place_log(config.output)) from error
+            raise _make_failure(error, failures.place_log(config.output)) from error
     if lost := result.summary.get("lost_tables"):
         print(f"warning: {describe_loss(lost)}", file=sys.stderr)
     _show(result, style, config.run_id, with_details=with_details)
     return result.exit_code if job == "gate" else 0
+
+
+def publish_stored(config: Config, wait_s: float, spark: Sequence[str]) -> None:
+    """Runs the command `publish`."""
+    if config.publish is None:
+        raise UsageError(
+            "publish needs a target. Give --publish TARGET, or set publish in the settings."
+        )
+    _check_spark(spark)
+    publish.publish_stored(config.output, config.run_id, config.publish, spark, wait_s)
 
 
 def _lacks_figures(config: Config) -> bool:
@@ -293,13 +299,6 @@ def _resolve_address(address: str) -> str:
     return address if store.is_remote(address) else os.path.realpath(address)
 
 
-def _place_log(output: str) -> Path:
-    """Returns where the log grows during a run: in the output, or in a new temporary folder for an object store."""
-    if store.is_remote(output):
-        return Path(tempfile.mkdtemp(prefix="audit-log-"), LOG)
-    return Path(store.join(output, LOG))
-
-
 def _show(result: AuditResult, style: str, run_id: str | None, *, with_details: bool) -> None:
     from pipeline.report import screen, terminal
     from pipeline.run.step_text import StepResult, print_step
@@ -315,10 +314,17 @@ def _show(result: AuditResult, style: str, run_id: str | None, *, with_details: 
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
+def _get_target(config: Config) -> str | None:
+    """Only a step that reaches a verdict publishes."""
+    return config.publish if config.stage in ("detect", "audit") else None
+
+
 def _audit(
     config: Config, spark: SparkSession | Sequence[str], earlier: StepRecord | None = None
 ) -> AuditResult:
-    log = _place_log(config.output)
+    if target := _get_target(config):
+        publish.check_package()
+    log = failures.place_log(config.output)
     log.unlink(missing_ok=True)
     interrupted = threading.Event()
     try:
@@ -332,10 +338,15 @@ def _audit(
         for warning in result.warnings:
             print(f"warning: {warning}", file=sys.stderr)
         if log.exists():  # A Spark that ran already keeps its own log.
-            store.move_in(log, store.join(result.output_dir, LOG))
+            store.move_in(log, store.join(result.output_dir, failures.LOG))
         if store.is_remote(config.output):
             log.parent.rmdir()
+        if target:
+            publish.publish_run(config.output, result.run_id, target, spark)
         return result
+    except publish.NotPublished as error:
+        error.result = result
+        raise
     except AuditError:
         raise
     except Exception as error:
@@ -345,26 +356,7 @@ def _audit(
 
 
 def _make_failure(error: Exception, log: Path) -> AuditError:
-    """Appends the trace to the log if possible, and returns an error of one line for the terminal."""
-    where = f"The details are in {sanitise(str(log))}"
-    try:
-        with log.open("a", encoding="utf-8", errors="backslashreplace") as sink:
-            traceback.print_exception(error, file=sink)
-    except OSError as log_error:
-        reason = log_error.strerror or log_error
-        where = f"The details could not be written to {sanitise(str(log))}: {reason}"
-    return AuditError(
-        f"the command could not finish: {_find_root_cause(error).rstrip('.: ')}. {where}"
-    )
-
-
-def _find_root_cause(error: Exception) -> str:
-    """Returns the innermost cause. Spark's errors carry the traces of its JVM and workers in their text."""
-    lines = str(error).strip().splitlines() or [""]
-    causes = [match for line in lines[1:] if (match := _CAUSE.match(line))]
-    if causes:
-        return sanitise(f"{causes[-1][1]}: {causes[-1][2]}"[:300])
-    return sanitise(f"{type(error).__name__}: {lines[0]}"[:300])
+    return AuditError(f"the command could not finish: {failures.describe(error, log)}")
 
 
 def _with_spark(
@@ -387,18 +379,22 @@ def _with_spark(
         input_bytes = earlier.input_bytes
     elif config.cluster.bootstrap_server:  # Its size is not known before the fetch.
         input_bytes = tuning.PLANNED_ONCE_BYTES
-    is_shared = session.has_context()
+    is_shared, target = session.has_context(), _get_target(config)
     # The Python API keeps the session for later audits, so only `tune_session` fits it to a small input.
     session_bytes = max(_estimate_new_bytes(config, input_bytes), tuning.PLANNED_ONCE_BYTES)
     with ThreadPoolExecutor(1) as pool:
         imported = pool.submit(import_module, "pipeline.audit")
         pool.submit(import_module, "pipeline.gate.checkpoint")
         running = (
-            session.build(options=spark, log=log, with_delta=False, input_bytes=session_bytes)
+            session.build(
+                options=spark, log=log, with_delta=bool(target), input_bytes=session_bytes
+            )
             if isinstance(spark, Sequence)
             else spark
         )
         imported.result()
+        if target:
+            publish.check_session(running, target)
         from pipeline import audit
         from pipeline.spark import executors
 

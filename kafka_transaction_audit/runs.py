@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 import pyarrow as pa
 
+from jobs import publish as publish_job
 from jobs import run as audit_job
 from jobs import show as show_job
 from jobs import sql as sql_job
@@ -37,6 +38,7 @@ from pipeline.report.assertion_text import describe_rules
 from pipeline.report.timeline.build import Timeline
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster
+from pipeline.settings.values import parse_target
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage import store
 from pipeline.storage.arrow import build_arrow_schema
@@ -53,7 +55,7 @@ MAX_ROWS = 1_000_000
 
 
 class Run:
-    """A completed audit. Only `table`, `sql` and `spark` need Spark.
+    """A completed audit. Only `table`, `sql`, `publish` and `spark` need Spark.
 
     Attributes:
         output: The output that holds it.
@@ -169,6 +171,21 @@ class Run:
         with redirect_stdout(io.StringIO()) as text:
             show_job.run(str(what), self.output, replace(self._stored, timelines=timelines))
         return Answer(text.getvalue(), timelines)
+
+    def publish(self, target: Place) -> None:
+        """Merges this run into the Delta tables `finding`, `run` and `metric`.
+
+        Args:
+            target: A schema of the session's catalog. A `Path`, or a text that contains `/`, is a folder.
+
+        Raises:
+            AuditError: The run was not published. If Delta or the cluster's id is missing, it is a `UsageError`.
+        """
+        try:
+            target = parse_target(target if isinstance(target, str) else _resolve(target))
+        except ValueError as error:
+            raise UsageError(sanitise(f"cannot publish to {target!r}: {error}")) from None
+        publish_job.publish_stored(self.output, self.run_id, target, self._spark or ())
 
     def assert_passed(self) -> None:
         """Raises `AssertionError` if the verdict is failed or unknown.

@@ -35,6 +35,16 @@ class OutputConflict(UsageError):
     """The output root belongs to another cluster, or to a version with other tables."""
 
 
+class UnknownCluster(UsageError):
+    """A run without a cluster id cannot be published."""
+
+    def __str__(self) -> str:
+        return (
+            "publishing needs the id of the cluster, because several clusters share the tables. The input does "
+            "not show that id, so audit it with --cluster-id ID."
+        )
+
+
 class LostTable(UsageError):
     """An answer needs a table that the output no longer holds. `folder` is its place, such as `bronze/entry`."""
 

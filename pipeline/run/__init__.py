@@ -1,1 +1,1 @@
-"""The steps around an audit: naming, selecting, publishing and judging again."""
+"""The steps around an audit: naming, selecting, concluding and judging again."""

@@ -120,7 +120,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     run = load(config.output, config.run_id)
     if config.run_id is None:
         _check_is_newest(config.output)
-    _check_findings(config.output, run)
+    check_findings(config.output, run)
     summary = run.summary
     is_private = "redaction" in summary
     config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, summary), summary)
@@ -211,7 +211,7 @@ def _check_is_newest(output: str) -> None:
         )
 
 
-def _check_findings(output: str, run: CompletedRun) -> None:
+def check_findings(output: str, run: CompletedRun) -> None:
     """Refuses findings that are not those of the audit. The run's verdict and files stay as they are."""
     digest = conclusion.digest_findings(run.findings)
     if not are_findings_intact(run.summary, digest, len(run.findings)):

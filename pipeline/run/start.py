@@ -10,7 +10,7 @@ from pipeline.ingest import redaction, segment_cache
 from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
 from pipeline.inputs.state_dirs import read_state_dirs
-from pipeline.model.errors import UsageError
+from pipeline.model.errors import UnknownCluster, UsageError
 from pipeline.model.summary import parse_summary
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.run import expiry, handover
@@ -52,6 +52,8 @@ def start_run(step: AuditStep) -> StartedRun:
         plan = replace(redaction.redact_plan(plan, redacting.names), stores=stores)
     if plan.replicas:
         check_same_cluster(step.history, plan.cluster_id)
+        if config.publish and plan.cluster_id == UNKNOWN_CLUSTER:
+            raise UnknownCluster
     redaction.claim(config.output, config.redact)
     origin = Origin(
         run_id=config.run_id or run_name(plan, config),

@@ -30,6 +30,7 @@ _SECTIONS = ("gate", "report", "health", "selection")
 _OF_DETECT = (
     *(f"{section}.*" for section in _SECTIONS),
     *("applications", "suppressions", "race_window_ms", "keep_runs", "max_examples", "read_all"),
+    "publish",
 )
 _OF_INGEST = ("selection.topics", "health.application_pattern")
 """The exceptions to `_OF_DETECT`. A setting that neither names belongs to `ingest` too, except for `deep`."""
@@ -55,6 +56,7 @@ def dump_settings(config: Config) -> dict[str, Any]:
         if "suppressions" not in withheld
     ]
     if config.redact:
+        values.pop("publish", None)
         return values | {"cluster": {"command_config": cluster.command_config and "***"}}
     return values | {"cluster": cluster.model_dump(include={"bootstrap_server", "command_config"})}
 
@@ -77,7 +79,11 @@ def make_portable(config: Config) -> Config:
 def list_withheld(config: Config) -> list[str]:
     """Names the settings that a redacted output must not hold, because they have folders or topics as they are."""
     has_topics = any(entry.scope.topic for entry in config.suppressions)
-    is_withheld = {"gate.suites": bool(config.gate.suites), "suppressions": has_topics}
+    is_withheld = {
+        "gate.suites": bool(config.gate.suites),
+        "suppressions": has_topics,
+        "publish": bool(config.publish),
+    }
     return [name for name in is_withheld if config.redact and is_withheld[name]]
 
 

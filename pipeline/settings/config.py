@@ -23,6 +23,7 @@ from pipeline.settings.values import (
     FilePath,
     Inputs,
     Milliseconds,
+    Target,
     Text,
     Time,
     Version,
@@ -46,6 +47,7 @@ _NOT_IN_FINGERPRINT = {
     "output",
     "run_id",
     "keep_runs",
+    "publish",
     "now_ms",
     "stage",
     "report",
@@ -95,6 +97,8 @@ class Config(Strict):
             If your settings file lacks this key, nothing is suppressed. The default settings file of a clone names
             `conf/suppressions.yaml`.
         keep_runs: how many runs stay in the output. Older ones are removed.
+        publish: [merge each run into Delta tables](publish.md) in this schema of Spark's catalog. A value that
+            contains `/` is a folder.
         max_examples: how many findings of one code and class the reports show. The tables and `findings.jsonl` do
             not have this limit.
         incremental: [continue where the previous run ended](incremental.md), and read, replay and store only what
@@ -133,6 +137,7 @@ class Config(Strict):
     health: Health = Health()
     selection: Selection = Selection()
     keep_runs: Whole = Field(default=30, ge=1)
+    publish: Target | None = None
     max_examples: Whole = Field(default=32, ge=1)
     incremental: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
     read_all: bool = False

@@ -146,6 +146,29 @@ def _parse_path(text: str) -> str:
     return os.path.expanduser(_refuse_empty(text))
 
 
+def parse_target(text: str) -> str:
+    """Checks where to publish. A folder becomes absolute, because Spark may run in another folder."""
+    if "/" not in text:
+        split_schema_name(_refuse_empty(text))
+        return text
+    if "${" in text:
+        raise ValueError(
+            "the name of the folder cannot contain ${, which Spark takes for a variable"
+        )
+    has_scheme = re.match(r"[a-z][a-z0-9+.-]*:/", text)
+    return text.removesuffix("/") if has_scheme else os.path.abspath(_parse_path(text))
+
+
+def split_schema_name(text: str) -> list[str]:
+    """Splits a name such as `main.audit` at its dots. As in SQL, a part may stand in backticks."""
+    parts = re.findall(r"`(?:[^`]|``)+`|[^.`]+", text)
+    if ".".join(parts) != text:
+        raise ValueError(
+            "write a schema as NAME or CATALOG.NAME, and a folder with a /, such as ./lakehouse"
+        )
+    return [part[1:-1].replace("``", "`") if part[0] == "`" else part for part in parts]
+
+
 def _split_inputs(texts: tuple[str, ...]) -> tuple[str, ...]:
     """Splits paths at commas, except in addresses and in names that exist."""
     paths = []
@@ -209,6 +232,7 @@ Milliseconds = Annotated[int, _convert_text(_parse_span)]
 Bytes = Annotated[int, _convert_text(_parse_size)]
 Text = Annotated[str, _convert_text(_refuse_empty)]
 FilePath = Annotated[str, AfterValidator(_parse_path)]
+Target = Annotated[str, AfterValidator(parse_target)]
 Inputs = Annotated[
     tuple[str, ...], _convert_text(lambda text: [text]), AfterValidator(_split_inputs)
 ]

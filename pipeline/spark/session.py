@@ -15,7 +15,8 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from zipfile import ZipFile
@@ -77,6 +78,7 @@ _LOCAL_SETTINGS = {
     "spark.sql.artifact.isolation.enabled": "false",
     "spark.python.daemon.module": "pipeline.spark.daemon",
 }
+_scratch_names: set[str] = set()
 
 
 def build(
@@ -143,6 +145,30 @@ def build(
     if not has_local_master:
         spark.sparkContext.addPyFile(_build_code_archive())
     return spark
+
+
+@contextmanager
+def add_delta(spark: SparkSession) -> Iterator[SparkSession]:
+    """Yields the session itself, unless `build` has started it on this machine without Delta.
+
+    A running session takes no further extension. So the block then gets a second session of the same context.
+    """
+    is_own = is_local(spark) and is_scratch(spark.conf.get("spark.sql.warehouse.dir") or "")
+    has_delta = is_own and _DELTA_EXTENSION in (spark.conf.get("spark.sql.extensions", "") or "")
+    if not is_own or has_delta or is_submitted() or not find_delta_jars():
+        yield spark
+        return
+    jvm: Any = spark._jvm
+    sessions = jvm.org.apache.spark.sql.SparkSession
+    sessions.clearActiveSession()
+    sessions.clearDefaultSession()
+    try:
+        builder = sessions.builder().withExtensions(getattr(jvm, _DELTA_EXTENSION)())
+        second = builder.config("spark.sql.catalog.spark_catalog", _DELTA_CATALOG).getOrCreate()
+        yield SparkSession(spark.sparkContext, second)
+    finally:
+        sessions.setDefaultSession(spark._jsparkSession)
+        sessions.setActiveSession(spark._jsparkSession)
 
 
 def _connect() -> SparkSession:
@@ -318,7 +344,13 @@ def _make_scratch_folder(purpose: str) -> Path:
     """Makes a temporary folder that is removed when the process ends."""
     folder = tempfile.mkdtemp(prefix=f"audit-{purpose}-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    _scratch_names.add(Path(folder).name)
     return Path(folder)
+
+
+def is_scratch(address: str) -> bool:
+    """Whether a path or URI lies in a folder that is removed when the process ends."""
+    return not _scratch_names.isdisjoint(address.split("/"))
 
 
 def _build_code_archive() -> str:

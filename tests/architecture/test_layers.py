@@ -47,6 +47,9 @@ def test_the_core_knows_no_spark_and_no_clock(folder: str) -> None:
         assert not roots & PURE, file
 
 
+PUBLISHERS = {f"pipeline/publishing/{name}.py" for name in ("merge", "target")}
+
+
 def test_few_modules_know_delta() -> None:
     importers = {
         str(file.relative_to(ROOT))
@@ -55,15 +58,19 @@ def test_few_modules_know_delta() -> None:
             r"format\([\"']delta|\bDeltaLog\b|^(from|import) delta", file.read_text(), re.M
         )
     }
-    assert importers <= {f"pipeline/storage/{name}.py" for name in ("commits", "lease")}
+    assert importers - PUBLISHERS <= {
+        f"pipeline/storage/{name}.py" for name in ("commits", "lease")
+    }
 
 
-def test_nothing_that_users_run_imports_delta_spark() -> None:
+def test_only_publishing_imports_delta_spark() -> None:
     """`pip install` leaves that package out, because it would replace an older PySpark."""
     files = _modules(*PACKAGES, "kafka_transaction_audit", "notebooks", "docs")
     files += [*ROOT.glob("docs/**/*.md"), *ROOT.glob("notebooks/*.ipynb")]
     imports = re.compile(r"\b(from|import) delta\b(?!\.`)")  # SQL names a table as delta.`PATH`.
-    assert [file for file in files if imports.search(file.read_text())] == []
+    assert {
+        str(file.relative_to(ROOT)) for file in files if imports.search(file.read_text())
+    } == PUBLISHERS
 
 
 def test_every_package_can_be_imported_from_an_archive() -> None:

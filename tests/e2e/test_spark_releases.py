@@ -17,6 +17,7 @@ import pytest
 
 from pipeline.model.installation import ROOT
 from tests.e2e.processes import run_command
+from tests.storage.released import unpack
 from tests.support.recordings import recording
 from tests.support.texts import has_parts
 
@@ -156,3 +157,24 @@ def test_its_spark_submit_needs_few_tasks(platform: Platform, tmp_path: Path) ->
         line for line in log.read_text().splitlines() if "SparkListenerStageCompleted" in line
     ]
     assert max(json.loads(line)["Stage Info"]["Number of Tasks"] for line in stages) <= MOST_TASKS
+
+
+def _check_publishing(platform: Platform, folder: Path) -> None:
+    """Publishes in a user's session, and then in one that the Python API has started without Delta."""
+    output = unpack(folder)
+    program = shutil.copy(Path(__file__).with_name("publish_in_session.py"), folder)
+    platform.run(folder, platform.python, program, output, ROOT / "docs" / "publish.md")
+    lake = folder / "the `team's` lake [1]"
+    code = "import sys, kafka_transaction_audit as kta; run = kta.open_run(sys.argv[1]); "
+    code += "run.sql('SELECT 1'); run.publish(sys.argv[2]); run.sql('SELECT * FROM gold_run')"
+    platform.run(folder, platform.python, "-c", code, output, lake)
+    assert list(lake.glob("finding/cluster_id=*/*.parquet"))
+
+
+def test_the_tested_spark_publishes(tmp_path: Path) -> None:
+    _check_publishing(TESTED, tmp_path)
+
+
+def test_its_delta_publishes(platform: Platform, tmp_path: Path) -> None:
+    platform.run(tmp_path, platform.python.with_name("kafka-transaction-audit"), "set-up")
+    _check_publishing(platform, tmp_path)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import stored_output
 from tests.support.texts import find_numbers
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -50,7 +51,7 @@ def run_night(folder, url, audit, source=BROKER):
     settings = (SCRIPTS / "nightly.conf").read_text() + (
         f"LOG_DIRS=('{source}')\nCOPIES='{folder}/copies'\nOUTPUT='{folder}/out'\n"
         f"SETTINGS='{ROOT}/conf/audit.yaml'\nWEBHOOK_URL={url}\n"
-        f"COLLECT_INTO='{folder}/collected'\n"
+        f"COLLECT_INTO='{folder}/collected'\nPUBLISH='{folder}/our lake'\n"
     )
     if audit is not None:
         write_program(folder / "audit", audit)
@@ -112,6 +113,14 @@ def test_a_night_that_passes_is_silent_and_keeps_no_copy(tmp_path, chat):
     process = run_night(tmp_path, chat[0], 'test -f "$2/broker-1/copy.json"')
     assert (process.returncode, process.stdout, process.stderr, chat[1]) == (0, "", "", [])
     assert not list((tmp_path / "copies").iterdir())
+
+
+def test_a_failure_to_publish_does_not_hide_the_verdict(tmp_path, chat):
+    (tmp_path / "summary").write_text(json.dumps(stored_output.summary(verdict="failed")))
+    audit = f"""for last; do :; done; test "$last" = '{tmp_path}/our lake' && cat '{tmp_path}/summary'; exit 4"""
+    assert run_night(tmp_path, chat[0], audit).returncode == 4
+    assert "FAILED" in chat[1][0]
+    assert find_numbers(chat[1][0].splitlines()[-1]) == ["4"]
 
 
 def test_teams_gets_an_adaptive_card(tmp_path, chat):

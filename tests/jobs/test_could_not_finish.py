@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from jobs import run
+from jobs import failures, run
 from pipeline.model.errors import AuditError
 from pipeline.settings.config import Config
 
@@ -63,21 +63,21 @@ def test_the_innermost_cause(
 ) -> None:
     message = fail_audit(error, tmp_path, monkeypatch)
     assert message.partition(": ")[2].startswith(cause), message
-    assert message.endswith(str(tmp_path / run.LOG))
-    assert "Traceback" in (tmp_path / run.LOG).read_text()
+    assert message.endswith(str(tmp_path / failures.LOG))
+    assert "Traceback" in (tmp_path / failures.LOG).read_text()
 
 
 def test_no_room_for_the_log_either(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     real = Path.open
 
     def full(path: Path, *arguments: object, **more: object) -> object:
-        if path.name == run.LOG:
+        if path.name == failures.LOG:
             raise OSError(errno.ENOSPC, FULL, str(path))
         return real(path, *arguments, **more)
 
     monkeypatch.setattr(Path, "open", full)
     message = fail_audit(OSError(errno.ENOSPC, FULL), tmp_path, monkeypatch)
-    assert message.endswith(f"{tmp_path / run.LOG}: {FULL}")
+    assert message.endswith(f"{tmp_path / failures.LOG}: {FULL}")
 
 
 def test_a_file_that_vanishes_while_the_input_is_measured(

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Copies all brokers, audits the copy, and sends a message unless it passed. Exits with the audit's exit code.
+# Copies all brokers, audits the copy, publishes the run, and sends a message unless all went well.
+# Exits with the audit's exit code.
 #
 #   nightly.sh /etc/audit/nightly.conf
 set -uo pipefail
@@ -18,7 +19,7 @@ take=("$here/take-copies.sh" "$copy")
 started="$(date -u +%FT%TZ)"
 if "${take[@]}" "${LOG_DIRS[@]}"; then
     summary="$("${AUDIT_COMMAND:-$here/../../../spark-submit.sh}" --input "$copy" --output "$OUTPUT" --incremental \
-        --conf "$SETTINGS" --copy-started "$started" --wait 3600 --format json)"
+        --conf "$SETTINGS" --copy-started "$started" --wait 3600 --format json ${PUBLISH:+--publish "$PUBLISH"})"
     code=$?
     problem="The audit did not finish (exit code $code)."
 else
@@ -26,11 +27,17 @@ else
     problem="The brokers could not be copied."
 fi
 
+notify() {
+    WEBHOOK_URL="${WEBHOOK_URL:-}" WEBHOOK_FORMAT="${WEBHOOK_FORMAT:-}" python3 "$here/notify.py" \
+        --pages "${PAGES_URL:-$OUTPUT}" --otherwise "$problem" "$@"
+}
+
 if ((code == 0)); then
     rm -rf -- "$copy" "$copy.started"
+elif ((code == 4)) && [[ -n "${PUBLISH:-}" && -n "$summary" ]]; then
+    notify --note "The command then failed (exit code 4), so the run may not be published." <<<"$summary"
 else
     ((code == 1 || code == 3)) || summary=""
-    WEBHOOK_URL="${WEBHOOK_URL:-}" WEBHOOK_FORMAT="${WEBHOOK_FORMAT:-}" python3 "$here/notify.py" \
-        --pages "${PAGES_URL:-$OUTPUT}" --otherwise "$problem" <<<"$summary"
+    notify <<<"$summary"
 fi
 exit "$code"

@@ -86,11 +86,14 @@ def main() -> None:
     parser.add_argument(
         "--otherwise", default="It left no summary.", help="what to say without a summary"
     )
+    parser.add_argument("--note", help="a line to add to the message")
     arguments = parser.parse_args()
     try:
         message = describe_run(json.load(sys.stdin), arguments.pages)
     except (ValueError, KeyError, TypeError):
         message = f"Kafka transaction audit: NO RESULT for {arguments.pages}\n{arguments.otherwise}"
+    if arguments.note:
+        message += f"\n{arguments.note}"
     sys.stdout.write(message + "\n")
     if url := os.environ.get("WEBHOOK_URL"):
         post(message, url)

@@ -1,0 +1,99 @@
+"""Publishes a run: after its audit, as the command `publish`, or from Python."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+from jobs import failures, lock
+from jobs.messages import print_message
+from pipeline.model.errors import AuditError, UnsupportedEnvironment
+from pipeline.model.installation import get_launcher
+from pipeline.model.text import redact
+from pipeline.spark import tuning
+from pipeline.spark_compat import choose_delta_jar, read_release
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+    from pipeline.audit import AuditResult
+
+
+class NotPublished(AuditError):
+    """A run is stored, but could not be published. `result` is set if this process has audited it."""
+
+    result: AuditResult | None = None
+
+
+def check_package() -> None:
+    """Raises `UnsupportedEnvironment` if `delta-spark` is missing."""
+    try:
+        import_module("delta.tables")
+    except ImportError as error:
+        release = read_release()
+        _, version = choose_delta_jar(release, "4.0.1" if release == (4, 0) else None)
+        raise UnsupportedEnvironment(
+            f"publishing needs the package delta-spark ({error}). To install it, run: "
+            f"pip install delta-spark=={version}"
+        ) from None
+
+
+def check_session(spark: SparkSession, target: str) -> None:
+    """Raises `UsageError` if no run could be published to the target in this session."""
+    from pipeline.publishing import target as targets
+    from pipeline.spark import session
+
+    with session.add_delta(spark) as with_delta:
+        targets.check_session(with_delta, target)
+
+
+def publish_stored(
+    output: str,
+    run_id: str | None,
+    target: str,
+    spark: SparkSession | Sequence[str],
+    wait_s: float = 0.0,
+) -> None:
+    """Publishes a completed run, by default the newest. `spark` is a session, or options for spark-submit."""
+    from jobs import sql
+    from pipeline.publishing.rows import read_publication
+
+    check_package()
+    read_publication(output, run_id)  # A mistake is reported before the lock creates the output.
+    with lock.hold(output, wait_s):
+        _, run_id, warning = sql.choose_run(output, run_id)
+        if warning:
+            print_message("warning", warning)
+        running = sql.start_spark(spark, with_delta=True) if isinstance(spark, Sequence) else spark
+        check_session(running, target)
+        publish_run(output, run_id, target, spark)
+
+
+def publish_run(output: str, run_id: str, target: str, spark: SparkSession | Sequence[str]) -> None:
+    """Publishes a run, or raises `NotPublished`. The caller holds the output's lock, and has checked the session."""
+    from pipeline.publishing import merge, rows
+    from pipeline.spark import session
+
+    running, options = (session.build(), spark) if isinstance(spark, Sequence) else (spark, ())
+    try:
+        with session.add_delta(running) as with_delta, tuning.tune_session(with_delta, 0):
+            newer_id = merge.publish(with_delta, target, rows.read_publication(output, run_id))
+    except Exception as error:
+        is_explained = isinstance(error, AuditError)
+        cause = str(error) if is_explained else failures.describe(error, failures.place_log(output))
+        words = ["publish", "--output", output, "--run-id", run_id, "--publish", target]
+        words += ["--spark", *options] if options else []
+        raise NotPublished(
+            f"run {run_id} is stored, but it could not be published: {cause.rstrip('.')}. "
+            f"To try again, run: {get_launcher()} {shlex.join(map(redact, words))}"
+        ) from error
+    if newer_id is None:
+        print_message("note", f"published run {run_id} to {redact(target)}")
+    else:
+        print_message(
+            "warning",
+            f"{redact(target)} already has the newer run {newer_id} of this cluster, so run {run_id} "
+            "has changed no finding there",
+        )

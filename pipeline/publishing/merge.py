@@ -1,0 +1,125 @@
+"""Merges the rows of a run into the published tables.
+
+Delta has no transaction over several tables. `run` is merged first, because it keeps older runs from overwriting the
+findings. Each merge writes only what differs, so publishing again completes a publication that was killed.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from functools import reduce
+from operator import and_
+
+import pyarrow as pa
+from delta.tables import DeltaTable
+from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import functions as F
+
+from pipeline.publishing.rows import PRESENT, Publication, Row
+from pipeline.publishing.target import format_ddl, open_tables
+from pipeline.spark_compat import create_frame
+from pipeline.storage.arrow import parse_ddl
+from schemas.published import FINDING, METRIC, RUN, PublishedTable
+
+_PAUSES_S = (1, 2, 4, 8, 16)
+_CONFLICTS = (
+    "DELTA_CONCURRENT",
+    "DELTA_PROTOCOL_CHANGED",
+    "DELTA_METADATA_CHANGED",
+    "DELTA_CREATE_TABLE_WITH_NON_EMPTY_LOCATION",
+    "_ALREADY_EXISTS",
+)
+"""Parts of the error classes that another writer can cause. Delta's Python exceptions have them only in their text."""
+
+
+def publish(spark: SparkSession, target: str, publication: Publication) -> str | None:
+    """Publishes a run. If the target has a newer run, the findings stay as they are, and its id is returned.
+
+    The merges of two clusters do not conflict, but the creation of a table and its maintenance can.
+    """
+    for pause_s in _PAUSES_S:
+        try:
+            return _merge_tables(open_tables(spark, target), publication)
+        except Exception as error:
+            if not any(error_class in str(error) for error_class in _CONFLICTS):
+                raise
+        time.sleep(pause_s)
+    return _merge_tables(open_tables(spark, target), publication)
+
+
+def _merge_tables(
+    tables: Mapping[PublishedTable, DeltaTable], publication: Publication
+) -> str | None:
+    runs, findings, metrics = (
+        _ClusterRows(tables[table], table, publication.cluster_id)
+        for table in (RUN, FINDING, METRIC)
+    )
+    run_id = publication.run["run_id"]
+    is_own, is_latest = F.col("run_id") == run_id, F.col("is_latest")
+    rivals = runs.read().where(is_own | is_latest).drop("summary").collect()
+    newer_ids = [str(row.run_id) for row in rivals if publication.is_older_than(row.asDict())]
+    if run_id in newer_ids:
+        return str(run_id)
+    run = publication.run | {"is_latest": not newer_ids}
+    if newer_ids:
+        runs.merge([run], replaces=is_own)
+    else:
+        runs.merge([run], replaces=is_latest, if_absent={"is_latest": False})
+        findings.merge(
+            publication.findings,
+            replaces=F.col("status").isin(*PRESENT),
+            if_absent={"status": "not_seen", "run_id": run_id},
+        )
+    metrics.merge(publication.metrics, replaces=is_own)
+    return next(iter(newer_ids), None)
+
+
+class _ClusterRows:
+    """The rows of one cluster in a published table."""
+
+    def __init__(self, delta: DeltaTable, table: PublishedTable, cluster_id: str) -> None:
+        self._delta, self._table, self._cluster_id = delta, table, cluster_id
+        self._names = [column.name for column in table.columns]
+
+    def read(self) -> DataFrame:
+        return self._delta.toDF().where(F.col("cluster_id") == self._cluster_id).select(self._names)
+
+    def merge(self, rows: Sequence[Row], *, replaces: Column, if_absent: Row | None = None) -> None:
+        """Inserts and updates rows in one commit. If nothing differs, there is no commit.
+
+        A stored row that meets `replaces` and is not among `rows` gets the values `if_absent`, or else is deleted.
+        `whenNotMatchedBySource` would read all partitions for that, and so conflict with other clusters.
+        """
+        table, old = self._table, self.read().alias("old")
+        new = self._to_frame(old.sparkSession, rows).alias("new")
+        changed = new.join(old, _are_equal(table.key + table.tracked), "left_anti")
+        absent = old.where(replaces).join(new, _are_equal(table.key), "left_anti")
+        changes = changed.withColumn("is_absent", F.lit(False)).unionByName(
+            absent.withColumn("is_absent", F.lit(True))
+        )
+        if changes.isEmpty():
+            return
+        is_same_row = (F.col("old.cluster_id") == self._cluster_id) & _are_equal(table.key)
+        merge = self._delta.alias("old").merge(changes.alias("new"), is_same_row)
+        if if_absent:
+            merge = merge.whenMatchedUpdate(
+                "new.is_absent", {name: F.lit(value) for name, value in if_absent.items()}
+            )
+        else:
+            merge = merge.whenMatchedDelete("new.is_absent")
+        merge.whenMatchedUpdate(
+            set={name: F.col(f"new.{name}") for name in self._names if name not in table.fixed}
+        ).whenNotMatchedInsert(
+            values={name: F.col(f"new.{name}") for name in self._names}
+        ).execute()
+
+    def _to_frame(self, spark: SparkSession, rows: Sequence[Row]) -> DataFrame:
+        columns = self._table.columns
+        schema = parse_ddl(", ".join(f"{column.name} {column.type}" for column in columns))
+        own_rows = [row | {"cluster_id": self._cluster_id} for row in rows]
+        return create_frame(spark, pa.Table.from_pylist(own_rows, schema), format_ddl(columns))
+
+
+def _are_equal(names: Sequence[str]) -> Column:
+    return reduce(and_, (F.col(f"old.{name}").eqNullSafe(F.col(f"new.{name}")) for name in names))

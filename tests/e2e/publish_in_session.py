@@ -1,0 +1,43 @@
+"""`python publish_in_session.py OUTPUT PAGE` publishes to a catalog in a user's session, and runs the manual's queries.
+
+OUTPUT is one of `tests/storage/released.py`. The file imports nothing of the tests.
+"""
+
+import os
+import re
+import sys
+from pathlib import Path
+
+from pyspark.sql import SparkSession
+
+import kafka_transaction_audit as kta
+from pipeline.spark.session import find_delta_jars
+
+
+def main(output: str, page: str) -> None:
+    def list_blocks(language: str) -> list[str]:
+        return re.findall(rf"^```{language}\n(.*?)^```", Path(page).read_text(), re.M | re.S)
+
+    settings = dict(map(str.split, list_blocks("text")[0].splitlines()))
+    settings["spark.driver.extraClassPath"] = os.pathsep.join(find_delta_jars())
+    settings["spark.databricks.delta.snapshotPartitions"] = "1"
+    spark = SparkSession.builder.master("local[2]").config(map=settings).getOrCreate()
+
+    def publish_and_alert(run_id: str) -> list[str]:
+        kta.open_run(output, run_id, spark=spark).publish("kafka_audit")
+        alerts: list[str] = []
+        program = list_blocks("python")[0].replace("/checkpoints", os.getcwd())
+        exec(program, {"spark": spark, "print": lambda *words: alerts.append(words[1])})
+        return sorted(alerts)
+
+    grave = kta.open_run(output, "monday").findings.query("severity in ('critical', 'major')")
+    assert publish_and_alert("monday") == sorted(grave.finding_id.str[:8]) != []
+    assert publish_and_alert("tuesday") == []
+    runs, findings, latencies = (spark.sql(query).collect() for query in list_blocks("sql"))
+    assert [(row.run_id, row.verdict) for row in runs] == [("tuesday", "failed")]
+    assert sum(row.findings for row in findings if row.severity != "minor") == len(grave)
+    assert latencies
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
