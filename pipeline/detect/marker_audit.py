@@ -146,6 +146,8 @@ _TITLES = {
     "early_completion": "A marker was written after its transaction was recorded as complete",
     "duplicate": "A marker was sent again",
 }
+FIRST_ENDED = "first batch that it ended"
+"""The name of a piece of evidence, by which `show` finds the finding about a record. Stored runs have it too."""
 _EARLY = "A marker ended a part of a transaction that is still open"
 _LEGAL = "There is nothing to do. This is normal after a retry or a coordinator failover."
 _COMPARE = Advice(
@@ -405,7 +407,7 @@ def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) 
         refuted_by="an earlier marker of this producer that is not in the copy",
         places=[
             txn.cite(txn.marker_offset, "marker"),
-            txn.cite(txn.first_offset, "first batch that it ended"),
+            txn.cite(txn.first_offset, FIRST_ENDED),
         ],
     )
     return replace(finding, code=CODE, severity=CRITICAL)

@@ -18,6 +18,7 @@ import pyarrow.compute as pc
 from pipeline.coverage import read_ranges
 from pipeline.ingest.entry import Row
 from pipeline.inputs.inventory import LOG, LogDir, Offsets, Plan
+from pipeline.model.earlier_formats import infer_is_key_given
 from pipeline.model.errors import AuditError, ConfigError, UsageError
 from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
@@ -39,7 +40,8 @@ NOTE = "bronze/_names"
 """This file below the output root says how names are written in it."""
 AS_THEY_ARE, PSEUDONYMS = "as they are", "as pseudonyms (redact: true)"
 KEY_NAME, COUNTS = "key_name", "transaction_state_partitions"
-IS_KEY_GIVEN = "is_key_given"
+ONE_RUN_KEY = "one run"
+"""Stands for every key that a run made up for itself. No other run can have it."""
 _PATTERN = re.compile(r"[*?\[]")
 _PSEUDONYM = re.compile(r"(?:connect-cluster-)?id[0-9a-f]{16}\S*")
 _ERROR_CODE = re.compile(r"\((?:TOPIC|TRANSACTIONAL_ID|CLUSTER)_AUTHORIZATION_FAILED\)")
@@ -67,7 +69,7 @@ class Redaction(NamedTuple):
         return {
             "text": text,
             KEY_NAME: self.names.key_name(),
-            IS_KEY_GIVEN: self.is_given,
+            "is_key_given": self.is_given,
             COUNTS: list(self.names.counts),
         }
 
@@ -228,13 +230,15 @@ def claim(output: str, is_redacted: bool) -> None:
 
 
 def get_key_name(redaction: Mapping[str, Any] | None) -> str | None:
-    """Returns what identifies the key in this entry of a summary."""
-    return None if redaction is None else str(redaction[KEY_NAME])
+    """Returns `gold.proof.key_name` for this entry of a summary."""
+    if redaction is None:
+        return None
+    return str(redaction[KEY_NAME]) if infer_is_key_given(redaction) else ONE_RUN_KEY
 
 
 def find_comparable_runs(history: Sequence[Row], redaction: Mapping[str, Any] | None) -> list[Row]:
     """Returns the earlier runs, except those with pseudonyms of another key than in this entry of a summary."""
-    key_name = get_key_name(redaction)
+    key_name = None if redaction is None else redaction[KEY_NAME]
     runs = []
     for row in history:
         stored_redaction = json.loads(row["summary"]).get("redaction")

@@ -158,3 +158,8 @@ def may_hide_differences(
         return sum(row["records"] for row in totals), sum(row["tombstones"] for row in totals)
 
     return has_only_sets(measured) and count(sources) != count(targets)
+
+
+def infer_is_key_given(redaction: Mapping[str, Any]) -> bool:
+    """Up to 1.2.0, only the sentence in a summary says that the run made up its redaction key."""
+    return bool(redaction.get("is_key_given", "No key was given" not in redaction.get("text", "")))

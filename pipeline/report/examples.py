@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from pipeline.detect import get_detector, get_offset_topic, lso_pinned, streams_state
+from pipeline.detect.marker_audit import FIRST_ENDED
 from pipeline.model.finding import INFO, PROVEN, Evidence, Finding
 from pipeline.model.text import format_count
 from pipeline.replay.application import application_name
@@ -89,7 +90,8 @@ def covers(finding: Finding, topic: str, partition: int, offset: int) -> bool:
     first, last = finding.first_offset, finding.last_offset
     if (finding.topic, finding.partition) != (topic, partition) or first is None:
         return False
-    return get_offset_topic(finding) == topic and first <= offset <= (last or first)
+    start = next((item.offset or 0 for item in finding.evidence if item.what == FIRST_ENDED), first)
+    return get_offset_topic(finding) == topic and start <= offset <= (last or first)
 
 
 def format_location(finding: Finding) -> str:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs.proof import Proof
-from pipeline.ingest.redaction import IS_KEY_GIVEN, get_key_name
+from pipeline.ingest.redaction import ONE_RUN_KEY, get_key_name
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.summary import ProofFacts, parse_summary
 from pipeline.model.text import format_count
@@ -24,9 +24,6 @@ from pipeline.storage.unfinished import list_runs as list_unfinished
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import gold
-
-_ONE_RUN_KEY = "one run"
-"""The name of every redaction key that a run made up for itself. No later run can have it."""
 
 
 class _Rows(NamedTuple):
@@ -45,7 +42,6 @@ class StoredProofs:
         self._tables, self._output, self._run_id = tables, tables.output, tables.run_id
         self._runs = stored.read_completed_runs(self._output)
         self._key_name = get_key_name(origin.redaction)
-        self._is_key_given = (origin.redaction or {}).get(IS_KEY_GIVEN, True)
         self.doubts: list[Doubt] = []
         self._usable: list[Proof] = []
         self._other_keys: list[Proof] = []
@@ -53,7 +49,7 @@ class StoredProofs:
         for proof in self._read_newest():
             if len({proof.cluster_id, cluster_id} - {UNKNOWN_CLUSTER}) > 1:
                 self._other_clusters.append(proof)
-            elif proof.key_name != self._key_name:
+            elif proof.key_name != self._key_name or proof.key_name == ONE_RUN_KEY:
                 self._other_keys.append(proof)
             else:
                 self._usable.append(proof)
@@ -64,12 +60,11 @@ class StoredProofs:
 
     def write(self, proofs: Sequence[Proof]) -> ProofFacts:
         """Stores the run's proofs with those that it could not use, and returns their counts for the summary."""
-        key_name = self._key_name if self._is_key_given else _ONE_RUN_KEY
-        kept = [replace(proof, key_name=key_name) for proof in proofs]
+        kept = [replace(proof, key_name=self._key_name) for proof in proofs]
         kept += (
             proof
             for proof in (*self._other_keys, *self._other_clusters)
-            if proof.key_name != _ONE_RUN_KEY and (proof.is_serious or proof.points_to_commit)
+            if proof.key_name != ONE_RUN_KEY and (proof.is_serious or proof.points_to_commit)
         )
         others = [row for row in self._runs if row["run_id"] != self._run_id]
         sequence = others[-1]["sequence"] + 1 if others else 1
@@ -118,7 +113,9 @@ class StoredProofs:
     def _doubt_key(self) -> Iterator[Doubt]:
         """A key that was changed on purpose prevents a pass only until the runs of the old key have expired."""
         summaries = (parse_summary(row["summary"]) for row in self._runs if self._other_keys)
-        key_names = {get_key_name(summary.get("redaction")) for summary in summaries}
+        key_names = {get_key_name(summary.get("redaction")) for summary in summaries} - {
+            ONE_RUN_KEY
+        }
         if count := _count_serious(
             [proof for proof in self._other_keys if proof.key_name in key_names]
         ):

@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from pipeline.report.examples import covers
 from tests.detect.small import OTHER, STATE_TOPIC, TOPIC, start
 from tests.support import harness, log_layout
 from tests.support.builders import ABORT, COMMIT, EMPTY
@@ -104,6 +105,7 @@ def test_only_the_right_marker_resolves_a_hang(after_hang, is_torn):
         torn = [(row.status, row.severity, row.certainty) for row in select(result, "torn")]
         assert torn == [(status, "critical", "proven")] * is_torn
     assert not select(third, HANG)
+    assert all(covers(row, TOPIC, 0, FAULT_OFFSET) for row in select(third, "torn"))
 
 
 def write_mishap(root, mishap):

@@ -35,7 +35,7 @@ COMMITTED, NOT_COMMITTED = (
 
 def run(folder, run_id, *added, key=None, cluster="c", is_killed=False, keep_runs=1):
     """Carries on all proofs. Returns the outcomes that it had found in the output, and the kinds of its doubts."""
-    output, redaction = str(folder), key and {"key_name": key}
+    output, redaction = str(folder), key and {"key_name": key, "is_key_given": key != "none"}
     unfinished.mark(output, run_id)
     origin = Origin(run_id=run_id, input_fingerprint="", settings_hash="", redaction=redaction)
     table = StoredProofs(RunTables(output, run_id, is_being_written=True), origin, cluster)
@@ -82,6 +82,12 @@ def test_proofs_outlive_expired_repeated_and_killed_runs(tmp_path, run_ids, keep
             {Basis.LOST_COMMIT, Basis.NO_COMMIT},
             [],
         )
+
+
+def test_proofs_under_a_made_up_key_neither_pile_up_nor_prevent_a_pass(tmp_path):
+    for run_id in "abc":
+        assert run(tmp_path, run_id, COMMITTED, key="none") == (set(), [])
+    assert len(stored.read_small_table(gold.PROOF, str(tmp_path))) == 1
 
 
 def test_a_step_that_withdraws_the_only_run_keeps_its_proofs(tmp_path):

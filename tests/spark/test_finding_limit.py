@@ -84,7 +84,9 @@ def runs(spark, tmp_path_factory):
 
 def list_open(result, code):
     return [
-        finding for finding in result.findings if (finding.code, finding.status, finding.proven_by) == (code, "open", None)
+        finding
+        for finding in result.findings
+        if (finding.code, finding.status, finding.proven_by) == (code, "open", None)
     ]
 
 
