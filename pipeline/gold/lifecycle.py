@@ -5,8 +5,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from types import MappingProxyType
 from typing import NamedTuple
 
 from pipeline.detect import get_detector, hanging_transaction
@@ -30,12 +31,12 @@ class Memory(NamedTuple):
     """What the output knows before a run.
 
     Attributes:
-        previous_ids: The findings of the previous completed run that had not ended.
+        previous_statuses: By id, for the findings of the previous completed run that had not ended.
         other_keys: The proofs that were made under another redaction key.
     """
 
     proofs: Sequence[Proof] = ()
-    previous_ids: Collection[str] = ()
+    previous_statuses: Mapping[str, str] = MappingProxyType({})
     other_keys: Sequence[Proof] = ()
 
 
@@ -116,7 +117,7 @@ class _Comparison:
                 self._current.pop(proof.finding_id, None)
                 if (
                     proof.finding_id in self._absent
-                    or proof.finding_id in self._memory.previous_ids
+                    or proof.finding_id in self._memory.previous_statuses
                 ):
                     self._end(proof, EndReason.REPLACED)
 
@@ -141,7 +142,7 @@ class _Comparison:
         for proof in self._memory.proofs:
             if proof.finding_id in handled_ids:
                 continue
-            if proof.finding_id in self._memory.previous_ids:
+            if proof.finding_id in self._memory.previous_statuses:
                 self._ended.append(
                     proof
                 )  # The run that saw its end was killed, or is being repeated.
@@ -224,7 +225,8 @@ class _Comparison:
         ):
             return False
         if not proof.is_proven:
-            return repairs.is_out_of_sight(self._logs, proof)
+            status = self._memory.previous_statuses.get(proof.finding_id, "not_seen")
+            return status != "not_seen" and repairs.is_out_of_sight(self._logs, proof)
         if proof.finding.severity == INFO:
             return proof.lifetime is Lifetime.RECORDS
         if proof.lifetime == ENDS_WITH_MARKER:
@@ -268,6 +270,6 @@ class _Comparison:
     def _mark_current(self, finding: Finding) -> Finding:
         return replace(
             finding,
-            status="open" if finding.finding_id in self._memory.previous_ids else "new",
+            status="open" if finding.finding_id in self._memory.previous_statuses else "new",
             proven_by=None if finding.proven_by == self._run_id else finding.proven_by,
         )

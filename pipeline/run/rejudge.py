@@ -36,7 +36,7 @@ from pipeline.run.conclusion import AuditResult
 from pipeline.run.latest import update_latest
 from pipeline.run.main_judgement import read_findings, select_findings, set_aside
 from pipeline.run.selection import check, check_read_topics, check_topics
-from pipeline.run.stored_proofs import read_open_ids
+from pipeline.run.stored_proofs import read_unended
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.sections import Gate, Selection
@@ -126,7 +126,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, summary), summary)
     _check_selection(config, run)
     earlier_runs = _read_earlier_runs(config.output, run)
-    earlier_ids = read_open_ids(run.tables, earlier_runs)
+    earlier_ids = read_unended(run.tables, earlier_runs)
     findings = [
         replace(finding, status="open" if finding.finding_id in earlier_ids else "new")
         if finding.status == "suppressed"

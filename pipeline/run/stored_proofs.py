@@ -56,7 +56,7 @@ class StoredProofs:
         self.doubts += self._doubt_key()
 
     def recall(self, earlier_runs: Sequence[dict[str, Any]]) -> Memory:
-        return Memory(self._usable, read_open_ids(self._tables, earlier_runs), self._other_keys)
+        return Memory(self._usable, read_unended(self._tables, earlier_runs), self._other_keys)
 
     def write(self, proofs: Sequence[Proof]) -> ProofFacts:
         """Stores the run's proofs with those that it could not use, and returns their counts for the summary."""
@@ -126,13 +126,13 @@ class StoredProofs:
             )
 
 
-def read_open_ids(tables: RunTables, earlier_runs: Sequence[dict[str, Any]]) -> set[str]:
-    """Returns the ids of the findings that had not ended in the last of some runs."""
+def read_unended(tables: RunTables, earlier_runs: Sequence[dict[str, Any]]) -> dict[str, str]:
+    """Returns by id the statuses of the findings that had not ended in the last of some runs."""
     if not earlier_runs:
-        return set()
+        return {}
     previous = tables.open_other(earlier_runs[-1]["run_id"])
     rows = previous.read(gold.FINDING, ("finding_id", "status")).to_pylist()
-    return {row["finding_id"] for row in rows if row["status"] not in gold.ENDED}
+    return {row["finding_id"]: row["status"] for row in rows if row["status"] not in gold.ENDED}
 
 
 def _count_serious(proofs: Sequence[Proof]) -> int:

@@ -10,6 +10,7 @@ from pipeline.coverage.segments import Segment
 from pipeline.detect import DETECTORS
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.lifecycle import Memory
+from pipeline.gold.proofs import repairs
 from pipeline.inputs.fetch_notes import Failure, FetchNotes
 from pipeline.inputs.manifest import Manifest
 from pipeline.inputs.plan import build_plan
@@ -165,6 +166,13 @@ def test_a_run_without_the_store_keeps_its_finding_but_not_its_steps(night):
     (finding,) = follow(night(1, fault), night(2, log_start_offset=100))[1].findings
     assert finding.status == "open"
     assert "--state-dir" in str(finding.advice)
+
+
+def test_a_suspicion_that_a_night_has_dropped_does_not_return(night, monkeypatch):
+    monkeypatch.setattr(repairs, "is_out_of_sight", lambda logs, _: logs.as_of_ms == 3)
+    first = night(1, make_fault("write_outside_transaction/swallowed", certainty="suspicion"))
+    assert list_states(first, night(3)) == {"swallowed": "open"}
+    assert list_states(first, night(2), night(3)) == {"swallowed": "not_seen"}
 
 
 def list_states_without_topic(night, **plan):

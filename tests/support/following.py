@@ -12,7 +12,9 @@ def follow(*audits, memory=None):
     for number, audit in enumerate(audits):
         result = follow_findings(audit, find_unmet_needs(audit), memory, f"n{number}")
         rows = (dict(zip(gold.PROOF.names, proof.to_row("", 0))) for proof in result.proofs)
-        open_ids = {row.finding_id for row in result.findings if row.status not in gold.ENDED}
-        memory = Memory(list(map(Proof.from_row, rows)), open_ids)
+        statuses = {
+            row.finding_id: row.status for row in result.findings if row.status not in gold.ENDED
+        }
+        memory = Memory(list(map(Proof.from_row, rows)), statuses)
         results.append(result)
     return results
