@@ -13,6 +13,7 @@ from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 HANG, FAULT_OFFSET = "hanging_transaction", 4
+CODES = (HANG, "lso_pinned", "marker_audit", "zombie_write")
 
 
 def lost_commit(logs):
@@ -64,7 +65,7 @@ def after_hang(root, fault, event):
     elif event is not None:
         logs.mark(250_000, kind=event)
     later = read(compact(logs), root / "2")
-    return follow(first, later, later)[1:]
+    return follow(first, later, later, codes=CODES)[1:]
 
 
 @pytest.mark.parametrize(
@@ -138,7 +139,7 @@ def write_mishap(root, mishap):
 def after_zombie(root, mishap):
     write_mishap(root / "2", mishap)
     first, last = read(begin(zombie), root / "1"), read(compact(begin(zombie)), root / "3")
-    return follow(first, harness.read(root / "2"), last)[1:]
+    return follow(first, harness.read(root / "2"), last, codes=CODES)[1:]
 
 
 @pytest.mark.parametrize(
@@ -170,7 +171,7 @@ def after_older_copy(root):
     first, compacted = read(logs, root / "1"), read(compact(logs), root / "2")
     logs.transaction(500_000, epoch=2)
     repaired = read(logs, root / "3")
-    return follow(first, repaired, repaired, compacted)[-1]
+    return follow(first, repaired, repaired, compacted, codes=CODES)[-1]
 
 
 def test_a_commit_is_remembered_after_the_hang_was_resolved(after_older_copy):

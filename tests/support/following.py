@@ -1,16 +1,22 @@
 """Several audits of the harness, as if they had one output."""
 
+from pipeline.detect import BY_CODE
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.gold.lifecycle import Memory, follow_findings
 from pipeline.gold.proofs.proof import Proof
 from schemas import gold
 
 
-def follow(*audits, memory=None):
-    """Returns the result of each audit. The proofs pass from one to the next as rows."""
+def follow(*audits, memory=None, codes=None):
+    """Returns the result of each audit. The proofs pass from one to the next as rows. `codes` limits the detectors."""
     results, memory = [], memory or Memory()
     for number, audit in enumerate(audits):
-        result = follow_findings(audit, find_unmet_needs(audit), memory, f"n{number}")
+        needs = (
+            find_unmet_needs(audit)
+            if codes is None
+            else dict.fromkeys(BY_CODE.keys() - codes, "not tested")
+        )
+        result = follow_findings(audit, needs, memory, f"n{number}")
         rows = (dict(zip(gold.PROOF.names, proof.to_row("", 0))) for proof in result.proofs)
         statuses = {
             row.finding_id: row.status for row in result.findings if row.status not in gold.ENDED

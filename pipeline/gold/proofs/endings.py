@@ -38,12 +38,14 @@ _NEXT_MARKERS = Query(
     PartitionTxn,
     """SELECT * FROM (
         SELECT *, row_number() OVER (
-            PARTITION BY topic, partition, producer_id, open_offset ORDER BY marker_offset, copy
+            PARTITION BY copy, topic, partition, producer_id, open_offset ORDER BY marker_offset
         ) AS number
-        FROM {partition_txn} JOIN {hangs} USING (topic, partition, producer_id) WHERE marker_offset > open_offset
+        FROM {partition_txn} JOIN {hangs} USING (copy, topic, partition, producer_id) WHERE marker_offset > open_offset
     ) WHERE number = 1""",
     needs=("hangs", "partition_txn"),
-    inputs={"hangs": "topic string, partition int, producer_id bigint, open_offset bigint"},
+    inputs={
+        "hangs": "copy int, topic string, partition int, producer_id bigint, open_offset bigint"
+    },
     span=Span.NIGHTS,
 )
 
@@ -62,7 +64,8 @@ def find_endings(logs: PresentLogs, absent: Sequence[Proof], others: Sequence[Fi
     endings = Endings(dict.fromkeys(ended_ids, EndReason.REPAIRED), [])
     ended = [proof for proof in states if proof.finding_id in ended_ids]
     hangs = [proof for proof in ended if proof.is_serious and proof.lifetime == ENDS_WITH_MARKER]
-    places = sorted({_get_place(proof.finding) for proof in hangs})
+    copies = {log.copy for log in logs.facts.replicas}
+    places = sorted({(copy, *_get_place(proof.finding)) for proof in hangs for copy in copies})
     markers = group_rows(logs.facts.select(_NEXT_MARKERS, hangs=places), _get_producer)
     by_producer = group_rows(others, _get_producer)
     for proof in hangs:
@@ -96,7 +99,7 @@ def _find_own_marker(
     first = hang.first_offset or 0
     last = max(first, hang.last_offset or 0)
     later = (txn for txn in markers if (txn.marker_offset or 0) > first)
-    if (txn := min(later, key=attrgetter("marker_offset"), default=None)) is None:
+    if (txn := min(later, key=attrgetter("marker_offset", "copy"), default=None)) is None:
         return None
     log = logs.facts.replayed_logs[txn.copy, txn.topic, txn.partition]
     # The cleaner keeps a marker for as long as it keeps one of its records.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import cached_property
+from functools import cache
 from operator import attrgetter
 
 from pipeline.detect import hanging_transaction
@@ -34,6 +34,7 @@ class OpenRecords:
         self, logs: PresentLogs, proofs: Iterable[Proof], unusable: Iterable[Proof]
     ) -> None:
         self._logs, self._facts = logs, logs.facts
+        self._get_open, self._get_totals = cache(self._read_open), cache(self._read_totals)
         self._proofs = {
             txn: proof
             for proof in proofs
@@ -120,25 +121,23 @@ class OpenRecords:
         """Retention may have removed the first batches of a hang, so that it now seems to begin later."""
         first = finding.first_offset or 0
         last = (finding.last_offset or 0) if finding.code == hanging_transaction.CODE else 0
-        txns = self._by_producer.get(_get_producer(finding), ())
+        txns = self._get_open().get(_get_producer(finding), ())
         return [txn for txn in txns if first <= txn.open_offset <= max(first, last)]
 
-    @cached_property
-    def _by_producer(self) -> dict[tuple[str, int, int], list[PartitionTxn]]:
+    def _read_open(self) -> dict[tuple[str, int, int], list[PartitionTxn]]:
         replayed = (txn for txn in self._facts.select(UNUSUAL_TXNS) if txn.is_open)
         visited = (outlook.txn for outlook in list_unreplayed(self._facts))
         return group_rows([*replayed, *visited], _get_producer)
 
     def _sum_batches(self, txn: PartitionTxn) -> BatchTotals | None:
         """Returns None unless the tables have all batches of the transaction."""
-        totals = self._totals.get((txn.replica_id, txn.open_offset))
+        totals = self._get_totals().get((txn.replica_id, txn.open_offset))
         return totals if totals and totals.batch_count == txn.batch_count else None
 
-    @cached_property
-    def _totals(self) -> dict[tuple[int, int], BatchTotals]:
+    def _read_totals(self) -> dict[tuple[int, int], BatchTotals]:
         ranges = (
             (txn.replica_id, txn.open_offset, txn.last_offset or 0, txn.producer_id)
-            for txns in self._by_producer.values()
+            for txns in self._get_open().values()
             for txn in txns
             if txn.batch_count and (txn.basis or txn in self._proofs)
         )
