@@ -173,7 +173,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
                 question, _explain_no_match(question, summary, copies, findings)
             )
         if copies and copies[0].has_earlier_nights:
-            text = "This answer covers the kept nights since each partition was last read in full."
+            text = "This answer covers this run and the earlier nights that are kept."
             screen.print_labelled(target, [("Nights", text)])
     else:
         screen.print_labelled(target, run_text.list_possible_hangs(summary))

@@ -9,7 +9,17 @@ from __future__ import annotations
 from enum import StrEnum
 
 from schemas.codes import OFFSETS_TOPIC
-from schemas.table import COSTLY_KEY, IS_CARRIED, IS_PROVISIONAL, ByLog, Column, OneRun, Table
+from schemas.table import (
+    COSTLY_KEY,
+    IS_CARRIED,
+    IS_PROVISIONAL,
+    ByLog,
+    Column,
+    OneRun,
+    Position,
+    RestsOn,
+    Table,
+)
 
 
 class LedgerOutcome(StrEnum):
@@ -48,6 +58,7 @@ class InputReason(StrEnum):
     BEYOND_END = "beyond_end"
     FIRST_COMMIT = "first_commit"
     BELOW_LOG_START = "below_log_start"
+    EXPIRED = "expired"
     NOT_READ = "not_read"
     COMPACTED = "compacted"
     INPUT_UNDECIDED = "input_undecided"
@@ -79,6 +90,7 @@ INPUT_REASONS = {
     InputReason.BEYOND_END: "the commit lies beyond the end of the copied log",
     InputReason.FIRST_COMMIT: "it is the group's first commit, so the offset at which it began is not known",
     InputReason.BELOW_LOG_START: "retention or DeleteRecords removed a part of the range",
+    InputReason.EXPIRED: "the runs that stored a part of the range have expired (`keep_runs`)",
     InputReason.NOT_READ: "a part of the range is damaged, or was not copied",
     InputReason.COMPACTED: "compaction may have removed records of the range",
     InputReason.INPUT_UNDECIDED: "the range holds records of a transaction whose outcome is not known",
@@ -262,6 +274,7 @@ TRANSACTION_INPUT = Table(
         OFFSETS_TOPIC,
         has_repeats=True,
         reset_in_earlier_runs=(("is_latest", False), ("lag_count", None)),
+        position=Position("marker_offset", RestsOn.ALL_LOGS, plain_offset="record_offset"),
     ),
     why_key_unchecked=COSTLY_KEY,
 )
@@ -311,10 +324,16 @@ TRANSACTION_OUTPUT = Table(
             True,
         ),
         IS_PROVISIONAL,
+        Column(
+            "prepare_ms",
+            "long",
+            "If no marker was found: when the coordinator decided the transaction.",
+            True,
+        ),
     ),
     ("copy", "topic", "partition", "producer_id", "transaction_key", "marker_offset"),
     since=(1, 2),
-    history=ByLog(()),
+    history=ByLog((), position=Position("marker_offset", RestsOn.ALL_LOGS, time="prepare_ms")),
     why_key_unchecked=COSTLY_KEY,
 )
 

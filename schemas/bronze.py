@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from schemas.codes import STATE_CODES
-from schemas.table import BY_REPLICA, ByLog, Column, OneRun, Table
+from schemas.table import ByLog, Column, OneRun, Position, Table
 
 PLACE = (
     Column(
@@ -249,7 +249,7 @@ BATCH = Table(
     ),
     ("replica_id", "base_offset"),
     since=(1, 0),
-    history=BY_REPLICA,
+    history=ByLog(("replica_id",), position=Position("base_offset")),
 )
 
 TXN_STATE = Table(
@@ -277,7 +277,7 @@ TXN_STATE = Table(
     ),
     ("replica_id", "base_offset"),
     since=(1, 0),
-    history=BY_REPLICA,
+    history=ByLog(("replica_id",), position=Position("base_offset")),
 )
 
 OFFSET_COMMIT = Table(
@@ -303,7 +303,7 @@ OFFSET_COMMIT = Table(
     ),
     ("replica_id", "base_offset"),
     since=(1, 0),
-    history=BY_REPLICA,
+    history=ByLog(("replica_id",), position=Position("base_offset")),
 )
 
 GROUP_METADATA = Table(
@@ -350,7 +350,7 @@ GROUP_METADATA = Table(
     ),
     ("replica_id", "base_offset"),
     since=(1, 0),
-    history=BY_REPLICA,
+    history=ByLog(("replica_id",), position=Position("base_offset")),
     why_unchecked=_ONLY_JSON,
 )
 

@@ -6,7 +6,6 @@ from schemas import applications, cluster, streams
 from schemas.bronze import BATCH
 from schemas.codes import CONTROL_CODES, OFFSETS_TOPIC, STATE_CODES, STEP_CAUSES, TXN_TOPIC
 from schemas.table import (
-    BY_REPLICA,
     COSTLY_KEY,
     IS_CARRIED,
     IS_PROVISIONAL,
@@ -15,6 +14,8 @@ from schemas.table import (
     Column,
     DerivedFrom,
     OneRun,
+    Position,
+    RestsOn,
     Table,
 )
 
@@ -200,7 +201,9 @@ COORDINATOR_STEP = Table(
     ),
     ("copy", "coordinator_partition", "offset"),
     since=(1, 0),
-    history=ByLog(("coordinator_partition",), TXN_TOPIC, has_repeats=True),
+    history=ByLog(
+        ("coordinator_partition",), TXN_TOPIC, has_repeats=True, position=Position("offset")
+    ),
     log_key_length=2,
 )
 
@@ -307,7 +310,7 @@ TRANSACTION = Table(
     ),
     ("copy", "coordinator_partition", "transactional_id", "first_step_offset"),
     since=(1, 0),
-    history=ByLog(("coordinator_partition",), TXN_TOPIC),
+    history=ByLog(("coordinator_partition",), TXN_TOPIC, position=Position("complete_offset")),
     log_key_length=2,
 )
 
@@ -553,7 +556,7 @@ PARTITION_TXN = Table(
     ),
     ("replica_id", "producer_id", "run_number"),
     since=(1, 0),
-    history=BY_REPLICA,
+    history=ByLog(("replica_id",), position=Position("marker_offset", RestsOn.COORDINATORS_TOO)),
 )
 
 TRANSACTION_PARTITION = Table(
@@ -636,7 +639,12 @@ TRANSACTION_PARTITION = Table(
         "transaction_offset",
     ),
     since=(1, 0),
-    history=ByLog(("topic", "partition")),
+    history=ByLog(
+        ("topic", "partition"),
+        position=Position(
+            "marker_offset", RestsOn.COORDINATORS_TOO, time="prepare_ms", timed_status="context"
+        ),
+    ),
     log_key_length=3,
 )
 
@@ -878,7 +886,12 @@ COMMITTED_OFFSET = Table(
     ),
     ("copy", "offsets_partition", "record_offset"),
     since=(1, 0),
-    history=ByLog(("offsets_partition",), OFFSETS_TOPIC, has_repeats=True),
+    history=ByLog(
+        ("offsets_partition",),
+        OFFSETS_TOPIC,
+        has_repeats=True,
+        position=Position("marker_offset", plain_offset="record_offset"),
+    ),
     log_key_length=2,
 )
 

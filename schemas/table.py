@@ -59,6 +59,38 @@ class OneRun(Enum):
     """The next night reads its rows, and only an incremental audit writes it."""
 
 
+class RestsOn(Enum):
+    """The logs from which a row is made. If one of them has lost records, a full read knows less of that row."""
+
+    OWN_LOG = auto()
+    COORDINATORS_TOO = auto()
+    ALL_LOGS = auto()
+
+
+class Position(NamedTuple):
+    """Where a row ends in its log. If several runs have read that place, this decides whose row counts.
+
+    A row without a position has not ended, so it comes from the newest read.
+
+    Attributes:
+        offset: The column with the offset.
+        plain_offset: The column for the rows that are not `is_transactional`.
+        time: The column that places a row whose marker was not found.
+        timed_status: Only rows with this `status` are placed by their time.
+    """
+
+    offset: str
+    rests_on: RestsOn = RestsOn.OWN_LOG
+    plain_offset: str | None = None
+    time: str | None = None
+    timed_status: str | None = None
+
+    @property
+    def columns(self) -> list[str]:
+        flags = self.plain_offset and "is_transactional", self.timed_status and "status"
+        return [name for name in (self.offset, self.plain_offset, self.time, *flags) if name]
+
+
 class ByLog(NamedTuple):
     """The history of a table to which each night adds the rows of what it has read.
 
@@ -69,6 +101,7 @@ class ByLog(NamedTuple):
         reset_in_earlier_runs: These columns are about the end of the log, so earlier nights get these values instead.
         lasting_kind: A column and its value. Of earlier nights only such rows stay true, and several nights may
             hold the same one. `lasting_key` identifies it.
+        position: Without one, the history of the table begins anew with each full read.
     """
 
     columns: tuple[str, ...]
@@ -77,6 +110,7 @@ class ByLog(NamedTuple):
     reset_in_earlier_runs: tuple[tuple[str, bool | None], ...] = ()
     lasting_kind: tuple[str, str] | None = None
     lasting_key: tuple[str, ...] = ()
+    position: Position | None = None
 
 
 class DerivedFrom(NamedTuple):

@@ -100,8 +100,9 @@ class CopyTables:
 
     @property
     def has_earlier_nights(self) -> bool:
-        """Whether the run is an incremental audit that continued from an earlier one."""
-        return any(row.previous_run_id for row in self._tables.history.progress.values())
+        """Whether the run is an incremental audit that builds on earlier ones."""
+        is_continued = any(row.previous_run_id for row in self._tables.history.progress.values())
+        return is_continued or bool(self._tables.list_earlier_nights(bronze.BATCH))
 
     def get_kept_offset(self, key: TopicPartition) -> int:
         """Returns the offset below which the rows of a partition have expired, or 0."""
@@ -118,9 +119,8 @@ class CopyTables:
         return bool(replica and replica["is_complete"] and not self.get_kept_offset(key))
 
     def is_from_earlier_night(self, key: TopicPartition, offset: int) -> bool:
-        """Whether an earlier run read an offset, and this one did not."""
-        progress = self._tables.history.progress.get(key)
-        return progress is not None and offset < progress.start_offset
+        """Whether the rows of an offset are those of an earlier run."""
+        return offset < self._tables.find_own_offset(key)
 
     def may_be_cleaned(self, key: TopicPartition, offset: int) -> bool:
         """Whether compaction may have removed a record after an earlier run had stored its batch."""

@@ -17,8 +17,7 @@ from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 
 EXPIRED = "expired_rows"
 """The kind of every fact that says that rows have expired."""
-READ_AGAIN = "To see everything that the logs still hold, audit them without --incremental into another output."
-"""`--read-all` would also show it, but that ends the series and forgets what compaction has removed."""
+READ_AGAIN = "To see everything that the logs still hold, run the audit once with --read-all."
 
 
 def describe_expired(copy: CopyTables, keys: Iterable[TopicPartition]) -> Iterator[Part]:

@@ -42,6 +42,8 @@ _STORED_BYTES, _FETCHED_BYTES = 16 * MIB, 1024 * MIB
 _FIRST_WRITE_S, _LATER_WRITE_S = 1.0, 60.0
 """It is also written after a time, which doubles from the first of these to the second."""
 _RESTARTS = 5
+MIN_RENEWED_BYTES = MIB
+"""A copy does not see what the cleaner removes. So above this size, it is fetched anew when it has doubled."""
 
 
 class LogTask(NamedTuple):
@@ -64,6 +66,7 @@ class LogTask(NamedTuple):
     has_payloads: bool
     is_compared: bool = False
     may_skip_offsets: bool = False
+    may_be_compacted: bool = False
 
     @property
     def topic_id(self) -> str | None:
@@ -89,6 +92,7 @@ class LogState(BaseModel):
         named_topics: The topics that the records of an internal topic name, up to `searched_offset`.
         has_holes: Offsets were missing between the batches that were fetched. Format 1 did not note that, so the
             segments of a coordinator's log are searched once.
+        first_bytes: The size of the segments after their first complete fetch. Earlier releases did not note it.
     """
 
     topic_id: str | None
@@ -99,6 +103,11 @@ class LogState(BaseModel):
     named_topics: list[str] = []
     searched_offset: int = 0
     has_holes: bool = False
+    first_bytes: int | None = None
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(segment.size_bytes for segment in self.segments)
 
     def name_file(self, segment: FetchedSegment) -> str:
         return f"{segment.base_offset:020d}.log{'' if self.has_payloads else HEADERS_SUFFIX}"
@@ -156,7 +165,17 @@ def read_log_copy(root: str, task: LogTask) -> LogCopy:
         and state.has_payloads == task.has_payloads
         and state.list_files().items() <= sizes.items()
     )
-    return LogCopy(task, state if is_usable else empty)
+    if not is_usable:
+        return LogCopy(task, empty)
+    if (
+        task.may_be_compacted
+        and state.first_bytes is not None
+        and state.size_bytes > max(2 * state.first_bytes, MIN_RENEWED_BYTES)
+    ):
+        # The topics that the removed records named stay known.
+        searched = state.model_dump(include={"named_topics", "searched_offset", "has_holes"})
+        return LogCopy(task, empty.model_copy(update=searched), "doubled")
+    return LogCopy(task, state)
 
 
 def fetch_log(
@@ -222,8 +241,12 @@ class _LogWriter:
             if high_watermark <= log.state.end_offset:
                 break
         self._check_hole(log.state.end_offset)
+        if is_first := log.state.first_bytes is None:
+            log.state.first_bytes = log.state.size_bytes + len(self._content)
         if self._content or not log.state.segments:
             self._write_segment()
+        elif is_first:
+            self._write_state()
         if task.partition.topic in (TXN_TOPIC, OFFSETS_TOPIC):
             self._note_named_topics()
 
@@ -249,7 +272,11 @@ class _LogWriter:
             topics = (read_named_topics(topic, _LoadedFile(path)) for path in paths)
             state.named_topics = sorted(set(state.named_topics).union(*topics))
             state.searched_offset = self._next_offset
-            store.write_bytes(store.join(self._folder, LOG_STATE), state.model_dump_json().encode())
+            self._write_state()
+
+    def _write_state(self) -> None:
+        content = self._log.state.model_dump_json().encode()
+        store.write_bytes(store.join(self._folder, LOG_STATE), content)
 
     def _remove_unlisted(self) -> None:
         kept = {*self._log.state.list_files()}
@@ -273,7 +300,9 @@ class _LogWriter:
         for batch in piece.batches:
             if batch.leader_epoch >= 0:
                 self._check_hole(batch.base_offset)
-                log.state.has_holes |= batch.base_offset > self._next_offset
+                log.state.has_holes |= batch.base_offset > max(
+                    self._next_offset, log.state.searched_offset
+                )
             if log.first_new_ms is None and batch.base_offset >= log.task.noted_offset:
                 log.first_new_ms = batch.timestamp_ms
             self._last_batch, self._next_offset = batch, batch.last_offset + 1
@@ -297,9 +326,9 @@ class _LogWriter:
         )
         state.last_batch = self._last_batch
         files[state.name_file(state.segments[-1])] = bytes(self._content)
-        files[LOG_STATE] = state.model_dump_json().encode()
         for name, content in files.items():
             store.write_bytes(store.join(self._folder, name), content)
+        self._write_state()
 
 
 class _LoadedFile:

@@ -164,6 +164,7 @@ class Planner:
                 has_payloads=settings.payloads and key.topic not in INTERNAL_TOPICS,
                 is_compared=settings.all_replicas and len(partition.in_sync_replicas) > 1,
                 may_skip_offsets=self._may_skip_offsets(key.topic),
+                may_be_compacted=self.settings.may_be_compacted(key.topic),
             )
             for key, partition in self._partitions.items()
             for broker in partition.replicas

@@ -20,6 +20,7 @@ _CHANGES = {
     "truncated": "the log was truncated since the last fetch, so records that consumers could read before are gone",
     "re-created": "the topic was deleted and created again since the last fetch",
     "compacted": "compaction has changed the log beyond the offset at which the last fetch ended",
+    "doubled": "the copy had doubled in size, and may have held records that compaction has removed",
 }
 
 

@@ -42,7 +42,7 @@ EXPLANATIONS = {
     FullRead.KIND_OF_INPUT: "the input is a dump text or an export, or holds several copies of a broker",
     FullRead.COORDINATOR_RESTARTED: "a partition of __transaction_state had to be read in full, and every partition "
     "depends on it",
-    FullRead.NEW: "the previous run did not have the partition",
+    FullRead.NEW: "no night from which this run can continue had the partition",
     FullRead.RECREATED: "the topic id has changed, so the topic was deleted and created again",
     FullRead.SHORTER: "the log ends before the offset that the previous run reached, so it was truncated or the copy "
     "is older",
@@ -67,7 +67,10 @@ class NightLog(NamedTuple):
         cleaned_offset: Below this offset, retention or the cleaner may have removed batches from the files.
         indexed_offset: Earlier runs have compared `.txnindex` with the markers below this offset.
         flushed_offset: The same after this run.
-        gap_offset: Retention removed the batches from here to `log_start_offset` before any run had read them.
+        gap_offset: Retention removed the batches from here to `gap_end_offset` before any run had read them.
+        earlier_run_id: The last night that has read the same log, if its rows can be used.
+        earlier_offset: After a full read, the rows of that night remain valid below this offset.
+        counted_offset: Earlier nights of the series have had the markers below this offset.
     """
 
     reason: FullRead | None
@@ -79,18 +82,25 @@ class NightLog(NamedTuple):
     indexed_offset: int = 0
     flushed_offset: int = 0
     gap_offset: int | None = None
+    gap_end_offset: int = 0
+    earlier_run_id: str | None = None
+    earlier_offset: int | None = None
+    counted_offset: int = 0
 
 
 class Night(NamedTuple):
     """An incremental audit.
 
     Attributes:
+        previous_run_id: The newest night from which it continues. A partition may continue from an older one.
         logs: By the id of the replayed replica.
         settings_hash: A hash of the settings on which the state depends.
         as_of_ms: The newest time that a broker wrote in any log.
         horizon_ms: The next run judges the transactions that began after this time once more, because their markers
             and commits may not all have been copied yet.
         kept_since_ms: The transactions that ended before this time have expired with their runs.
+        waiting_nights: For so many nights, including this one, all transactions have stayed provisional because a
+            partition of an application is missing. When it returns, they are counted with it.
     """
 
     previous_run_id: str | None
@@ -99,6 +109,7 @@ class Night(NamedTuple):
     as_of_ms: int
     horizon_ms: int
     kept_since_ms: int
+    waiting_nights: int = 0
 
     def list_continued(self) -> dict[int, NightLog]:
         """Returns the logs that are not read in full."""

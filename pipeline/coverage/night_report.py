@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.model.summary import FullReads
+from pipeline.model.summary import AcceptedGap, FullReads
 
 _NAMED = 5
 
@@ -23,19 +23,23 @@ def summarise_full_reads(night: Night, replicas: Sequence[ReplicaFacts]) -> dict
 
 
 def list_night_doubts(
-    night: Night, replicas: Sequence[ReplicaFacts], irregular_ids: Collection[int]
+    night: Night,
+    replicas: Sequence[ReplicaFacts],
+    irregular_ids: Collection[int],
+    accepted: Iterable[AcceptedGap] = (),
 ) -> Iterator[Doubt]:
     """Yields what fell between two runs. `irregular_ids` are the replicas with a new irregular sequence or epoch."""
+    accepted_keys = {(gap["topic"], gap["partition"]) for gap in accepted}
     for replica in replicas:
         if (log := night.logs.get(replica.replica_id)) is None:
             continue
         key = replica.topic, replica.partition
         name = f"{replica.topic}-{replica.partition}"
-        if log.gap_offset is not None:
+        if log.gap_offset is not None and key not in accepted_keys:
             message = (
-                f"Offsets {log.gap_offset} to {log.log_start_offset - 1} of {name} were not checked. The previous run "
-                "ended before them, and this copy begins after them. If retention removed them, audit more often or "
-                "keep the topic's records longer."
+                f"Offsets {log.gap_offset} to {log.gap_end_offset - 1} of {name} were not checked. The last night that "
+                "read the partition ended before them, and this copy begins after them. If retention removed them, "
+                "audit more often, keep the topic's records longer, or name the topic in the setting accept_gaps."
             )
             yield make_doubt(DoubtKind.RETENTION_GAP, message, *key)
         if replica.replica_id in irregular_ids and log.kept_offset > log.cleaned_offset:

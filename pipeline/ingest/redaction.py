@@ -167,7 +167,11 @@ def redact_policy(config: Config, names: Pseudonyms) -> Config:
         )
         for entry in config.applications
     )
+    accepted = (
+        part if is_pattern(part) else names.topic(part) for part in split(config.accept_gaps or "")
+    )
     changes = {
+        "accept_gaps": config.accept_gaps and ",".join(accepted),
         "applications": applications,
         "gate": config.gate.model_copy(update={"records": records}),
         "selection": redact_ids(config.selection, "group"),

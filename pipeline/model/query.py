@@ -21,14 +21,17 @@ class Span(Enum):
     RUN = auto()
     """What this run stored."""
     PREVIOUS = auto()
-    """What the previous night stored of the continued partitions, with this run's replica ids."""
+    """What the last night that had each continued partition stored of it, with this run's replica ids."""
     HISTORY = auto()
     """All kept nights, as one audit would have stored them. Each row comes once."""
     NIGHTS = auto()
-    """All kept nights, without the join that merges repeated rows. So a commit of `transaction_input` and an entry
-    of `sidecar` may come again, and no other repeat replaces an original that has expired."""
+    """The kept nights since the last full read of each partition, without the join that merges repeated rows. So a
+    commit of `transaction_input` and an entry of `sidecar` may come again, and no other repeat replaces an original
+    that has expired."""
     LEDGER = auto()
     """Like `NIGHTS`, but only so many that the rules about applications take a bounded time."""
+    COUNTS = auto()
+    """Like `LEDGER`, but with the rows from before a full read."""
 
 
 class Labelled(NamedTuple):

@@ -172,7 +172,35 @@ class FullReads(TypedDict):
     named: list[str]
 
 
-class NightFacts(TypedDict):
+class UnreadTopic(TypedDict):
+    """Partitions that a night lacks, with the last run that read them and the offsets that it reached."""
+
+    topic: str
+    topic_id: str | None
+    run_id: str
+    as_of_ms: int
+    end_offsets: dict[str, int]
+
+
+class AcceptedGap(TypedDict):
+    """Offsets that no run has read. `purged_by` is the group of Kafka Streams, or None for `accept_gaps`."""
+
+    topic: str
+    partition: int
+    first_offset: int
+    last_offset: int
+    purged_by: str | None
+
+
+class _NightAdditions(TypedDict, total=False):
+    """What release 1.2.0 did not store. `Night` describes `waiting_nights`."""
+
+    unread: list[UnreadTopic]
+    accepted_gaps: list[AcceptedGap]
+    waiting_nights: int
+
+
+class NightFacts(_NightAdditions):
     """What an incremental audit did, and what the next one has to know besides `silver.progress`.
 
     Attributes:

@@ -9,9 +9,14 @@ from pipeline.model.summary import NightFacts
 from pipeline.model.text import format_count
 from pipeline.report.words import join_some
 
+_GAP_REASONS = {
+    True: "That is normal: Kafka Streams purges a repartition topic after it has consumed the records.",
+    False: "The setting accept_gaps allows this.",
+}
+
 
 def describe_night(night: NightFacts) -> Iterator[str]:
-    """Yields one sentence for the continued partitions, and one for each reason to read others in full."""
+    """Yields one sentence for the continued partitions, and one for each reason for a full read or a gap."""
     if previous_id := night["continued_from"]:
         yield (
             f"The audit continued from run {previous_id} in "
@@ -24,6 +29,13 @@ def describe_night(night: NightFacts) -> Iterator[str]:
             "every partition" if is_everything else join_some(reads["named"], total=reads["count"])
         )
         yield f"The audit read {names} in full. Reason: {EXPLANATIONS[FullRead(reason)]}."
+    for is_purged, reason in _GAP_REASONS.items():
+        if places := [
+            f"offsets {gap['first_offset']} to {gap['last_offset']} of {gap['topic']}-{gap['partition']}"
+            for gap in night.get("accepted_gaps", ())
+            if (gap["purged_by"] is not None) == is_purged
+        ]:
+            yield f"No run has read {join_some(places)}. {reason}"
 
 
 def summarise_night(night: NightFacts) -> str:

@@ -12,10 +12,12 @@ from pipeline.coverage.night import Night
 from pipeline.coverage.night_report import list_night_doubts, summarise_full_reads
 from pipeline.coverage.report import add_lost_brokers, summarise_coverage
 from pipeline.detect import extents
-from pipeline.model.summary import NightFacts, RunFacts
+from pipeline.model.summary import AcceptedGap, NightFacts, RunFacts
 from pipeline.model.text import sanitise_command_line
 from pipeline.model.version import VERSION
+from pipeline.run.accepted_gaps import list_accepted_gaps
 from pipeline.run.handover import Origin
+from pipeline.run.last_reads import find_last_reads, summarise_unread
 from pipeline.run.second_read import list_lost_logs
 from pipeline.silver.producers.sequence_events import count_irregular_txns
 from pipeline.silver.run import Run
@@ -25,8 +27,13 @@ from pipeline.tables.history import count_rows
 def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -> RunFacts:
     """Says what the run read and what it could check. `unmet_needs` says why each detector did not run, if so."""
     facts, topics = run.to_facts(), run.config.selection.topics
+    accepted = list(list_accepted_gaps(facts, run.tables, run.night)) if run.night else []
     doubts = store_doubts(
-        [*list_lost_logs(run, origin), *extents.list_doubts(facts), *_list_night_doubts(run)]
+        [
+            *list_lost_logs(run, origin),
+            *extents.list_doubts(facts),
+            *_list_night_doubts(run, accepted),
+        ]
     )
     states = extents.describe_detectors(facts, unmet_needs)
     described: RunFacts = {
@@ -54,19 +61,23 @@ def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -
     if declared := run.config.applications:
         described["declared_applications"] = [entry.model_dump(mode="json") for entry in declared]
     if run.night is not None:
-        described["night"] = _describe_night(run, run.night)
+        described["night"] = _describe_night(run, run.night, accepted)
     if origin.redaction is not None:
         described["redaction"] = origin.redaction
     return described
 
 
-def _list_night_doubts(run: Run) -> list[Doubt]:
+def _list_night_doubts(run: Run, accepted: list[AcceptedGap]) -> list[Doubt]:
     if run.night is None:
         return []
-    return list(list_night_doubts(run.night, run.replicas, count_irregular_txns(run.to_facts())))
+    return list(
+        list_night_doubts(run.night, run.replicas, count_irregular_txns(run.to_facts()), accepted)
+    )
 
 
-def _describe_night(run: Run, night: Night) -> NightFacts:
+def _describe_night(run: Run, night: Night, accepted: list[AcceptedGap]) -> NightFacts:
+    reads = find_last_reads(run.output, run.earlier_runs)
+    present = {(replica.topic, replica.partition) for replica in run.replicas}
     segments = [segment for segment in run.ingested.segments if segment.replica_id in night.logs]
     return {
         "continued_from": night.previous_run_id,
@@ -84,4 +95,7 @@ def _describe_night(run: Run, night: Night) -> NightFacts:
             log.is_proven_incomplete for log in run.coverage.everything.values()
         ),
         "rows": count_rows(run.output)[run.run_id],
+        "unread": list(summarise_unread(reads, present, night.as_of_ms)),
+        "accepted_gaps": accepted,
+        "waiting_nights": night.waiting_nights,
     }

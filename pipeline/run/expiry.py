@@ -16,7 +16,10 @@ from pipeline.settings.config import Config
 from pipeline.storage import commits, store
 from pipeline.storage.parquet import RUN
 from pipeline.tables import stored
+from pipeline.tables.history import has_progress
 from schemas import gold
+
+_MAX_RUNS_AFTER_NIGHT = 100
 
 
 def count_kept_runs(config: Config) -> int:
@@ -26,8 +29,14 @@ def count_kept_runs(config: Config) -> int:
 
 def list_retained_runs(output: str, run_id: str, keep_runs: int) -> list[str]:
     """Returns the completed runs that stay once `run_id` is complete, oldest first."""
-    completed = [row["run_id"] for row in stored.read_completed_runs(output)]
-    return [*(other for other in completed if other != run_id), run_id][-keep_runs:]
+    others = [row for row in stored.read_completed_runs(output) if row["run_id"] != run_id]
+    retained = [*(row["run_id"] for row in others), run_id][-keep_runs:]
+    # Full audits and empty inputs must not push out the night from which the next one continues.
+    night = next(filter(has_progress, reversed(others)), None)
+    if night is None or night["run_id"] in retained:
+        return retained
+    is_abandoned = others[-1]["sequence"] - night["sequence"] >= _MAX_RUNS_AFTER_NIGHT
+    return retained if is_abandoned else [night["run_id"], *retained]
 
 
 def withdraw_expiring_runs(output: str, run_id: str, keep_runs: int) -> set[str]:
@@ -51,7 +60,8 @@ def expire_runs(
     if unjudged:
         # `ingest` and `replay` end with a summary, but without a row in `gold.run`.
         unjudged -= set(_sort_by_summary_time(output, {*unjudged, *completed})[-keep_runs:])
-    expired = {*completed[:-keep_runs], *unjudged}
+    retained = list_retained_runs(output, completed[-1], keep_runs) if completed else []
+    expired = {*completed, *unjudged} - set(retained)
     kept = {*completed, *set().union(*runs_by_table.values())} - expired
     for run_id in set(handover.list_runs(output)) - kept:
         store.remove_folder(store.join(output, handover.FOLDER, run_id))

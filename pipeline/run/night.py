@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from pipeline.coverage.clean_stops import group_into_logs
@@ -11,19 +12,32 @@ from pipeline.coverage.night import FullRead, Night, NightLog
 from pipeline.coverage.replica_facts import ReplicaFacts, describe_replicas
 from pipeline.coverage.segments import Segment
 from pipeline.ingest.bronze import Ingested
+from pipeline.ingest.entry import Row
 from pipeline.ingest.resume import Resume, find_changed_segments, read_scans
-from pipeline.inputs.inventory import Plan
+from pipeline.inputs.inventory import Plan, Replica
 from pipeline.model.replica_ids import drop_sign
-from pipeline.model.summary import parse_summary
 from pipeline.replay.log_coverage import NEVER
-from pipeline.run.previous_night import PreviousNight, find_previous_night, hash_state_settings
+from pipeline.run.last_reads import find_gaps, find_last_reads
+from pipeline.run.previous_night import (
+    PreviousNight,
+    can_continue,
+    find_previous_night,
+    has_sound_history,
+    hash_state_settings,
+    open_night,
+)
 from pipeline.settings.config import Config
-from pipeline.tables.history import Progress, TopicPartition
+from pipeline.tables.history import Progress, TopicPartition, read_progress
+from pipeline.tables.run_tables import RunTables
+from schemas import silver
+from schemas.applications import GROUP_TOPIC
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 OVERLAP_RECORDS, MIN_OVERLAP_MS = 4_000, 60_000
 """The next run judges the end of this night again: about so many records of the two coordinators' topics, which are
 some 1,000 transactions, and at least so much time."""
+MAX_WAITING_NIGHTS, _MAX_WAITING_TRANSACTIONS = 3, 2_000_000
+"""The limits of `Night.waiting_nights`. Each such night writes the transactions of the nights before it again."""
 
 
 class NightReader:
@@ -40,11 +54,19 @@ class NightReader:
         previous = find_previous_night(config, plan, run_id, earlier_runs)
         self._previous = previous if isinstance(previous, PreviousNight) else None
         self._default_reason = FullRead.NEW if isinstance(previous, PreviousNight) else previous
-        self._reasons = dict(self._previous.full_reads) if self._previous else {}
-        self._progress = self._previous.history.progress if self._previous else {}
-        self._scans = (
-            read_scans(config.output, self._previous.history.run_id) if self._previous else {}
+        self._last_reads = (
+            find_last_reads(config.output, earlier_runs) if can_continue(plan) else {}
         )
+        self._sources = self._find_sources(self._previous, run_id) if self._previous else {}
+        self._progress = {key: night.history.progress[key] for key, night in self._sources.items()}
+        self._reasons = {
+            key: night.full_reads[key]
+            for key, night in self._sources.items()
+            if key in night.full_reads
+        }
+        if self._previous and self._must_count_again(self._previous):
+            self._reasons = dict.fromkeys(self._progress, FullRead.CHECKED_AGAIN)
+        self._scans = self._read_scans()
         self._replicas: list[ReplicaFacts] = []
         self._logs: Mapping[int, list[Segment]] = {}
 
@@ -87,15 +109,132 @@ class NightReader:
             for replica in replayed
         }
         previous = self._previous if any(log.reason is None for log in logs.values()) else None
+        logs |= self._link_full_reads(replayed, logs, is_same_series=previous is not None)
+        starts = {replica: logs[replica.replica_id].log_start_offset for replica in replayed}
+        gaps = find_gaps(self._config.output, self._earlier_runs, self._last_reads, starts)
+        for replica_id, (start, end) in gaps.items():
+            logs[replica_id] = logs[replica_id]._replace(gap_offset=start, gap_end_offset=end)
         as_of_ms = max((replica.read_until_ms or 0 for replica in replayed), default=0)
+        waiting_nights = self._count_waiting_nights(previous, replayed) if previous else 0
         return Night(
             previous_run_id=previous.history.run_id if previous else None,
             logs=logs,
             settings_hash=hash_state_settings(self._config),
             as_of_ms=as_of_ms,
-            horizon_ms=self._choose_horizon_ms(replayed, as_of_ms, copy_started_ms, previous),
-            kept_since_ms=self._find_kept_since_ms(previous) if previous else NEVER,
+            horizon_ms=previous.facts["horizon_ms"]
+            if previous and waiting_nights
+            else self._choose_horizon_ms(replayed, as_of_ms, copy_started_ms, previous),
+            kept_since_ms=_find_kept_since_ms(previous) if previous else NEVER,
+            waiting_nights=waiting_nights,
         )
+
+    def _find_sources(
+        self, previous: PreviousNight, run_id: str
+    ) -> dict[TopicPartition, PreviousNight]:
+        """Returns the night from which each partition could continue.
+
+        One that returns needs the transactions of all nights that it missed, so its night has to be of the same series.
+        A coordinator cannot return, because the other partitions have forgotten the markers of its transactions.
+        """
+        sources = dict.fromkeys(previous.history.progress, previous)
+        returned = defaultdict(list)
+        for key in self._list_added(previous) & self._last_reads.keys():
+            if key[0] != TXN_TOPIC:
+                returned[self._last_reads[key].run_id].append(key)
+        series = previous.history.list_series()[0]
+        for run in self._earlier_runs:
+            if run["run_id"] in returned and run["run_id"] in series:
+                night = open_night(self._config, self._plan, run_id, run)
+                if isinstance(night, PreviousNight):
+                    keys = night.history.progress.keys() & returned[run["run_id"]]
+                    sources |= dict.fromkeys(keys, night)
+        return sources
+
+    def _list_added(self, previous: PreviousNight) -> set[TopicPartition]:
+        with_logs = {file.replica_id for file in self._plan.files if file.kind == "log"}
+        replicas = (
+            log for log in self._plan.replicas if log.replica_id in with_logs and not log.suffix
+        )
+        return {(log.topic, log.partition) for log in replicas} - previous.history.progress.keys()
+
+    def _read_scans(self) -> dict[int, dict[int, Row]]:
+        """Takes the scan rows of each replica from the night of its partition."""
+        ids = defaultdict(set)
+        logs: list[Replica | Progress] = [*self._plan.replicas, *self._progress.values()]
+        for log in logs:
+            if night := self._sources.get((log.topic, log.partition)):
+                ids[night.history.run_id].add(drop_sign(log.replica_id))
+        return {
+            replica_id: scans
+            for run_id, wanted in ids.items()
+            for replica_id, scans in read_scans(self._config.output, run_id).items()
+            if replica_id in wanted
+        }
+
+    def _list_awaited(self, previous: PreviousNight) -> set[TopicPartition]:
+        """Returns the partitions without which no night has counted a transaction for the last time."""
+        run_ids = previous.history.list_nights()[: previous.facts.get("waiting_nights", 0) + 1]
+        return {key for key, read in self._last_reads.items() if read.run_id in run_ids}
+
+    def _count_waiting_nights(
+        self, previous: PreviousNight, replayed: Sequence[ReplicaFacts]
+    ) -> int:
+        count = previous.facts.get("waiting_nights", 0)
+        missing = self._list_awaited(previous) - {(log.topic, log.partition) for log in replayed}
+        if not missing or count >= MAX_WAITING_NIGHTS:
+            return 0
+        # A transaction has at least three records in the coordinators' topics.
+        txn_count = self._count_new_records(replayed) // 3
+        txn_count += previous.facts["rows"][silver.TRANSACTION.full_name] if count else 0
+        topics = {OFFSETS_TOPIC, *_read_group_topics(previous)}
+        is_needed = any(topic in topics for topic, _ in missing)
+        return count + 1 if is_needed and txn_count <= _MAX_WAITING_TRANSACTIONS else 0
+
+    def _must_count_again(self, previous: PreviousNight) -> bool:
+        """Whether a declared application gets a partition for which the nights have not waited.
+
+        Without a new series, the transactions of those nights would stay unchecked, and no later night could pass.
+        """
+        groups = [application.group for application in self._config.applications]
+        if not groups or not (added := self._list_added(previous) - self._list_awaited(previous)):
+            return False
+        topics = {OFFSETS_TOPIC, *_read_group_topics(previous, group_id=groups, is_exact=[False])}
+        return any(topic in topics for topic, _ in added)
+
+    def _link_full_reads(
+        self,
+        replayed: Sequence[ReplicaFacts],
+        logs: Mapping[int, NightLog],
+        *,
+        is_same_series: bool,
+    ) -> dict[int, NightLog]:
+        """Returns the logs that are read in full although a kept night has read them, with the name of that night."""
+        output, kept_ids = self._config.output, {run["run_id"] for run in self._earlier_runs}
+        by_run = defaultdict(list)
+        for replica in replayed:
+            read = self._last_reads.get((replica.topic, replica.partition))
+            if read and read.run_id in kept_ids and logs[replica.replica_id].reason:
+                by_run[read.run_id].append(replica)
+        history = self._previous.history if self._previous else None
+        series = history.list_series()[0] if history and is_same_series else []
+        linked = {}
+        for run_id, replicas in by_run.items():
+            is_in_use = history is not None and run_id in history.progress_by_run
+            if not is_in_use and not has_sound_history(output, run_id):
+                continue
+            progress = read_progress(output, run_id)
+            misfits = dict(find_misfits(replicas, self._logs, progress, ()))
+            for replica in replicas:
+                key, log = (replica.topic, replica.partition), logs[replica.replica_id]
+                if key not in progress or misfits.get(key) is FullRead.RECREATED:
+                    continue
+                is_changed = FullRead.CHANGED in (log.reason, misfits.get(key))
+                linked[replica.replica_id] = log._replace(
+                    earlier_run_id=run_id,
+                    earlier_offset=_find_common_end(replica, progress[key], is_changed=is_changed),
+                    counted_offset=progress[key].end_offset if run_id in series else 0,
+                )
+        return linked
 
     def _list_continued(self) -> dict[TopicPartition, Progress]:
         return {key: row for key, row in self._progress.items() if key not in self._reasons}
@@ -152,18 +291,15 @@ class NightReader:
             cleaned_offset=replica.history_start_offset,
             flushed_offset=flushed_offset,
         )
-        if earlier is None or self._previous is None:
-            before = self._progress.get(key)
-            has_gap = (
-                before
-                and reason is not FullRead.RECREATED
-                and before.end_offset < log.log_start_offset
-            )
-            return log._replace(gap_offset=before.end_offset) if before and has_gap else log
+        if earlier is None:
+            return log
+        history = self._sources[key].history
         return log._replace(
             earlier_id=earlier.replica_id,
+            earlier_run_id=history.run_id,
+            counted_offset=earlier.end_offset,
             start_offset=earlier.end_offset,
-            kept_offset=self._previous.history.get_kept_offset(key),
+            kept_offset=history.get_kept_offset(key),
             indexed_offset=earlier.flushed_offset,
             flushed_offset=max(flushed_offset, earlier.flushed_offset),
         )
@@ -176,11 +312,6 @@ class NightReader:
         previous: PreviousNight | None,
     ) -> int:
         coordinators = [log for log in replayed if log.topic in (TXN_TOPIC, OFFSETS_TOPIC)]
-        record_count = sum(
-            segment.record_count - segment.earlier_record_count
-            for log in coordinators
-            for segment in self._logs[log.replica_id]
-        )
         if previous:
             since_ms, earliest_ms = previous.facts["as_of_ms"], previous.facts["horizon_ms"]
         else:
@@ -188,7 +319,7 @@ class NightReader:
                 (log.first_broker_ms or as_of_ms for log in coordinators), default=as_of_ms
             )
             earliest_ms = 0
-        share = record_count / OVERLAP_RECORDS
+        share = self._count_new_records(replayed) / OVERLAP_RECORDS
         if share >= 1:
             horizon_ms = as_of_ms - int((as_of_ms - since_ms) / share)
         elif previous:
@@ -199,15 +330,36 @@ class NightReader:
         copied_ms = min(as_of_ms, copy_started_ms or as_of_ms)
         return max(min(horizon_ms, copied_ms - MIN_OVERLAP_MS), earliest_ms)
 
-    def _find_kept_since_ms(self, previous: PreviousNight) -> int:
-        """Returns the end of the oldest kept night, if the coordinators' history goes back further than that night."""
-        history = previous.history
-        oldest = {
-            logs[-1].run_id if logs else history.run_id
-            for key, logs in history.logs.items()
-            if key[0] == TXN_TOPIC and history.get_kept_offset(key)
-        }
-        summaries = (
-            parse_summary(run["summary"]) for run in self._earlier_runs if run["run_id"] in oldest
+    def _count_new_records(self, replayed: Sequence[ReplicaFacts]) -> int:
+        return sum(
+            segment.record_count - segment.earlier_record_count
+            for log in replayed
+            if log.topic in (TXN_TOPIC, OFFSETS_TOPIC)
+            for segment in self._logs[log.replica_id]
         )
-        return max((summary["night"]["as_of_ms"] for summary in summaries), default=NEVER)
+
+
+def _find_common_end(replica: ReplicaFacts, earlier: Progress, *, is_changed: bool) -> int:
+    """Returns the offset below which a log does not contradict what an earlier night has read of it."""
+    if replica.log_end_offset < earlier.end_offset:
+        has_new_leader = (replica.max_leader_epoch or 0) > (earlier.leader_epoch or 0)
+        is_changed = has_new_leader or replica.topic_id is None
+    return min(
+        earlier.end_offset, replica.unbroken_offset if is_changed else replica.log_end_offset
+    )
+
+
+def _read_group_topics(night: PreviousNight, **only: Collection[Any]) -> list[str]:
+    tables = RunTables(night.history.output, night.history.run_id).allow_lost()
+    return list(tables.read(GROUP_TOPIC, ["topic"], only)["topic"].to_pylist())
+
+
+def _find_kept_since_ms(previous: PreviousNight) -> int:
+    """Returns the end of the oldest kept night, if the coordinators' history goes back further than that night."""
+    history = previous.history
+    ends_ms = (
+        history.get_end_ms(logs[-1].run_id) if logs else previous.facts["as_of_ms"]
+        for key, logs in history.logs.items()
+        if key[0] == TXN_TOPIC and history.get_kept_offset(key)
+    )
+    return max(ends_ms, default=NEVER)

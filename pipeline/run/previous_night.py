@@ -4,35 +4,47 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+import schemas
 from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.coverage.night import FullRead
 from pipeline.detect import BY_CODE
 from pipeline.detect.common.detector import Lifetime
 from pipeline.inputs.inventory import LOG, Plan
 from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
+from pipeline.model.errors import StorageError
 from pipeline.model.summary import NightFacts, parse_summary
 from pipeline.model.version import VERSION
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
-from pipeline.storage import parquet, store
+from pipeline.storage import parquet, store, workers
 from pipeline.tables import stored
-from pipeline.tables.history import History, TopicPartition, count_rows, is_intact
+from pipeline.tables.history import History, TopicPartition, count_rows, has_progress, is_intact
 from pipeline.tables.run_tables import RunTables
+from pipeline.tables.scan import SHARE_ROWS
 from schemas import bronze, gold, nights
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
+from schemas.table import ByLog
 
-_STATE_FORMAT = 1
+_STATE_FORMAT = 2
 """Raise it when the encoding of a saved state changes. The next audit then reads everything in full."""
-_FREE_SETTINGS = {"gate", "suppressions", "selection", "as_of_ms", "copy_started_ms", "deep"}
+_FREE_SETTINGS = {
+    "gate",
+    "suppressions",
+    "selection",
+    "as_of_ms",
+    "copy_started_ms",
+    "deep",
+    "accept_gaps",
+}
 """These settings may change from night to night, because no saved state and no carried finding depends on them."""
 _CHECKED_AGAIN = (DoubtKind.EXPIRED_ROWS, DoubtKind.MISSING_TXN_INDEX)
 
 
 class PreviousNight(NamedTuple):
-    """The previous run, if its state can be used.
+    """An earlier night, if its state can be used.
 
     Attributes:
-        history: The previous run with its own earlier nights.
+        history: That run with its own earlier nights.
         full_reads: Those of its partitions that have to be read in full anyway.
     """
 
@@ -50,20 +62,26 @@ def hash_state_settings(config: Config) -> str:
 def find_previous_night(
     config: Config, plan: Plan, run_id: str, earlier_runs: list[dict[str, Any]]
 ) -> PreviousNight | FullRead:
-    """Returns the previous run, or why everything has to be read in full."""
+    """Returns the newest night that read anything, or why everything has to be read in full."""
     if config.read_all:
         return FullRead.REQUESTED
     if not can_continue(plan):
         return FullRead.KIND_OF_INPUT
     if config.redact and not earlier_runs and stored.list_runs(gold.RUN, config.output) - {run_id}:
         return FullRead.OTHER_KEY  # `earlier_runs` leaves out the runs with other pseudonyms.
-    summary = parse_summary(earlier_runs[-1]["summary"]) if earlier_runs else None
-    if summary is None or "night" not in summary:
-        return FullRead.NO_STATE
+    newest = next(filter(has_progress, reversed(earlier_runs)), None)
+    return open_night(config, plan, run_id, newest) if newest else FullRead.NO_STATE
+
+
+def open_night(
+    config: Config, plan: Plan, run_id: str, earlier_run: dict[str, Any]
+) -> PreviousNight | FullRead:
+    """Returns an earlier night, or why the run cannot continue from it."""
+    summary = parse_summary(earlier_run["summary"])
     if summary["night"]["settings_hash"] != hash_state_settings(config):
         return FullRead.SETTINGS_CHANGED
-    previous_id = earlier_runs[-1]["run_id"]
-    has_rows = is_intact(earlier_runs[-1], count_rows(config.output))
+    previous_id = earlier_run["run_id"]
+    has_rows = is_intact(earlier_run, count_rows(config.output))
     if not has_rows or _lacks_files(config.output, previous_id):
         return FullRead.TABLES_LOST
     history = History(config.output, previous_id, ignored=run_id)
@@ -82,6 +100,27 @@ def find_previous_night(
 def can_continue(plan: Plan) -> bool:
     """Whether an input is one copy of the brokers' own files, so that each partition has one state."""
     return all(replica.source == LOG and not replica.copy for replica in plan.replicas)
+
+
+def has_sound_history(output: str, run_id: str) -> bool:
+    """Checks every file that a night and its earlier nights would add to the history of a full read.
+
+    A full read is the way out if such a file is damaged, so it must not depend on one.
+    """
+    try:
+        run_ids = History(output, run_id).list_nights()
+    except StorageError:
+        return False
+    spread = (table for table in schemas.TABLES if isinstance(table.history, ByLog))
+    files = [
+        file
+        for table in (bronze.SEGMENT, *spread)
+        for file in stored.list_files(table, output)
+        if file.partition[parquet.RUN] in run_ids
+    ]
+    costs = [file.row_count for file in files]
+    shares = workers.balance([file.address for file in files], costs, sum(costs) // SHARE_ROWS + 1)
+    return all(list(workers.run_tasks(lambda share: all(map(parquet.is_readable, share)), shares)))
 
 
 def _lacks_files(output: str, run_id: str) -> bool:

@@ -31,6 +31,7 @@ _OF_DETECT = (
     *(f"{section}.*" for section in _SECTIONS),
     *("applications", "suppressions", "race_window_ms", "keep_runs", "max_examples", "read_all"),
     "publish",
+    "accept_gaps",
 )
 _OF_INGEST = ("selection.topics", "health.application_pattern")
 """The exceptions to `_OF_DETECT`. A setting that neither names belongs to `ingest` too, except for `deep`."""

@@ -23,6 +23,7 @@ from pipeline.settings.values import (
     FilePath,
     Inputs,
     Milliseconds,
+    Patterns,
     Target,
     Text,
     Time,
@@ -103,6 +104,9 @@ class Config(Strict):
             not have this limit.
         incremental: [continue where the previous run ended](incremental.md), and read, replay and store only what
             is new.
+        accept_gaps: topics whose retention is shorter than the time between two incremental audits, as names or
+            patterns. If their records were deleted before any run had read them, the run can still pass. The report
+            lists these [gaps](incremental.md#gaps).
         read_all: read every byte again, even of segments that have not changed since an earlier run.
         deep: also compare the contents of records, and of the stores in `state_dirs`. The audit compares keyed
             hashes, and reads the log files a second time for this.
@@ -140,6 +144,7 @@ class Config(Strict):
     publish: Target | None = None
     max_examples: Whole = Field(default=32, ge=1)
     incremental: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
+    accept_gaps: Patterns | None = Field(default=None, exclude_if=lambda topics: topics is None)
     read_all: bool = False
     deep: bool = False
     redact: bool = False

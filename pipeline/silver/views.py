@@ -33,7 +33,7 @@ def view(
         source = table.history.source
         # Only output formats 1 and 2 store the source with other kinds of rows.
         is_unstored = any(KIND in file.partition for file in tables.allow_lost().scan(source).files)
-        if is_unstored or (is_night and tables.history.list_logs(source)):
+        if is_unstored or (is_night and tables.list_earlier_nights(source)):
             return _derive(table, view(spark, source, tables, span).drop(STORED_BY))
     rows = to_frame(spark, tables.scan(table, span, with_run(get_physical_table(table)).names))
     stored_by = [f"{RUN} AS {STORED_BY}"] if is_night and isinstance(table.history, ByLog) else []

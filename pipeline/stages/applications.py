@@ -96,9 +96,9 @@ def _write_transactions(run: Run, *, has_transactions: bool) -> None:
 def _write_group_topics(run: Run) -> None:
     topics = ledger_topics.derive_group_topic(
         transaction_input=ledger_topics.drop_carried_counts(
-            run.read(TRANSACTION_INPUT, span=Span.LEDGER)
+            run.read(TRANSACTION_INPUT, span=Span.COUNTS)
         ),
-        transaction_output=run.read(TRANSACTION_OUTPUT, span=Span.LEDGER),
+        transaction_output=run.read(TRANSACTION_OUTPUT, span=Span.COUNTS),
         replica=run.read(silver.REPLICA),
     )
     run.write(topics, GROUP_TOPIC)

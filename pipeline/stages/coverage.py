@@ -164,7 +164,7 @@ def _list_progress(run: Run) -> list[Progress]:
             partition=replica.partition,
             topic_id=replica.topic_id,
             replica_id=replica.replica_id,
-            previous_run_id=None if log.reason else night.previous_run_id,
+            previous_run_id=None if log.reason else log.earlier_run_id,
             full_read_reason=log.reason and log.reason.value,
             start_offset=log.start_offset,
             end_offset=replica.log_end_offset,
@@ -174,6 +174,9 @@ def _list_progress(run: Run) -> list[Progress]:
             coordinator=encode_coordinator(replica, run.newest.get(replica.replica_id, {}))
             if replica.topic == TXN_TOPIC
             else None,
+            end_ms=replica.read_until_ms or night.as_of_ms,
+            earlier_run_id=log.earlier_run_id if log.reason else None,
+            earlier_offset=log.earlier_offset,
         )
         for replica in run.replicas
         if (log := night.logs.get(replica.replica_id))

@@ -1,19 +1,21 @@
 """Finds the earlier nights of an incremental audit.
 
 Each run names in `silver.progress` the run from which it continued each partition. The history of a partition is the
-rows of the newest run, and the final rows of the runs in that chain. The chain ends at a run that read the partition
-in full, or at one that has expired or lost rows.
+rows of the newest run, and the final rows of the runs in that chain. The chain ends at a run that has expired or lost
+rows. A full read names the night before it too, and `windows` decides which rows of the two count.
 """
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 from copy import copy
+from itertools import pairwise, takewhile
 from typing import Any, NamedTuple
 
 import schemas
-from pipeline.model.summary import parse_summary
+from pipeline.model.summary import Summary, parse_summary
 from pipeline.storage import commits
 from pipeline.storage.parquet import RUN
 from pipeline.tables import stored
@@ -40,6 +42,22 @@ class Progress(NamedTuple):
     unbroken_offset: int
     flushed_offset: int
     coordinator: str | None
+    end_ms: int | None = None
+    earlier_run_id: str | None = None
+    earlier_offset: int | None = None
+
+    def follows(self, run_id: str, earlier: Progress) -> bool:
+        """Whether a row of an earlier run is the one that this row names. That run may have been replaced since."""
+        if self.previous_run_id:
+            return (run_id, earlier.end_offset) == (self.previous_run_id, self.start_offset)
+        return run_id == self.earlier_run_id and earlier.end_offset >= (self.earlier_offset or 0)
+
+
+class Reading(NamedTuple):
+    """What one run has read of one partition."""
+
+    run_id: str
+    progress: Progress
 
 
 class EarlierLog(NamedTuple):
@@ -70,6 +88,12 @@ def count_rows(output: str) -> defaultdict[str, dict[str, int]]:
     return counts
 
 
+def has_progress(run: Mapping[str, Any]) -> bool:
+    """Whether a row of `gold.run` is that of an incremental audit from which a later one could continue."""
+    night = json.loads(run["summary"]).get("night")
+    return bool(night and night["rows"].get(nights.PROGRESS.full_name))
+
+
 def is_intact(run: Mapping[str, Any], counts: Mapping[str, dict[str, int]]) -> bool:
     """Whether a row of `gold.run` is that of an incremental audit that still has the rows that it counted."""
     night = parse_summary(run["summary"]).get("night")
@@ -81,41 +105,75 @@ class History:
 
     Attributes:
         progress: That of the run itself.
-        logs: The earlier parts of each partition, newest first.
+        logs: The earlier parts of each partition since its last full read, newest first.
+        chains: All readings of each log, newest first. Some logs are only in earlier nights.
+        progress_by_run: That of the run and of its earlier nights, newest first.
+        summaries: Those of the earlier nights.
     """
 
     @commits.remember_listings()
     def __init__(self, output: str, run_id: str, *, ignored: str | None = None) -> None:
         self.output, self.run_id = output, run_id
         self.progress = read_progress(output, run_id)
-        self.logs: dict[TopicPartition, list[EarlierLog]] = {key: [] for key in self.progress}
-        self._ends_ms: dict[str, int] = {}
-        later = {key: row for key, row in self.progress.items() if row.previous_run_id}
-        completed = stored.read_completed_runs(output) if later else []
-        runs = {run["run_id"]: run for run in completed if run["run_id"] not in (run_id, ignored)}
-        counts = count_rows(output) if later else {}
-        while later:
-            run = runs.pop(next(iter(later.values())).previous_run_id, None)
-            if run is None or not is_intact(run, counts):
-                break
-            earlier = {
-                key: row
-                for key, row in read_progress(output, run["run_id"]).items()
-                if key in later and row.end_offset == later[key].start_offset
-            }
-            self._ends_ms[run["run_id"]] = parse_summary(run["summary"])["night"]["as_of_ms"]
-            for key, row in earlier.items():
-                self.logs[key].append(EarlierLog(run["run_id"], row, self.progress[key].replica_id))
-            later = {key: row for key, row in earlier.items() if row.previous_run_id}
+        self.progress_by_run: dict[str, dict[TopicPartition, Progress]] = {}
+        self.summaries: dict[str, Summary] = {}
+        self.chains: list[list[Reading]] = []
+        self._oldest_chains: dict[TopicPartition, list[Reading]] = {}
+        named_ids = self._add_night(run_id, self.progress)
+        counts = count_rows(output) if named_ids else {}
+        for run in reversed(stored.read_completed_runs(output) if named_ids else []):
+            if (earlier_id := run["run_id"]) in named_ids and earlier_id != run_id:
+                if earlier_id == ignored or not is_intact(run, counts):
+                    break
+                self.summaries[earlier_id] = parse_summary(run["summary"])
+                named_ids |= self._add_night(earlier_id, read_progress(output, earlier_id))
+        self.logs: dict[TopicPartition, list[EarlierLog]] = {}
+        for (key, row), chain in zip(self.progress.items(), self.chains):
+            continued = takewhile(lambda pair: pair[0].progress.previous_run_id, pairwise(chain))
+            self.logs[key] = [EarlierLog(*earlier, row.replica_id) for _, earlier in continued]
+
+    def _add_night(self, run_id: str, progress: dict[TopicPartition, Progress]) -> set[str]:
+        """Returns the earlier runs that the night names."""
+        self.progress_by_run[run_id] = progress
+        for key, row in progress.items():
+            chain = self._oldest_chains.get(key)
+            if chain is None or not chain[-1].progress.follows(run_id, row):
+                chain = self._oldest_chains[key] = []
+                self.chains.append(chain)
+            chain.append(Reading(run_id, row))
+        named_ids = {row.previous_run_id or row.earlier_run_id for row in progress.values()}
+        return set(filter(None, named_ids))
 
     def list_nights(self) -> list[str]:
         """Returns the run and its earlier nights, newest first."""
-        return [self.run_id, *self._ends_ms]
+        return list(self.progress_by_run)
+
+    def list_series(self) -> list[list[str]]:
+        """Divides `list_nights` after each run that read everything in full."""
+        series: list[list[str]] = [[]]
+        for run_id, progress in self.progress_by_run.items():
+            series[-1].append(run_id)
+            if not any(row.previous_run_id for row in progress.values()):
+                series.append([])
+        return list(filter(None, series))
+
+    def get_end_ms(self, run_id: str) -> int:
+        """Returns the newest time that a broker wrote in the logs of an earlier night."""
+        return self.summaries[run_id]["night"]["as_of_ms"]
+
+    @property
+    def has_rereads(self) -> bool:
+        """Whether a night has read a log in full that a night before it had read too."""
+        return any(
+            row.earlier_run_id in self.summaries
+            for progress in self.progress_by_run.values()
+            for row in progress.values()
+        )
 
     def limit_for_ledger(self) -> History:
         """Returns the history of only so many nights that the rules about applications take a bounded time."""
-        limited, row_count, run_ids = copy(self), 0, set()
-        for run_id in self.list_logs(applications.TRANSACTION_LEDGER):
+        limited, row_count, run_ids = copy(self), 0, {self.run_id}
+        for run_id in self.summaries:
             tables = (applications.TRANSACTION_INPUT, applications.TRANSACTION_OUTPUT)
             files = (
                 file for table in tables for file in stored.list_files(table, self.output, run_id)
@@ -126,6 +184,9 @@ class History:
             run_ids.add(run_id)
         limited.logs = {
             key: [log for log in logs if log.run_id in run_ids] for key, logs in self.logs.items()
+        }
+        limited.progress_by_run = {
+            run_id: rows for run_id, rows in self.progress_by_run.items() if run_id in run_ids
         }
         return limited
 
@@ -154,7 +215,7 @@ class History:
         """Whether rows from around a time may have expired. None stands for any time."""
         oldest = (self.logs[key][-1:] for key in self.list_expired())
         return any(
-            time_ms is None or not logs or time_ms <= self._ends_ms[logs[0].run_id]
+            time_ms is None or not logs or time_ms <= self.get_end_ms(logs[0].run_id)
             for logs in oldest
         )
 
@@ -164,7 +225,7 @@ class History:
         """Returns the logs whose rows of a table count, by run, newest first. Replica ids may narrow them down."""
         if not isinstance(by_log := table.history, ByLog):
             return {}
-        by_run: dict[str, list[EarlierLog]] = {run_id: [] for run_id in self._ends_ms}
+        by_run: dict[str, list[EarlierLog]] = {run_id: [] for run_id in self.summaries}
         for key, logs in self.logs.items():
             if "replica_id" in by_log.columns and replica_ids is not None:
                 logs = [log for log in logs if log.replica_id in replica_ids]

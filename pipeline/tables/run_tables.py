@@ -5,6 +5,7 @@ A table that the run's release did not have is empty, and a column that a file l
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from copy import copy
 from threading import Lock
@@ -17,11 +18,13 @@ from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.query import Span
 from pipeline.storage.parquet import RUN
 from pipeline.tables import stored
-from pipeline.tables.history import History, list_excluding_flags, read_progress
+from pipeline.tables.history import History, TopicPartition, list_excluding_flags, read_progress
 from pipeline.tables.lost_tables import find_lost_tables, read_written_counts
 from pipeline.tables.scan import Part, Repeats, Scan
 from pipeline.tables.search import Only, Search
-from schemas.table import BY_REPLICA, IS_CARRIED, ByLog, Table
+from pipeline.tables.windows import Division
+from schemas import bronze
+from schemas.table import BY_REPLICA, IS_CARRIED, IS_PROVISIONAL, ByLog, Table
 
 Value = TypeVar("Value")
 
@@ -123,29 +126,90 @@ class RunTables:
             return Scan(self.output, search, self._plan_previous(table))
         if span is Span.RUN or not isinstance(by_log, ByLog):
             return Scan(self.output, search, [self._plan_run(table, self.run_id)])
-        if span is Span.HISTORY and (by_log.has_repeats or by_log.lasting_kind):
-            repeats = self._memo.compute_once(table, lambda: self._plan_repeats(table, by_log))
+        history = self.ledger_history if span in (Span.LEDGER, Span.COUNTS) else self.history
+        divided = self._plan_division(table, history) if span in (Span.HISTORY, Span.COUNTS) else []
+        if (divided or span is Span.HISTORY) and (by_log.has_repeats or by_log.lasting_kind):
+            repeats = self._memo.compute_once(
+                (table, span), lambda: self._plan_repeats(table, by_log, divided)
+            )
             if repeats:
                 return Scan(self.output, search, repeats.parts, repeats)
-        history = self.ledger_history if span is Span.LEDGER else self.history
-        return Scan(self.output, search, self._plan_nights(table, by_log, history, replica_ids))
+        parts = divided or self._plan_nights(table, by_log, history, replica_ids)
+        return Scan(self.output, search, parts)
+
+    def list_earlier_nights(self, table: Table) -> set[str]:
+        """Returns the other runs that add rows to the history of a table."""
+        parts = self._plan_division(table, self.history)
+        return ({part.run_id for part in parts} or {*self.history.list_logs(table)}) - {self.run_id}
+
+    def find_own_offset(self, key: TopicPartition) -> int:
+        """Returns the offset from which the batches in the history of a partition are those of this run."""
+        if (row := self.history.progress.get(key)) is None:
+            return 0
+        division = self._divide(bronze.BATCH, self.history)
+        window = division and division.get_windows(self.run_id).by_log.get((row.replica_id,))
+        return max(row.start_offset, window.start_offset if window else 0)
 
     def _plan_run(self, table: Table, run_id: str, **rules: Any) -> Part:
         return Part(run_id, stored.list_files(table, self.output, run_id), **rules)
 
     def _plan_previous(self, table: Table) -> list[Part]:
-        progress = read_progress(self.output, self.run_id)
-        continued = {key: row for key, row in progress.items() if row.previous_run_id}
-        if not (run_id := next((row.previous_run_id for row in continued.values()), None)):
+        by_run: dict[str, dict[TopicPartition, int]] = defaultdict(dict)
+        for key, row in read_progress(self.output, self.run_id).items():
+            if row.previous_run_id:
+                by_run[row.previous_run_id][key] = row.replica_id
+        parts = []
+        for run_id, replica_ids in by_run.items():
+            earlier = read_progress(self.output, run_id)
+            if replica_ids.keys() - earlier.keys():
+                raise UsageError(
+                    f"run {self.run_id} continues from run {run_id}, whose rows the output no longer holds. "
+                    "Begin again with ingest."
+                )
+            logs = {replica_id: earlier[key] for key, replica_id in replica_ids.items()}
+            parts.append(self._plan_run(table, run_id, logs=logs, log_columns=BY_REPLICA.columns))
+        return parts
+
+    def _divide(self, table: Table, history: History) -> Division | None:
+        def divide() -> Division | None:
+            by_log = table.history
+            if not (isinstance(by_log, ByLog) and by_log.position and history.has_rereads):
+                return None
+            division = Division(history, by_log, by_log.position)
+            return division if division.is_needed else None
+
+        return self._memo.compute_once((table.history, history), divide)
+
+    def _plan_division(self, table: Table, history: History) -> list[Part]:
+        """Plans a history that reaches behind a full read. It returns nothing for any other."""
+        by_log, division = table.history, self._divide(table, history)
+        if division is None or not isinstance(by_log, ByLog):
             return []
-        earlier = read_progress(self.output, run_id)
-        if continued.keys() - earlier.keys():
-            raise UsageError(
-                f"run {self.run_id} continues from run {run_id}, whose rows the output no longer holds. "
-                "Begin again with ingest."
+        flags = list_excluding_flags(table, is_earlier=True)
+        earlier = [
+            self._plan_run(
+                table,
+                run_id,
+                logs={
+                    history.progress[row.topic, row.partition].replica_id: row
+                    for _, row in (readings if by_log.columns else ())
+                },
+                log_columns=by_log.columns,
+                excluding_flags=[flag for flag in flags if flag != IS_PROVISIONAL.name],
+                constants=dict(by_log.reset_in_earlier_runs),
+                windows=division.get_windows(run_id),
             )
-        logs = {row.replica_id: earlier[key] for key, row in continued.items()}
-        return [self._plan_run(table, run_id, logs=logs, log_columns=BY_REPLICA.columns)]
+            for run_id, readings in reversed(division.readings.items())
+            if readings and run_id != self.run_id
+        ]
+        flags, windows = (
+            list_excluding_flags(table, is_earlier=False),
+            division.get_windows(self.run_id),
+        )
+        return [
+            *earlier,
+            self._plan_run(table, self.run_id, excluding_flags=flags, windows=windows),
+        ]
 
     def _plan_nights(
         self, table: Table, by_log: ByLog, history: History, replica_ids: Collection[int] | None
@@ -165,18 +229,24 @@ class RunTables:
         flags = list_excluding_flags(table, is_earlier=False) if earlier else ()
         return [*earlier, self._plan_run(table, self.run_id, excluding_flags=flags)]
 
-    def _plan_repeats(self, table: Table, by_log: ByLog) -> Repeats | None:
+    def _plan_repeats(self, table: Table, by_log: ByLog, divided: list[Part]) -> Repeats | None:
         """Returns None if `Span.NIGHTS` already has each row once."""
-        *earlier, newest = self._plan_nights(table, by_log, self.history, None)
+        *earlier, newest = divided or self._plan_nights(table, by_log, self.history, None)
         if earlier and by_log.lasting_kind:
             lasting = [part._replace(repeat_mark=by_log.lasting_kind) for part in earlier]
             return Repeats(table, [*lasting, newest], by_log.lasting_key)
         updated = list(dict(by_log.reset_in_earlier_runs))
         if not earlier or not (updated or self.history.has_expired(table)):
             return None
-        carried = newest._replace(excluding_flags=(), repeat_mark=(IS_CARRIED.name, True))
+        carried = newest._replace(
+            excluding_flags=(), repeat_mark=(IS_CARRIED.name, True), windows=None
+        )
         own = newest._replace(excluding_flags=[IS_CARRIED.name])
-        return Repeats(table, [*earlier, carried, own], table.key, updated)
+        # A full read repeats the latest commits without marking them as carried.
+        reread = [
+            own._replace(repeat_mark=(name, True), windows=None) for name in updated[:1] if divided
+        ]
+        return Repeats(table, [*earlier, carried, *reread, own], table.key, updated)
 
 
 def scan_all_runs(table: Table, output: str, columns: Sequence[str] = ()) -> Scan:

@@ -8,16 +8,19 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any, NamedTuple
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.storage import workers
+from pipeline.storage.arrow_arrays import to_longs
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import RUN
 from pipeline.storage.workers import Result
 from pipeline.tables.history import Progress
 from pipeline.tables.search import Only, Search
-from schemas.table import Table
+from pipeline.tables.windows import HIGHEST, Window, Windows
+from schemas.table import IS_PROVISIONAL, Table
 
 SHARE_ROWS = 2_500_000
 """Rows that one task searches or aggregates. A smaller table costs no Spark job."""
@@ -34,6 +37,7 @@ class Part(NamedTuple):
         excluding_flags: A row does not count if one of these columns is true.
         constants: Columns, and the values that they get instead of the stored ones.
         repeat_mark: A column and its value. The part has only such rows, and `Repeats` applies to them.
+        windows: If other runs have read the same offsets, the rows that this one adds.
     """
 
     run_id: str
@@ -43,6 +47,7 @@ class Part(NamedTuple):
     excluding_flags: Sequence[str] = ()
     constants: Mapping[str, Any] = {}
     repeat_mark: tuple[str, Any] | None = None
+    windows: Windows | None = None
 
 
 @dataclass
@@ -197,6 +202,7 @@ class _PartReader:
             self._key, self._kept = repeats.identity, repeats.without_original
         elif repeats and self._changed:
             self._key, self._updates = repeats.key, repeats.rows
+        names += part.windows.list_columns(wanted.table) if part.windows else []
         names = list(dict.fromkeys([*names, *part.log_columns, *part.excluding_flags, *self._key]))
         # A condition on a column that changes has to wait for the change.
         only = {name: values for name, values in only.items() if name not in self._changed}
@@ -210,6 +216,8 @@ class _PartReader:
 
     def _convert(self, rows: pa.Table) -> pa.Table:
         part = self._part
+        if part.windows:
+            rows = _keep_windows(rows, part.windows)
         for name in part.excluding_flags:
             rows = rows.filter(pc.invert(rows[name].fill_null(False)))
         if "replica_id" in part.log_columns:
@@ -228,6 +236,36 @@ class _PartReader:
                 values = pc.coalesce(updates[name].take(positions), rows[name])
                 rows = _set_column(rows, name, values)
         return self._wanted.apply(rows) if self._changed else rows.select(self._wanted.columns)
+
+
+def _keep_windows(rows: pa.Table, windows: Windows) -> pa.Table:
+    columns, position = windows.columns, windows.position
+    logs = rows[columns[0]] if len(columns) == 1 else _join_columns(rows, columns)
+    distinct = logs.unique()
+    keys = zip(*rows.select(columns).take(pc.index_in(distinct, logs)).to_pydict().values())
+    bounds = np.array([windows.by_log.get(key, windows.default) for key in keys], np.int64)
+    window: Any = Window._make(bounds.T[:, to_longs(pc.index_in(logs, distinct), 0)])
+    offsets, times_ms = to_longs(rows[position.offset], -1), np.full(len(rows), -1)
+    if position.plain_offset:
+        is_plain = to_longs(rows["is_transactional"], 0) == 0
+        offsets = np.where(is_plain, to_longs(rows[position.plain_offset], -1), offsets)
+    if position.time:
+        times_ms = to_longs(rows[position.time], -1)
+    if position.timed_status:
+        is_timed = to_longs(pc.equal(rows["status"], position.timed_status), 0)
+        times_ms = np.where(is_timed, times_ms, -1)
+    has_offset = offsets >= 0
+    place, start, end, expired = np.where(
+        has_offset,
+        (offsets, window.start_offset, window.end_offset, window.expired_offset),
+        (times_ms, window.start_ms, window.end_ms, window.expired_ms),
+    )
+    is_inside = ((start <= place) & (place < end)) | (place < expired)
+    is_kept = np.where(place >= 0, is_inside, window.end_offset == HIGHEST)
+    if windows.is_earlier and IS_PROVISIONAL.name in rows.column_names:
+        is_final = to_longs(rows[IS_PROVISIONAL.name], 0) == 0
+        is_kept &= is_final | ((window.is_last > 0) & (place >= 0))
+    return rows.filter(is_kept)
 
 
 def _count_pieces(

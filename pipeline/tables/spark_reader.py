@@ -20,10 +20,11 @@ from pipeline.storage import parquet, store
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN, Function
-from pipeline.tables import stored
+from pipeline.tables import stored, windows
 from pipeline.tables.scan import Part, Scan, read_sources
 from pipeline.tables.search import Search
 from schemas import get_physical_table
+from schemas.table import IS_PROVISIONAL
 
 Batches = Iterator[pa.RecordBatch]
 MapPieces = Callable[[Iterator[pa.Table]], Batches]
@@ -99,14 +100,17 @@ def _read_parts(
 ) -> DataFrame:
     """Reads the nights that have the same rules together, so that the query does not grow with their number."""
     frames, columns = [], list(dict.fromkeys(columns))
-    for rules, group in groupby(parts, lambda part: part._replace(run_id="", files=(), logs={})):
+    for rules, group in groupby(parts, _extract_rules):
         nights, keys = list(group), [RUN, *rules.log_columns] if rules.log_columns else []
         mark = dict([rules.repeat_mark] if rules.repeat_mark else [])
-        names = list(dict.fromkeys([*columns, *keys, *rules.excluding_flags, *mark]))
+        placing = [RUN, *rules.windows.list_columns(scan.search.table)] if rules.windows else []
+        names = list(dict.fromkeys([*columns, *keys, *rules.excluding_flags, *mark, *placing]))
         files = [file for part in nights for file in part.files]
         rows = _read_files(
             spark, Scan(scan.output, Search(scan.search.table, names), [Part("", files)])
         )
+        if rules.windows:
+            rows = _keep_windows(rows, nights, rules.windows).select(*names)
         for flag in rules.excluding_flags:
             rows = rows.where(f"{flag} IS NOT TRUE")
         for name, value in mark.items():
@@ -119,6 +123,54 @@ def _read_parts(
             rows = _keep_logs(rows, nights, keys)
         frames.append(_select(rows, columns) if keys or names != columns else rows)
     return reduce(lambda older, newer: older.union(newer), frames)
+
+
+def _extract_rules(part: Part) -> Part:
+    shared = part.windows and part.windows._replace(by_log={}, default=windows.Window())
+    return part._replace(run_id="", files=(), logs={}, windows=shared)
+
+
+def _keep_windows(rows: DataFrame, nights: Sequence[Part], rules: windows.Windows) -> DataFrame:
+    """Does what the function of this name in `scan` does."""
+    by_run = {part.run_id: part.windows for part in nights if part.windows}
+    fields, position = windows.Window._fields, rules.position
+    types = [f"{name} {'string' if name == 'topic' else 'bigint'}" for name in rules.columns]
+    bounds = make_local_frame(
+        rows.sparkSession,
+        [
+            (run_id, *key, *map(int, window))
+            for run_id, own in by_run.items()
+            for key, window in own.by_log.items()
+        ],
+        ", ".join([f"{RUN} string", *types, *(f"window_{name} bigint" for name in fields)]),
+    )
+    rows = rows.join(bounds.hint("broadcast"), [RUN, *rules.columns], "left")
+
+    def get_bound(name: str) -> str:
+        defaults = (
+            f"'{run_id}', {getattr(own.default, name):d}L" for run_id, own in by_run.items()
+        )
+        return f"coalesce(window_{name}, map({', '.join(defaults)})[{RUN}])"
+
+    def is_inside(place: str, unit: str) -> str:
+        start, end, expired = (get_bound(f"{name}_{unit}") for name in ("start", "end", "expired"))
+        return f"({start} <= {place} AND {place} < {end}) OR {place} < {expired}"
+
+    offset, time_ms = f"`{position.offset}`", position.time or "bigint(NULL)"
+    if position.plain_offset:
+        offset = f"if(is_transactional, {offset}, {position.plain_offset})"
+    if position.timed_status:
+        time_ms = f"if(status = '{position.timed_status}', {time_ms}, NULL)"
+    if rules.is_earlier and IS_PROVISIONAL.name in rows.columns:
+        is_placed = f"coalesce({offset}, {time_ms}) >= 0"
+        rows = rows.where(
+            f"is_provisional IS NOT TRUE OR ({get_bound('is_last')} = 1 AND {is_placed})"
+        )
+    return rows.where(
+        f"""CASE WHEN {offset} >= 0 THEN {is_inside(offset, "offset")}
+            WHEN {time_ms} >= 0 THEN {is_inside(time_ms, "ms")}
+            ELSE {get_bound("end_offset")} = {windows.HIGHEST}L END"""
+    )
 
 
 def _keep_logs(rows: DataFrame, nights: Sequence[Part], keys: list[str]) -> DataFrame:

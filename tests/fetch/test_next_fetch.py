@@ -82,6 +82,19 @@ def test_what_the_cleaner_overtook_is_fetched_anew(served, tmp_path, removed):
     _check_copy(served, tmp_path)
 
 
+def test_the_copy_of_a_compacted_log_is_fetched_anew_when_it_has_doubled(
+    served, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(fetch_log, "MIN_RENEWED_BYTES", 0)
+    fetches = []
+    for _ in range(7):
+        log = served.fetch_into(tmp_path).logs[0]
+        fetches.append((log.change, log.fetched_bytes // BATCH_BYTES, len(log.state.segments)))
+        del _write(served[ORDERS], 6).batches[:-10]
+    assert [fetch[:2] for fetch in fetches[1:]] == [(None, 6), (None, 6), ("doubled", 10)] * 2
+    assert fetches[0][2] == fetches[-1][2]
+
+
 def test_retention_shrinks_the_copy(served, tmp_path):
     served.fetch_into(tmp_path)
     for start in (9, 20):

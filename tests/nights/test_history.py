@@ -32,7 +32,7 @@ from pipeline.run.expiry import expire_runs
 from pipeline.run.main_judgement import read_findings
 from pipeline.run.previous_night import PreviousNight
 from pipeline.settings.config import Config
-from pipeline.storage import parquet
+from pipeline.storage import commits, parquet
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables, scan_all_runs
 from pipeline.tables.spark_reader import to_frame
@@ -93,6 +93,7 @@ def last_night(spark, tmp_path_factory) -> kta.Run:
 def expired(request, spark, last_night, tmp_path_factory) -> kta.Run:
     """The last night, in an output that keeps only one or two runs."""
     output = shutil.copytree(last_night.output, tmp_path_factory.mktemp("expired") / "output")
+    commits.remove_runs(stored.locate(gold.RUN, str(output)), ["n1", "n2", "n3"][: -request.param])
     expire_runs(str(output), request.param)
     return kta.open_run(output, spark=spark)
 

@@ -145,7 +145,6 @@ def test_only_the_partitions_that_do_not_fit_are_read_in_full(series):
     assert [run.reasons for run in series.runs[1:]] == [
         {},
         {
-            "lonely": FullRead.NEW,
             "truncated": FullRead.CHANGED,
             "shorter": FullRead.SHORTER,
             "recreated": FullRead.RECREATED,

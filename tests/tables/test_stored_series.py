@@ -14,6 +14,7 @@ from pipeline.gold.figures import read_figures
 from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.query import Span
 from pipeline.run import handover, rejudge
+from pipeline.settings.config import Config
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import with_run
 from pipeline.tables import stored
@@ -243,6 +244,12 @@ def test_the_reports_do_without_the_applications(tmp_path, capsys):
     shutil.rmtree(Path(output, "silver", "group_topic"))
     exit_code, text = ask(output, capsys, "gate")
     assert (exit_code, "silver/group_topic" in text) == (1, True)
+
+
+@pytest.mark.parametrize("step", ["replay", "detect"])
+def test_no_step_continues_a_run_of_another_release(series, step):
+    with pytest.raises(UsageError, match="ingest"):
+        handover.take_over(Config(output=series, run_id=NEWEST, stage=step))
 
 
 def test_the_state_of_its_steps_opens(series):

@@ -212,8 +212,9 @@ class TimelineRows:
 
     def has_unread_nights(self) -> bool:
         """Whether `count_events` leaves out some older nights."""
-        history = self._tables.history
-        return any(history.list_logs(table).keys() - self._read_nights[table] for table in _COUNTED)
+        return any(
+            self._tables.list_earlier_nights(table) - self._read_nights[table] for table in _COUNTED
+        )
 
     def may_lack_events(self, subject: Subject, times_ms: Iterable[int]) -> bool:
         """Whether expired runs may have stored events near a subject, or near the times of its other events."""

@@ -101,6 +101,7 @@ class NightlyCoordinatorReplay(CoordinatorReplay):
     def _flag_transactions(self, rows: pa.RecordBatch) -> pa.RecordBatch:
         began_ms = to_longs(pc.coalesce(rows["ongoing_ms"], rows["prepare_ms"]), NEVER)
         is_provisional = (began_ms >= self._night.horizon_ms) | (to_longs(rows["is_ended"], 0) == 0)
+        is_provisional |= self._night.waiting_nights > 0
         counts = rows["transactional_id"].filter(~is_provisional).value_counts()
         self._final_counts.update(dict(zip(*(part.to_pylist() for part in counts.flatten()))))
         return set_column(rows, "is_provisional", is_provisional)

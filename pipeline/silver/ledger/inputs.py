@@ -156,6 +156,7 @@ class InputReplay:
         is_cut = first < max(log.unbroken_offset, counter.uncountable_below)
         is_compacted = not log.lacks_records and counter.uncountable_below <= log.unbroken_offset
         is_empty = first == committed
+        kept_offset = log.night.kept_offset if log.night else 0
         return {
             InputReason.TOPIC_RECREATED: ((first_ms != LOW) & (first_ms < lifetime.other_before_ms))
             | (append_ms > lifetime.deleted_ms),
@@ -166,6 +167,7 @@ class InputReplay:
             InputReason.BEYOND_END: (committed > log.end_offset) & ~is_empty,
             InputReason.FIRST_COMMIT: first == LOW,
             InputReason.BELOW_LOG_START: (first < log.start_offset) & ~is_empty,
+            InputReason.EXPIRED: (first < kept_offset) & ~is_empty,
             InputReason.COMPACTED if is_compacted else InputReason.NOT_READ: is_cut & ~is_empty,
             InputReason.INPUT_UNDECIDED: self._subtract(counter.undecided, first, committed) > 0,
         }

@@ -55,7 +55,7 @@ WRITTEN = Search(
 )
 UNSEEN = Search(
     silver.TRANSACTION_PARTITION,
-    (*_EXPECTED, "outcome", "status", *_FLAGS),
+    (*_EXPECTED, "outcome", "status", "prepare_ms", *_FLAGS),
     where=~pc.field("status").isin(["present", "ongoing"]) & IS_OF_THIS_NIGHT,
 )
 """The partitions of decided transactions in which no marker was found."""
@@ -136,7 +136,7 @@ def _convert_unseen(expected: pa.RecordBatch) -> pa.RecordBatch:
         OutputReason.HISTORY_CUT: has_value(expected["status"], "context"),
         OutputReason.MARKER_NOT_FOUND: np.ones(count, np.bool_),
     }
-    columns = {name: expected[name] for name in _EXPECTED} | {
+    columns = {name: expected[name] for name in (*_EXPECTED, "prepare_ms")} | {
         "is_provisional": expected["is_counted_again"],
         "transaction_key": expected["transaction_offset"],
         "link": pa.repeat(str(Link.COORDINATOR), count),

@@ -39,7 +39,7 @@ class NightlyOffsetsReplay(CommittedOffsetReplay):
     ) -> None:
         super().__init__(replica, log)
         self._recent_ms, self._oldest_ms = (
-            night.horizon_ms - patience_ms,
+            NEVER if night.waiting_nights else night.horizon_ms - patience_ms,
             night.as_of_ms - MAX_AGE_MS,
         )
         self._cleaned_offset = night.logs[replica.replica_id].cleaned_offset

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 
 import pyarrow as pa
@@ -13,14 +14,16 @@ from pipeline.model.query import Span
 from pipeline.silver.producers import expected_markers
 from pipeline.silver.producers.partitions import REPLICAS, Partitions
 from pipeline.silver.run import Run
+from pipeline.storage.parquet import RUN
 from pipeline.tables.spark_reader import make_local_frame, map_scans
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 
 
 def read_earlier_expected(run: Run, partitions: Partitions) -> DataFrame | None:
-    """Returns the expected markers of earlier nights for the partitions that are read in full, by replica.
+    """Returns the expected markers of earlier nights that the state of a partition lacks, by replica.
 
+    A partition that is read in full needs those of all nights, and one that returns needs those that it missed.
     The coordinators' logs are not read again for such a partition, because the kept runs hold their transactions.
     """
     night = run.night
@@ -29,18 +32,32 @@ def read_earlier_expected(run: Run, partitions: Partitions) -> DataFrame | None:
     replicas = [
         replica
         for replica in partitions.list_replicas()
-        if night.logs[replica[0]].reason and replica[2] != TXN_TOPIC
+        if (log := night.logs[replica[0]]).reason or log.earlier_run_id != night.previous_run_id
+        if replica[2] != TXN_TOPIC
     ]
     if not replicas:
         return None
-    topics = pa.array(sorted({replica[2] for replica in replicas}))
+    run_ids = run.tables.history.list_nights()
+    names: dict[str, list[str]] = defaultdict(list)
+    for replica_id, _, topic, partition in replicas:
+        log = night.logs[replica_id]
+        for run_id in run_ids[1:]:
+            if log.reason is None and run_id == log.earlier_run_id:
+                break
+            names[run_id].append(f"{topic}-{partition}")
 
     def combine(pieces: Iterator[pa.Table]) -> Iterator[pa.RecordBatch]:
-        for rows in expected_markers.combine_by_partition(pieces, is_carried=True):
-            yield rows.filter(pc.is_in(rows["topic"], topics))
+        for piece in pieces:
+            wanted = pa.array(names[piece[RUN][0].as_py()])
+            for rows in expected_markers.combine_by_partition([piece], is_carried=True):
+                own = pc.binary_join_element_wise(
+                    rows["topic"], rows["partition"].cast("string"), "-"
+                )
+                yield rows.filter(pc.is_in(own, wanted))
 
-    scan = run.tables.scan(silver.TRANSACTION, Span.NIGHTS, expected_markers.TRANSACTION_COLUMNS)
-    earlier = scan._replace(parts=scan.parts[:-1])
+    columns = (RUN, *expected_markers.TRANSACTION_COLUMNS)
+    scan = run.tables.scan(silver.TRANSACTION, Span.NIGHTS, columns)
+    earlier = scan._replace(parts=[part for part in scan.parts if part.run_id in names])
     combined = map_scans(run.spark, combine, earlier, ddl=expected_markers.COMBINED)
     wanted = make_local_frame(run.spark, replicas, REPLICAS)
     return combined.join(wanted.hint("broadcast"), expected_markers.PARTITION_KEY)

@@ -22,7 +22,7 @@ from pipeline.silver.stateful import SavedRows
 from pipeline.storage.arrow_arrays import to_longs
 from pipeline.storage.parquet import TableRows
 
-_IS_PROVISIONAL = "is_provisional"
+_IS_PROVISIONAL, _IS_COUNTED_AGAIN = "is_provisional", "is_counted_again"
 
 
 class NightlyPartitionReplay(PartitionReplay):
@@ -38,6 +38,7 @@ class NightlyPartitionReplay(PartitionReplay):
             self._coverage = _cut_history(self._coverage, night.kept_since_ms)
         self._is_expected_due = np.ones(len(self._expected), np.bool_)
         self._provisional_markers: Longs = np.empty(0, np.int64)
+        self._uncounted_markers: Longs = np.empty(0, np.int64)
         self._restored: dict[str, pa.Table] = {}
         self._saved: list[SavedRows] = []
 
@@ -46,6 +47,7 @@ class NightlyPartitionReplay(PartitionReplay):
         if "txns" in saved:
             txns = _to_arrays(saved["txns"])
             self._provisional_markers = txns["marker_offset"][txns.pop(_IS_PROVISIONAL) > 0]
+            self._uncounted_markers = txns["marker_offset"][txns.pop(_IS_COUNTED_AGAIN) > 0]
             self._builder.restore(
                 _to_arrays(saved["producers"]) if "producers" in saved else {}, txns
             )
@@ -68,15 +70,18 @@ class NightlyPartitionReplay(PartitionReplay):
         of_txns, of_expected = select_rows(txns, judged, standing, self._night, self._night_log)
         is_carried = origins == expected_markers.CARRIED
         is_matched = judged.matches >= 0
+        # A marker without a transaction is counted by the last night that writes it.
+        is_counted = (marker_offsets != NONE) & (marker_offsets < self._night_log.counted_offset)
+        is_counted &= ~np.isin(marker_offsets, self._uncounted_markers)
         judged.txn_columns.update(
             is_provisional=of_txns.is_provisional,
             is_counted_again=np.where(
                 is_matched,
                 np.append(standing.is_delivered_again, False)[judged.matches],
-                of_txns.is_provisional,
+                of_txns.is_provisional & ~is_counted,
             ),
             is_carried=np.where(
-                is_matched, np.append(is_carried, False)[judged.matches], is_restored
+                is_matched, np.append(is_carried, False)[judged.matches], is_counted
             ),
         )
         judged.expected_columns.update(
@@ -86,10 +91,11 @@ class NightlyPartitionReplay(PartitionReplay):
         )
         yield from self._build_rows(txns, judged, is_due, self._is_expected_due)
         if self._replica_id not in self._night.logs:
-            return  # A partition that returns to the copy is read in full.
+            return  # A partition that returns continues from the last night that had it.
         self._save_verdicts(txns, judged, of_txns.is_provisional)
         kept: dict[str, Any] = {name: values[of_txns.is_kept] for name, values in arrays.items()}
         kept[_IS_PROVISIONAL] = of_txns.is_provisional[of_txns.is_kept]
+        kept[_IS_COUNTED_AGAIN] = judged.txn_columns[_IS_COUNTED_AGAIN][of_txns.is_kept]
         producer_ids = np.unique(kept["producer_id"])
         expected = expected.append_column(_IS_PROVISIONAL, pa.array(of_expected.is_provisional))
         self._saved += [

@@ -1,0 +1,73 @@
+"""Which offsets count as unread between two nights, and what shows that Kafka Streams has purged them."""
+
+from types import SimpleNamespace
+from typing import NamedTuple
+from unittest import mock
+
+import pytest
+
+from pipeline.run import accepted_gaps
+from pipeline.run.accepted_gaps import RepartitionSigns
+from pipeline.run.last_reads import find_gaps, find_last_reads
+from pipeline.tables import stored
+from pipeline.tables.history import read_progress
+from schemas.codes import OFFSETS_TOPIC
+from tests.storage.released import SERIES, unpack
+
+OF_STREAMS = {"retention.ms": "-1", "segment.bytes": "52428800"}
+
+
+@pytest.mark.parametrize(
+    ("signs", "are_enough"),
+    [
+        pytest.param((True, True, False, {"retention.ms": "1000"}), True, id="in the topology"),
+        pytest.param((False, True, False, OF_STREAMS), True, id="at least once"),
+        pytest.param((False, True, True, {}), True, id="no permission for the settings"),
+        pytest.param((False, True, False, {"retention.ms": "-1"}), False, id="a source topic"),
+        pytest.param((False, True, True, {"retention.ms": "1000"}), False, id="short retention"),
+        pytest.param((False, False, True, {}), False, id="the retry topic of a service"),
+        pytest.param((False, False, False, OF_STREAMS), False, id="another reader"),
+    ],
+)
+def test_what_shows_a_repartition_topic(signs, are_enough):
+    assert RepartitionSigns(*signs).are_enough == are_enough
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_still", "is_consumed"),
+    [
+        ({"committed_offset": 40}, True, True),
+        ({"committed_offset": 40, "log_start_offset": 0}, True, False),
+        ({}, True, False),
+        ({}, False, True),
+        ({"append_ms": 0}, False, False),
+        ({"committed_offset": 10}, False, False),
+    ],
+)
+def test_only_a_running_group_may_lag_behind_its_purge(changes, is_still, is_consumed):
+    commit = {"copy": 0, "offsets_partition": 0, "count_reason": None, "append_ms": 500_000}
+    commit |= {"log_start_offset": 40, "committed_offset": 35, **changes}
+    facts = mock.Mock(replayed_logs={(0, OFFSETS_TOPIC, 0): SimpleNamespace(is_one_instant=False)})
+    facts.config.copy_started_ms = 501_000
+    with mock.patch.object(accepted_gaps, "has_stood_still", return_value=is_still):
+        assert accepted_gaps._has_consumed(facts, None, commit, 10, 40) == is_consumed
+
+
+class Log(NamedTuple):
+    topic_id: str | None
+    replica_id: int = 1
+    topic: str = "orders"
+    partition: int = 0
+    max_leader_epoch: int = 99
+
+
+def test_a_gap_begins_where_any_run_ended_even_one_of_an_earlier_release(tmp_path):
+    output = unpack(tmp_path, SERIES)
+    runs = stored.read_completed_runs(output)
+    first, *_, last = (read_progress(output, run["run_id"])["orders", 0] for run in runs)
+    reads, end = find_last_reads(output, runs[:1]), last.end_offset
+    log = Log(last.topic_id)
+    assert find_gaps(output, runs[:1], reads, {log: end}) == {1: (first.end_offset, end)}
+    assert find_gaps(output, runs, reads, {log: end}) == {}
+    assert find_gaps(output, runs, reads, {log: end + 5}) == {1: (end, end + 5)}
+    assert find_gaps(output, runs, reads, {Log("created again"): 3}) == {1: (0, 3)}
