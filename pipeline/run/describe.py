@@ -27,7 +27,8 @@ from pipeline.tables.history import count_rows
 def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -> RunFacts:
     """Says what the run read and what it could check. `unmet_needs` says why each detector did not run, if so."""
     facts, topics = run.to_facts(), run.config.selection.topics
-    accepted = list(list_accepted_gaps(facts, run.tables, run.night)) if run.night else []
+    night = _describe_night(run, run.night) if run.night else None
+    accepted = night["accepted_gaps"] if night else []
     doubts = store_doubts(
         [
             *list_lost_logs(run, origin),
@@ -60,8 +61,8 @@ def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -
     }
     if declared := run.config.applications:
         described["declared_applications"] = [entry.model_dump(mode="json") for entry in declared]
-    if run.night is not None:
-        described["night"] = _describe_night(run, run.night, accepted)
+    if night is not None:
+        described["night"] = night
     if origin.redaction is not None:
         described["redaction"] = origin.redaction
     return described
@@ -75,7 +76,7 @@ def _list_night_doubts(run: Run, accepted: list[AcceptedGap]) -> list[Doubt]:
     )
 
 
-def _describe_night(run: Run, night: Night, accepted: list[AcceptedGap]) -> NightFacts:
+def _describe_night(run: Run, night: Night) -> NightFacts:
     reads = find_last_reads(run.output, run.earlier_runs)
     present = {(replica.topic, replica.partition) for replica in run.replicas}
     segments = [segment for segment in run.ingested.segments if segment.replica_id in night.logs]
@@ -96,6 +97,6 @@ def _describe_night(run: Run, night: Night, accepted: list[AcceptedGap]) -> Nigh
         ),
         "rows": count_rows(run.output)[run.run_id],
         "unread": list(summarise_unread(reads, present, night.as_of_ms)),
-        "accepted_gaps": accepted,
+        "accepted_gaps": list(list_accepted_gaps(run.to_facts(), run.tables, night)),
         "waiting_nights": night.waiting_nights,
     }
