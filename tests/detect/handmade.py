@@ -6,7 +6,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from pipeline.settings.config import Config
-from schemas import bronze, silver
+from schemas import TABLES, bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 from tests.support import builders, harness
 from tests.support.log_layout import LogDir
@@ -26,10 +26,10 @@ def _read_cluster():
 def make_facts(config=None, **rows):
     """Facts with these rows, by the name of their table; the only replica is `__consumer_offsets-3` of copy 0."""
     cluster, tables = _read_cluster(), harness.Tables()
-    tables.run = cluster.tables.run
+    tables.rows["replica"] = cluster.tables["replica"]
     in_log = {"replica_id": cluster.replicas[0].replica_id}
     for table in bronze.TABLES:
         tables.put_rows(table, (in_log | row for row in rows.get(table.name, ())))
-    for table in set(silver.TABLES) - {silver.REPLICA}:
+    for table in set(TABLES) - {*bronze.TABLES, silver.REPLICA}:
         tables.put_rows(table, rows.get(table.name, ()))
     return replace(cluster, config=config or Config(), select=tables.select, tables=tables)

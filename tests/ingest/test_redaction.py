@@ -7,9 +7,7 @@ import pytest
 
 from pipeline.coverage.certainty_limits import max_certainty_by_copy
 from pipeline.ingest import redaction
-from pipeline.ingest.read_file import read_task
 from pipeline.ingest.redaction import Redaction
-from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError, ConfigError, UsageError
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings.config import Config
@@ -40,24 +38,12 @@ def count_alarms(result):
     )
 
 
-def read_redacted(root):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(
-            harness, "build_plan", lambda roots: redaction.redact_plan(build_plan(roots), NAMES)
-        )
-        patch.setattr(
-            harness, "read_task", lambda task: redaction.redact_batches(read_task(task), NAMES)
-        )
-        decoded = harness.decode(root)
-    return harness.prepare(*decoded)
-
-
 @shared_fixture
 def plain_and_redacted(root, name):
     tree = root / "of-host-7" / "logs"
     tree.parent.mkdir()
     plant(name, recording(PLANTS[name].recording) / "logs", tree)
-    plain, other = harness.read(tree), read_redacted(tree)
+    plain, other = harness.read(tree), harness.prepare(*harness.decode(tree, NAMES))
     harness.detect_together(plain, other)
     ids = {step["transactional_id"] for step in plain.steps}
     return plain, other, ids | {row["group_id"] for row in plain.offsets}

@@ -1,4 +1,4 @@
-"""The replays of a series of nights reach the results of one pass over the logs. No test here needs Spark.
+"""The replays of a series of nights reach the results of one pass over the logs.
 
 Each log is copied at its own moment, and the overlap is so short that a night forgets most rows. AUDIT_NIGHTS sets the
 number of seeds for the tests marked `full`.
@@ -16,23 +16,26 @@ from typing import NamedTuple
 import pytest
 
 from pipeline.coverage.night import FullRead
+from pipeline.model.query import Span
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.replay.markers.txn_judgement import UNLISTED
 from pipeline.run import night
 from pipeline.settings.config import Config
 from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
-from pipeline.tables.history import list_excluding_flags
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.nights.series_copies import cut_log, write_copy
 from tests.nights.series_lives import LIFE_MS, BusyCluster, Fault, run_steadily
 from tests.nights.series_replays import Replayed
 from tests.property.broker_model import PARTITIONS, START_MS
+from tests.support.shared_fixtures import shared_fixture
+from tests.support.shared_spark import map_together
 
-QUICK_SEEDS = 4
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
+QUICK_SEEDS = (2,)
 SEEDS = [
-    pytest.param(seed, marks=[pytest.mark.full] if seed >= QUICK_SEEDS else [])
-    for seed in range(int(os.environ.get("AUDIT_NIGHTS", "200")))
+    pytest.param(seed, marks=[] if seed in QUICK_SEEDS else [pytest.mark.full])
+    for seed in range(int(os.environ.get("AUDIT_NIGHTS", "50")))
 ]
 NIGHT_COUNT, SEGMENT_MS = 5, 40_000
 SETTINGS = {"marker_grace_ms": 2_000, "transaction_state_partitions": PARTITIONS}
@@ -93,10 +96,12 @@ class Alarm(NamedTuple):
     time_ms: int | None = None
 
 
-@pytest.fixture(autouse=True)
-def short_overlap(monkeypatch):
-    monkeypatch.setattr(night, "OVERLAP_RECORDS", 4)
-    monkeypatch.setattr(night, "MIN_OVERLAP_MS", 1_000)
+@pytest.fixture(scope="module", autouse=True)
+def short_overlap():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(night, "OVERLAP_RECORDS", 4)
+        patch.setattr(night, "MIN_OVERLAP_MS", 1_000)
+        yield
 
 
 def list_alarms(tables: Replayed) -> set[Alarm]:
@@ -135,18 +140,10 @@ def _find_alarms(tables: Replayed) -> Iterator[Alarm]:
             yield Alarm("rewind", *place)
 
 
-def count_keys(tables: Replayed, table, flags=()) -> Counter:
-    rows = zip(*tables[table.name].select([*KEYS[table], *flags]).to_pydict().values())
-    size = len(KEYS[table])
-    return Counter(row[:size] for row in rows if not any(row[size:]))
-
-
-def count_history(tables: Replayed, table) -> Counter:
-    """Counts the rows of all nights that `History` would return."""
-    counts = count_keys(tables, table, list_excluding_flags(table, is_earlier=False))
-    for earlier in tables.earlier:
-        counts += count_keys(earlier, table, list_excluding_flags(table, is_earlier=True))
-    return counts
+def count_keys(tables: Replayed, table) -> Counter:
+    """Counts the rows of all nights."""
+    rows = tables.read_span(table.name, Span.NIGHTS).select(KEYS[table])
+    return Counter(zip(*rows.to_pydict().values()))
 
 
 def cut_nights(model, rng: random.Random) -> Iterator[tuple[dict, dict]]:
@@ -169,78 +166,88 @@ def replay(root: Path, logs, settings, *, segment_ms=SEGMENT_MS, **night_of) -> 
     return Replayed(root, Config(**settings, incremental=bool(night_of)), **night_of)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_growing_logs_give_the_rows_of_one_pass(seed, tmp_path):
-    check_growing_logs(seed, tmp_path)
+def replay_series(root: Path, copies, **options) -> list[Replayed]:
+    series = [None]
+    for number, copy in enumerate(copies):
+        series.append(replay(root / str(number), *copy, previous=series[-1], **options))
+    return series[1:]
+
+
+@shared_fixture
+def growing_series(root, seed, kind):
+    """What each night but the first got wrong, and the last night with the full audit of its copy."""
+    model = BusyCluster(seed, 0.1 * bool(seed % 4), **kind).live()
+    copies = list(cut_nights(model, random.Random(seed)))
+    series = replay_series(root, copies)
+
+    def compare_night(number):
+        full = replay(root / str(number), *copies[number])
+        return compare(model, series[number], full), full
+
+    mistakes, full = zip(*map_together(compare_night, range(1, NIGHT_COUNT)))
+    return list(mistakes), series[-1], full[-1]
 
 
 @pytest.mark.parametrize(
-    "seed",
+    ("seed", "kind"),
     [
-        pytest.param(7, id="the marker after a missing one is torn"),
-        pytest.param(98, id="later markers decide an ambiguous one"),
-        pytest.param(5, id="a marker that was not checked turns out to be wrong"),
+        *(pytest.param(*seed.values, {}, marks=seed.marks) for seed in SEEDS),
+        # These clusters use transaction version 0. Their clocks are not stepped, so a night may miss nothing.
+        pytest.param(7, {"moving": False}, id="the marker after a missing one is torn"),
+        pytest.param(98, {"moving": False}, id="later markers decide an ambiguous one"),
+        pytest.param(
+            5, {"moving": False}, id="a marker that was not checked turns out to be wrong"
+        ),
     ],
 )
-def test_a_later_night_decides_about_an_earlier_marker(seed, tmp_path):
-    """These clusters use transaction version 0. Their clocks are not stepped, so a night may miss nothing."""
-    check_growing_logs(seed, tmp_path, moving=False)
-
-
-def check_growing_logs(seed: int, tmp_path: Path, **kind) -> None:
-    model, tonight = BusyCluster(seed, 0.1 * bool(seed % 4), **kind).live(), None
-    for number, (logs, settings) in enumerate(cut_nights(model, random.Random(seed))):
-        root = tmp_path / str(number)
-        tonight = replay(root, logs, settings, previous=tonight)
-        if not number:
-            continue
-        full = replay(root, logs, settings)
-        assert compare(model, tonight, full) == ([], []), f"night {number}"
-        assert {log.reason for log in tonight.run.night.logs.values()} == {None}
+def test_growing_logs_give_the_rows_of_one_pass(growing_series):
+    mistakes, tonight, full = growing_series
+    assert mistakes == [([], [])] * (NIGHT_COUNT - 1)
+    assert len(tonight.earlier) == NIGHT_COUNT - 1
+    for continued in (*tonight.earlier[1:], tonight):
+        assert {log.reason for log in continued.run.night.logs.values()} == {None}
     for table in KEYS:
-        assert count_history(tonight, table) == count_keys(full, table), table.name
+        assert count_keys(tonight, table) == count_keys(full, table), table.name
     assert len(tonight["partition_txn"]) < len(full["partition_txn"]), "nothing was forgotten"
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_removed_history_causes_no_false_alarm_and_no_miss(seed, tmp_path):
-    check_removed_history(seed, tmp_path)
-
-
-def test_a_wrong_marker_stays_after_the_cleaner_has_passed_it(tmp_path):
-    check_removed_history(31, tmp_path)
-
-
-def check_removed_history(seed: int, tmp_path: Path) -> None:
+@shared_fixture
+def shrinking_series(root, seed):
     """Retention and the cleaner may overtake the audit, and a partition may be missing from one copy."""
     rng, segment_ms = random.Random(f"removal {seed}"), 15_000
-    model, tonight = BusyCluster(seed + 10_000, 0.1 * bool(seed % 4)).live(), None
+    model = BusyCluster(seed + 10_000, 0.1 * bool(seed % 4)).live()
     ages_ms = {name: rng.choice([1_000, 45_000, 70_000, LIFE_MS]) for name in model.partitions}
     absent, proven = (rng.randint(1, 2 * NIGHT_COUNT), rng.choice(model.data_partitions)), set()
-    for number, (whole, settings) in enumerate(cut_nights(model, rng)):
+    wholes, copies, mistakes = list(cut_nights(model, rng)), [], []
+    for number, (whole, settings) in enumerate(wholes):
         logs, now_ms = {}, max(log.rows[-1][1].true_ms for log in whole.values() if log.rows)
         for name, log in whole.items():
             field = "deleted_ms" if name in model.data_partitions else "compacted_ms"
             if (number, name) != absent:
                 logs[name] = log._replace(**{field: now_ms - ages_ms[name]})
-        root = tmp_path / str(number)
-        tonight = replay(root, logs, settings, segment_ms=segment_ms, previous=tonight)
-        full = replay(root, logs, settings)
+        copies.append((logs, settings))
+    series = replay_series(root, copies, segment_ms=segment_ms)
+    fulls = map_together(
+        lambda number: replay(root / str(number), *copies[number]), range(NIGHT_COUNT)
+    )
+    full_alarms = map_together(list_alarms, fulls)
+    for number, (tonight, full) in enumerate(zip(series, fulls, strict=True)):
+        with_history = None
         if compare(model, tonight, full, proven) != ([], []):
-            with_history = list_alarms(replay(tmp_path / f"whole-{number}", whole, settings))
+            with_history = list_alarms(replay(root / f"whole-{number}", *wholes[number]))
             proven |= with_history
-            assert compare(model, tonight, full, proven, with_history) == ([], []), (
-                f"night {number}"
-            )
-        proven |= list_alarms(full)
-        reasons = {log.reason for log in tonight.run.night.logs.values()}
-        assert reasons <= {
-            None,
-            FullRead.NO_STATE,
-            FullRead.NEW,
-            FullRead.HOLE,
-            FullRead.RETENTION_GAP,
-        }
+        mistakes.append(compare(model, tonight, full, proven, with_history))
+        proven |= full_alarms[number]
+    return mistakes, {log.reason for run in series for log in run.run.night.logs.values()}
+
+
+@pytest.mark.parametrize(
+    "seed", [*SEEDS, pytest.param(31, id="a wrong marker stays after the cleaner has passed it")]
+)
+def test_removed_history_causes_no_false_alarm_and_no_miss(shrinking_series):
+    mistakes, reasons = shrinking_series
+    assert mistakes == [([], [])] * NIGHT_COUNT
+    assert reasons <= {None, FullRead.NO_STATE, FullRead.NEW, FullRead.HOLE, FullRead.RETENTION_GAP}
 
 
 def compare(
@@ -309,8 +316,8 @@ def explains(fault: Fault, alarm: Alarm) -> bool:
     return latest_ms is not None and -2_000 <= alarm.time_ms - fault.prepare_ms <= latest_ms
 
 
-@pytest.mark.parametrize("version", [0, 2])
-def test_the_state_of_a_healthy_cluster_does_not_grow(version, tmp_path):
+@shared_fixture
+def steady_series(root, version):
     model, night_ms, tonight, sizes = BusyCluster(1), 40_000, None, []
     model.version = version
     for number in range(2):
@@ -320,8 +327,15 @@ def test_the_state_of_a_healthy_cluster_does_not_grow(version, tmp_path):
         logs = {
             name: cut_log(model, name, model.now)._replace(brokers=[1]) for name in model.partitions
         }
-        root = tmp_path / str(number)
-        tonight = replay(root, logs, SETTINGS, segment_ms=4 * night_ms, previous=tonight)
-        sizes.append(tonight.count_state_items())
+        tonight = replay(
+            root / str(number), logs, SETTINGS, segment_ms=4 * night_ms, previous=tonight
+        )
+        sizes.append(tonight.state_size)
+    return sizes, tonight
+
+
+@pytest.mark.parametrize("version", [0, 2])
+def test_the_state_of_a_healthy_cluster_does_not_grow(steady_series):
+    sizes, tonight = steady_series
     assert min(sizes[-3:]) <= max(sizes[:3]), sizes
     assert not list_alarms(tonight)

@@ -39,7 +39,7 @@ PRINT_DIGESTS = """
 import hashlib, sys
 from pipeline.settings.config import Config
 from pipeline.inputs.plan import build_plan
-from tests import harness
+from tests.support import harness
 from tests.support.shared_spark import map_together
 for answer in map_together(lambda folder: (build_plan([folder]), harness.find(folder, Config())), sys.argv[1:]):
     print(hashlib.sha256(repr(answer).encode()).hexdigest())

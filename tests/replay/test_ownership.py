@@ -5,6 +5,7 @@ import random
 import shutil
 
 import pyarrow as pa
+import pyarrow.compute as pc
 import pytest
 from pydantic import TypeAdapter
 
@@ -18,6 +19,7 @@ from pipeline.silver.offsets.offset_rows import (
     CommittedOffsetReplay,
     describe_offsets_logs,
 )
+from tests.support import harness
 from tests.support.builders import Rec, group_key
 from tests.support.group_records import (
     PRIVATE,
@@ -29,13 +31,11 @@ from tests.support.group_records import (
     streams_topology,
     tombstone,
 )
-from tests.support.harness_tables import run_replay
 from tests.support.owned_commits import (
     OWNERS_OF_THREE_PROTOCOLS,
     PROCESS,
     THREE_PROTOCOLS,
     commit,
-    decode_tables,
     read_owners,
     write_history,
 )
@@ -192,15 +192,17 @@ def test_compaction_never_gives_a_wrong_answer(seed, tmp_path):
 @pytest.mark.parametrize("end", [0, 25])
 def test_a_replay_continues_from_its_state_after_any_record(end, tmp_path):
     records = compact(generate_history(random.Random(1)), end) + THREE_PROTOCOLS
-    tables = decode_tables(write_history(tmp_path, records))
+    tables = harness.read(write_history(tmp_path, records)).tables
     ((replica_id, log),) = describe_offsets_logs(tables.run.plan, tables.run.replicas).items()
     (replica,) = (row for row in tables.run.replicas if row.replica_id == replica_id)
-    rows = pa.concat_tables(tables.read_log(SOURCES, replica_id))
+    sources = [tables.stored.plan(search).read() for search in SOURCES]
+    rows = pa.concat_tables(sources, promote_options="default").sort_by("base_offset")
+    rows = rows.filter(pc.field("replica_id") == replica_id)
     adapter, state, outcomes = TypeAdapter(CommittedOffsetReplay.state_type), [], []
     for at in range(len(rows)):
         replay = CommittedOffsetReplay(replica, log)
         replay.restore(map(adapter.validate_json, state))
-        outcomes += [batch for _, batch in run_replay(replay, [rows.slice(at, 1)])]
+        outcomes += [batch for _, batch in (*replay.apply(rows.slice(at, 1)), *replay.finish())]
         state = list(map(adapter.dump_json, replay.save()))[::-1]
     assert pa.Table.from_batches(outcomes).to_pylist() == tables["committed_offset"].to_pylist()
 

@@ -52,7 +52,7 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     assert [mistake for finding in findings for mistake in _find_bad_texts(finding)] == []
     in_memory = harness.read(tree, Config(deep=True))
     assert [row | {"run_id": None} for row in findings] == in_memory.findings
-    for table in set(silver.TABLES) - {silver.LSO, silver.PRODUCER_EPOCH}:
+    for table in silver.TABLES:
         rows = RunTables(str(tmp_path / "out"), result.run_id).read(table).to_pylist()
         assert sorted(map(repr, rows)) == sorted(map(repr, in_memory.read_rows(table))), table.name
 

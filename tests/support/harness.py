@@ -1,7 +1,7 @@
-"""An audit in stages, so that many share one Spark run (`tests.support.shared_spark`). It holds no rule.
+"""Runs the product's stages and detectors so that many small audits share each Spark job.
 
-The functions that Spark's tasks call, which decode and replay, are called directly. Every query, join, sort and
-window function runs in Spark. `tests/stages/test_audit_recordings.py` checks that this gives what a whole audit stores.
+`shared_frames` and `shared_spark` say how. There is no Delta log, no verdict and no report.
+`tests/stages/test_audit_recordings.py` checks that the tables and findings are those of a whole audit.
 """
 
 import json
@@ -9,16 +9,15 @@ from dataclasses import dataclass
 
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.gold import findings
-from pipeline.ingest import bronze as ingest
-from pipeline.ingest.read_file import read_task
-from pipeline.ingest.tasks import list_tasks
+from pipeline.ingest.redaction import redact_plan
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.stages.coverage import measure_coverage
-from pipeline.tables.run_tables import RunTables
+from pipeline.stages.ingest import ingest_logs
 from schemas import bronze, silver
 from tests.support.harness_tables import Tables
+from tests.support.shared_frames import share_jobs
 from tests.support.shared_spark import cached_answer, get_spark, map_together
 
 
@@ -45,16 +44,16 @@ def read(root, config=None):
     return prepare(*decode(root), config)
 
 
-def decode(root):
+def decode(root, names=None):
     """The part of `read` that opens files. It needs no Spark, so a test may patch something around it."""
     planned, tables = build_plan([str(root)]), Tables()
-
-    def read_files(whole):
-        tasks = list_tasks(planned, whole=whole)
-        tables.put(bronze.ENTRY, (batch for task in tasks for batch in read_task(task)))
-        return tables.parse("scan"), tables.parse("unreadable")
-
-    return planned, ingest.read_segments(planned, read_files), tables
+    if names:
+        planned = redact_plan(planned, names)
+    with share_jobs(tables) as session:
+        ingested = ingest_logs(
+            session, planned, tables.stored.output, tables.stored.run_id, names=names
+        )
+    return planned, ingested, tables
 
 
 def prepare(planned, ingested, tables, config=None):
@@ -63,7 +62,7 @@ def prepare(planned, ingested, tables, config=None):
         planned,
         ingested,
         config or Config(),
-        tables=RunTables("", ""),
+        tables=tables.stored,
         select=tables.select,
     )
     return Audit(**vars(tables.run.to_facts()), tables=tables)

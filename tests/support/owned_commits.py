@@ -1,8 +1,5 @@
 """Writes histories of groups into log directories, and replays who owned each commit. It needs no Spark."""
 
-from types import SimpleNamespace
-
-from pipeline.coverage.replica_facts import collect_replica_facts
 from pipeline.replay.ownership import PartitionOwner
 from schemas.codes import OFFSETS_TOPIC
 from tests.support import builders, group_records, harness
@@ -50,17 +47,8 @@ def write_history(root, records, log_start=0):
     return log_dir.finish()
 
 
-def decode_tables(root):
-    """Returns the tables of `tests.support.harness` as far as the replay of `__consumer_offsets` needs them."""
-    plan, ingested, tables = harness.decode(root)
-    damaged = {row["replica_id"] for row in tables.parse("unreadable")}
-    replicas = collect_replica_facts(plan, ingested.segments, damaged)
-    tables.run = SimpleNamespace(plan=plan, ingested=ingested, replicas=replicas)
-    return tables
-
-
 def read_owners(root):
     """Returns the owner columns of each commit, in the order of the logs."""
-    rows = decode_tables(root)["committed_offset"]
+    rows = harness.read(root).tables["committed_offset"]
     rows = rows.sort_by([("offsets_partition", "ascending"), ("record_offset", "ascending")])
     return [PartitionOwner(**row) for row in rows.select(PartitionOwner._fields).to_pylist()]

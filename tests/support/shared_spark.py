@@ -11,13 +11,14 @@ import itertools
 import shutil
 import tempfile
 import threading
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import cache, partial
 from pathlib import Path
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
@@ -26,16 +27,15 @@ from pipeline.storage.arrow import parse_ddl, to_arrow
 
 _COPIES = 1_000
 """The numbers of copies that one audit has for itself."""
-_IDS = ("replica_id", "replayed_id", "other_id", "segment_id")
+_IDS = ("replica_id", "replayed_id", "other_id", "new_id", "segment_id")
 _SERIALS = 1 << 20
 _MAX_THREADS = 400
 
 _serials = itertools.count()
 _ranks = Counter()
 """Query or function -> how late in an audit it is asked, as far as the audits so far have shown."""
-_id_numbers, _ids = {}, []
 _views = {}
-"""Table name -> the serials of the audits whose rows its view holds, and its file."""
+"""Table name -> the rows that its view holds by the serial of their audit, and its file."""
 
 
 @cache
@@ -49,6 +49,7 @@ def get_spark():
         "spark.buffer.pageSize=1m",
         "spark.sql.shuffle.partitions=1",
         "spark.databricks.delta.snapshotPartitions=1",
+        "spark.sql.lightweightPlanChangeValidation=false",
         "spark.sql.ui.retainedExecutions=20",
         "spark.ui.retainedJobs=50",
         "spark.ui.retainedStages=50",
@@ -69,25 +70,45 @@ def _make_folder():
 
 
 class Asker:
-    """One audit. Its subclass gives the Arrow table of each name."""
+    """One audit. It is answered only when no audit with a lower `turn` waits."""
+
+    turn = 0
 
     def __init__(self):
         self.serial, self._rank = next(_serials), 0
+        self._shifted_ids, self._own_ids = {}, {}
 
-    def ask(self, question, names, inputs, run, *, is_shared=True, is_sorted=False):
+    def number_ids(self, ids):
+        """Returns values for ids that no other audit has, and that tell the serial. New ones ascend."""
+        ids = list(ids)
+        for own in ids:
+            shifted = self._shifted_ids.setdefault(own, len(self._own_ids) * _SERIALS + self.serial)
+            self._own_ids[shifted] = own
+        return [self._shifted_ids[own] for own in ids]
+
+    def shift(self, rows):
+        """Gives the copies and ids the values that they have in a shared query."""
+        return _convert(rows, self.serial * _COPIES, self.number_ids)
+
+    def unshift(self, rows):
+        """Undoes `shift`. An id that the query has made up stays as it is."""
+        return _convert(
+            rows, -self.serial * _COPIES, lambda ids: list(map(self._own_ids.get, ids, ids))
+        )
+
+    def ask(self, question, tables, inputs, run, *, is_shared=True, is_sorted=False):
         """Returns this audit's rows of `run(views, inputs)`. Audits with an equal question share the call.
 
         Args:
             question: A tuple that begins with the query or function.
-            names: The tables that it reads.
+            tables: Name -> the Arrow table that it reads.
             inputs: Name -> rows and DDL.
             run: Gets the view of each table, and the rows of each input.
             is_shared: Each row of the result names its copy or replica.
             is_sorted: The order of the result counts.
         """
-        tables = {name: self[name] for name in names}
         inputs = {name: to_arrow(rows, parse_ddl(ddl)) for name, (rows, ddl) in inputs.items()}
-        request = _Request((*question, is_shared or self.serial), self.serial, tables, inputs, run)
+        request = _Request((*question, is_shared or self.serial), self, tables, inputs, run)
         self._rank = _ranks[question[0]] = max(_ranks[question[0]], self._rank + 1)
         _wait_for([request])
         rows = request.answer.result()
@@ -107,13 +128,13 @@ def cached_answer(function):
 
 
 def _reverse(rows):
-    return rows.take(pa.array(range(len(rows))[::-1], pa.int64()))
+    return rows.take(np.arange(len(rows))[::-1])
 
 
 @dataclass
 class _Request:
     question: tuple
-    serial: int
+    asker: Asker
     tables: dict[str, pa.Table]
     inputs: dict[str, pa.Table]
     run: Callable
@@ -182,10 +203,12 @@ def _wait_for(requests):
         thread.pause(requests)
         return
     # The audits that are furthest behind are answered first, so that they catch up with the others.
-    question = min(requests, key=lambda request: _ranks[request.question[0]]).question
+    question = min(
+        requests, key=lambda request: (request.asker.turn, _ranks[request.question[0]])
+    ).question
     # The rows of two requests of one audit could not be told apart.
     chosen = list(
-        {request.serial: request for request in requests if request.question == question}.values()
+        {request.asker: request for request in requests if request.question == question}.values()
     )
     try:
         answers = _answer(chosen)
@@ -202,47 +225,32 @@ def _answer(requests):
     views = {name: _open_view(name, requests) for name in first.tables}
     inputs = {}
     for name in first.inputs:
-        rows = pa.concat_tables(
-            _shift(request.inputs[name], request.serial) for request in requests
-        )
+        rows = pa.concat_tables(request.asker.shift(request.inputs[name]) for request in requests)
         inputs[name] = list(zip(*rows.to_pydict().values()))
     rows = first.run(views, inputs)
+    serials = np.full(len(rows), first.asker.serial)
+    if "replica_id" in rows.column_names:
+        serials = rows["replica_id"].fill_null(-1).to_numpy() % _SERIALS
     if "copy" in rows.column_names:
-        serials = pc.divide(rows["copy"], _COPIES).to_pylist()
-    elif "replica_id" in rows.column_names:
-        serials = [replica_id % _SERIALS for replica_id in rows["replica_id"].to_pylist()]
-    else:
-        serials = [first.serial] * len(rows)
-    numbers = defaultdict(list)
-    for number, serial in enumerate(serials):
-        numbers[serial].append(number)
-    return [
-        _unshift(rows.take(pa.array(numbers[request.serial], pa.int64()))) for request in requests
-    ]
+        copies = rows["copy"].fill_null(-1).to_numpy()
+        serials = np.where(copies < 0, serials, copies // _COPIES)
+    assert len(requests) == 1 or {"copy", "replica_id"} & {*rows.column_names}, first.question
+    rows, askers = rows.combine_chunks(), [request.asker for request in requests]
+    return [asker.unshift(rows.take(np.flatnonzero(serials == asker.serial))) for asker in askers]
 
 
-def _shift(rows, serial):
-    """Gives the copies and ids of one audit values that no other one has, and that tell its serial."""
-
-    def number_id(value):
-        if value not in _id_numbers:
-            _id_numbers[value] = len(_ids)
-            _ids.append(value)
-        return _id_numbers[value] * _SERIALS + serial
-
-    return _convert(rows, lambda copy: copy + serial * _COPIES, number_id)
-
-
-def _unshift(rows):
-    return _convert(rows, lambda copy: copy % _COPIES, lambda value: _ids[value // _SERIALS])
-
-
-def _convert(rows, change_copy, change_id):
-    for index, column in enumerate(rows.schema):
-        if change := change_copy if column.name == "copy" else column.name in _IDS and change_id:
-            values = rows[index].unique().drop_null()
-            changed = pa.array(map(change, values.to_pylist()), column.type)
-            rows = rows.set_column(index, column, changed.take(pc.index_in(rows[index], values)))
+def _convert(rows, copy_distance, change_ids):
+    for index, name in enumerate(rows.column_names) if len(rows) else ():
+        if name == "copy":
+            changed = pc.add(rows[index], pa.scalar(copy_distance, rows[index].type))
+        elif name in _IDS:
+            ids = rows[index].unique().drop_null()
+            changed = pa.array(change_ids(ids.to_pylist()), ids.type).take(
+                pc.index_in(rows[index], ids)
+            )
+        else:
+            continue
+        rows = rows.set_column(index, rows.field(index), changed)
     return rows
 
 
@@ -250,17 +258,21 @@ def _open_view(name, requests):
     """Stores the rows of a table as Parquet. Its view serves later questions of the same audits, or of fewer."""
     from pyspark.sql.pandas.types import from_arrow_schema
 
-    view, serials = f"shared_{name}", {request.serial for request in requests}
-    is_shared = requests[0].question[-1] is True
-    held, old_path = _views.get(name, (set(), None))
-    if serials == held or (is_shared and serials < held):
+    view = f"shared_{name}"
+    wanted = {request.asker.serial: request.tables[name] for request in requests}
+    stored, old_path = _views.get(name, ({}, None))
+    # Spark computes the rows of the other audits too, so these must be few.
+    allowed_count = 2 * len(wanted) if requests[0].question[-1] is True else 1
+    if len(stored) <= allowed_count and all(
+        stored.get(key) is rows for key, rows in wanted.items()
+    ):
         return view
-    rows = pa.concat_tables(_shift(request.tables[name], request.serial) for request in requests)
+    rows = pa.concat_tables(request.asker.shift(request.tables[name]) for request in requests)
     path = _make_folder() / f"{name}-{next(_serials)}.parquet"
     pq.write_table(rows, path)
     frame = get_spark().read.schema(from_arrow_schema(rows.schema)).parquet(path.as_uri())
-    frame.createOrReplaceTempView(view)
-    _views[name] = serials, path
+    frame.coalesce(1).createOrReplaceTempView(view)
+    _views[name] = wanted, path
     if old_path:
         old_path.unlink()
     return view
