@@ -364,7 +364,7 @@ def _explain_no_match(
     message = f"run {summary['run_id']} has nothing about {subject}"
     if is_name:
         names = {name for finding in findings for name in map(finding.get_column, _NAMES) if name}
-        message += suggest(question, names | questions.list_names(copies))
+        message += suggest(question, names | questions.list_similar_names(copies, question))
     if is_name and (symptom := find_symptom(question)):
         message += f". If that is a symptom, run {get_launcher()} explain {symptom.name}"
     if copies and copies[0].expired_partitions:

@@ -12,6 +12,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.answers.copy_ids import CopyIds
 from pipeline.coverage.doubts import (
     read_doubts,
 )
@@ -20,7 +21,9 @@ from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
 from pipeline.model.finding import Finding
 from pipeline.model.query import RowT, Span, build_row
 from pipeline.model.summary import PartialSummary
-from pipeline.replay.application import ApplicationIndex, Committer, find_connect_groups
+from pipeline.replay.application import (
+    Application,
+)
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.report.words import Row
 from pipeline.tables.history import TopicPartition
@@ -76,7 +79,8 @@ class CopyTables:
     ) -> None:
         self._tables = tables
         self._superseded_ids: dict[str, pa.Array] = {}
-        self._application_pattern = summary.get("application_pattern")
+        self.ids = CopyIds(self.plan, summary.get("application_pattern"))
+        self._applications: dict[str, Application] = {}
         self.is_redacted = "redaction" in summary
         self._has_fetch = "coverage" in summary and "fetched" in summary["coverage"]
         self._copy = replicas[0]["copy"]
@@ -260,7 +264,7 @@ class CopyTables:
                 OngoingTransaction, silver.TRANSACTION, state=[ONGOING], is_ended=[False]
             ),
             self._read_last_commits,
-            lambda _, name: self.applications.find(name),
+            lambda _, name: self.find_application(name),
         )
         return {name: txn for (_, name), txn in left_behind.items()}
 
@@ -329,31 +333,17 @@ class CopyTables:
         return {row["producer_id"]: row for row in rows}
 
     @cached_property
-    def transactional_ids(self) -> set[str]:
-        """All ids that the copied coordinators know."""
-        return set(self.count_values(silver.OWNER, "transactional_id"))
-
-    @cached_property
     def groups(self) -> set[str]:
         """All groups that committed offsets."""
         return set(self.count_values(silver.COMMITTED_OFFSET, "group_id"))
 
-    @cached_property
-    def connect_groups(self) -> frozenset[str]:
-        """The `group.id` of each Connect cluster."""
-        workers = self.read(silver.OWNER, pc.starts_with(pc.field("transactional_id"), "connect-"))
-        return find_connect_groups(row["transactional_id"] for row in workers)
-
-    @cached_property
-    def applications(self) -> ApplicationIndex:
-        """Which application each transactional id belongs to."""
-        commits = self.count_values(
-            silver.COMMITTED_OFFSET, "producer_id", *Committer._fields[1:], is_transactional=[True]
-        )
-        owners = self.read(silver.OWNER, producer_id={commit[0] for commit in commits})
-        ids = {row["producer_id"]: row["transactional_id"] for row in owners}
-        committers = (Committer(ids.get(commit[0]), *commit[1:]) for commit in commits)
-        return ApplicationIndex(committers, self._application_pattern, self.connect_groups)
+    def find_application(self, transactional_id: str) -> Application:
+        """Returns the application of an id. Those of all open transactions are looked up with the first one."""
+        if transactional_id not in self._applications:
+            rows = () if self._applications else self.iterate_open_transactions()
+            names = {transactional_id, *(row["transactional_id"] or "" for row in rows)}
+            self._applications |= self.ids.find_applications(names)
+        return self._applications[transactional_id]
 
     def find_transaction(self, partition_txn: Row) -> Row | None:
         """Returns the coordinator's transaction that a marker was matched with."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 from pipeline.answers.answer import Answer, Fact, Part
 from pipeline.answers.consumers.groups import answer_group
@@ -16,12 +16,14 @@ from pipeline.answers.texts.mentions import (
     Mentions,
     Writer,
     find_mentions,
+    list_possible_ids,
     parse_place,
     parse_writer,
 )
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.report.examples import covers, format_location, sort_findings
 from pipeline.report.words import name_partition
+from pipeline.settings.patterns import find_meant
 from schemas import silver
 
 _PRODUCER = re.compile(r"(?:producer )?(\d{1,18})", re.ASCII)
@@ -34,17 +36,15 @@ def answer(copies: Sequence[CopyTables], question: str) -> list[Answer]:
 
 def answer_timeouts(copies: Sequence[CopyTables], subjects: Sequence[str]) -> list[Answer]:
     """Totals the timeouts of the transactional ids among several subjects."""
-    return _ask_each(
-        copies,
-        lambda copy: total_timeouts(
-            copy,
-            [
-                writer
-                for writer in map(parse_writer, subjects)
-                if writer.transactional_id in copy.transactional_ids
-            ],
-        ),
-    )
+    writers = list(map(parse_writer, subjects))
+
+    def total(copy: CopyTables) -> Iterator[Part]:
+        ids = copy.ids.select(writer.transactional_id for writer in writers)
+        return total_timeouts(
+            copy, [writer for writer in writers if writer.transactional_id in ids]
+        )
+
+    return _ask_each(copies, total)
 
 
 def _ask_each(
@@ -78,7 +78,7 @@ def _answer_from(copy: CopyTables, question: str) -> Iterator[Part]:
     if producer := _PRODUCER.fullmatch(question):
         yield from answer_producer(copy, int(producer[1]))
     elif (writer := parse_writer(question)) != Writer(question) and (
-        writer.transactional_id is None or writer.transactional_id in copy.transactional_ids
+        writer.transactional_id is None or writer.transactional_id in copy.ids
     ):
         yield from answer_epoch(copy, writer)
 
@@ -110,7 +110,7 @@ def find_timeline_subject(copies: Sequence[CopyTables], question: str) -> Coordi
     """Locates the record or transactional id that a question names."""
     place = parse_place(question)
     for copy in copies:
-        if question in copy.transactional_ids:
+        if question in copy.ids:
             return Coordinates(transactional_id=question, last_timestamp_ms=copy.end_ms)
         if place is None or place.offset is None:
             continue
@@ -128,11 +128,21 @@ def find_timeline_subject(copies: Sequence[CopyTables], question: str) -> Coordi
     return None
 
 
-def list_names(copies: Sequence[CopyTables]) -> set[str]:
-    """Returns the topics, partitions, transactional ids and groups of a run."""
+def list_similar_names(copies: Sequence[CopyTables], question: str) -> set[str]:
+    """Returns names of a run, among which is the one that a mistyped question most likely meant."""
+    ids = (find_meant(question, names) for copy in copies for names in copy.ids.search())
+    return _list_names(copies).union(filter(None, ids))
+
+
+def _select_ids(copies: Sequence[CopyTables], names: Collection[str | None]) -> set[str]:
+    return {name for copy in copies for name in copy.ids.select(names)}
+
+
+def _list_names(copies: Sequence[CopyTables]) -> set[str]:
+    """Returns the topics, partitions and groups of a run."""
     names: set[str] = set()
     for copy in copies:
-        names |= copy.transactional_ids | copy.groups | {topic for topic, _ in copy.partitions}
+        names |= copy.groups | {topic for topic, _ in copy.partitions}
         names.update(map(name_partition, copy.partitions.values()))
     return names
 
@@ -140,17 +150,18 @@ def list_names(copies: Sequence[CopyTables]) -> set[str]:
 def read_text(copies: Sequence[CopyTables], text: str) -> Mentions:
     """Reads a pasted text with the help of the names in a run."""
     partitions = {name_partition(row) for copy in copies for row in copy.partitions.values()}
-    return find_mentions(
-        text, partitions, {name for copy in copies for name in copy.transactional_ids}
-    )
+    return find_mentions(text, partitions, _select_ids(copies, list_possible_ids(text)))
 
 
 def list_questions(copies: Sequence[CopyTables], mentions: Mentions) -> list[str]:
     """Returns what a pasted text clearly names, then its other words that are names in the run."""
-    subjects, names = mentions.list_subjects(), list_names(copies)
+    subjects, names = mentions.list_subjects(), _list_names(copies)
     partitions = {name_partition(row) for copy in copies for row in copy.partitions.values()}
-    groups = sorted({group for copy in copies for group in copy.connect_groups})
+    groups = sorted({group for copy in copies for group in copy.ids.connect_groups})
     tasks = {f"{group}-{task}": task for task in mentions.connect_tasks for group in groups}
+    labelled = [parse_writer(subject).transactional_id for subject in mentions.transactional_ids]
+    labelled += [row.get("groupId") for row in mentions.rows]
+    names |= _select_ids(copies, [*tasks, *labelled, *mentions.words])
     subjects += [task_id for task_id in tasks if task_id in names]
     subjects.sort(key=lambda subject: mentions.failed.isdisjoint((subject, tasks.get(subject))))
     for place in filter(None, map(parse_place, mentions.places)):

@@ -40,6 +40,7 @@ from pipeline.detect.common.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.detect.common.rows import (
+    COMMIT_ORDER,
     NO_MARKER,
     UNUSUAL_COMMITS,
     UNUSUAL_TXNS,
@@ -60,6 +61,7 @@ from pipeline.model.finding import (
 )
 from pipeline.model.group_tool import GroupTool
 from pipeline.model.query import Query, Span
+from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import (
     format_value,
     plural,
@@ -196,6 +198,7 @@ _DELETED_AT_JOIN = Query(
     WHERE deleted.record_offset = at_join.previous_record_offset
         AND try_subtract(at_join.append_ms, deleted.commit_timestamp_ms) >= {_RETENTION_MS}""",
     needs=("committed_offset", "group_metadata"),
+    limit=RowLimit("offsets that were deleted while a member joined", "outcome", COMMIT_ORDER),
     span=Span.NIGHTS,
 )
 """The tombstones of old offsets between an empty generation of a classic group and its next one.

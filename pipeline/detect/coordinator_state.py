@@ -30,8 +30,6 @@ from typing import NamedTuple
 from pipeline.detect.common.detector import Detector, Ending, Need
 from pipeline.detect.common.rows import (
     UNUSUAL_MARKERS,
-    UNUSUAL_OWNERS,
-    OwnerRow,
 )
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
@@ -53,7 +51,7 @@ from pipeline.replay.coordinator_activity import STUCK_LIFE_MS, STUCK_MS, comput
 from pipeline.replay.known_defects import find_fixed_leaders, is_fixed
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.totals import STEP_TOTALS
+from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS
 from schemas import silver
 from schemas.codes import (
     TXN_TOPIC,
@@ -152,11 +150,27 @@ _VIOLATIONS = Query(
 )
 
 
+class _Owner(NamedTuple):
+    copy: int
+    transactional_id: str
+    producer_id: int
+    coordinator_partition: int
+
+
+_SHARED_PRODUCERS = Query(
+    _Owner,
+    """SELECT * FROM (SELECT *, count(*) OVER (PARTITION BY producer_id, copy) AS id_count FROM {owner})
+    WHERE id_count > 1""",
+    needs=("owner",),
+)
+
+
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each offending record, producer id or transaction."""
     if any(steps.violation_count for steps in facts.select(STEP_TOTALS)):
         yield from _find_violations(facts)
-    shared = sorted(owner for owner in facts.select(UNUSUAL_OWNERS) if owner.id_count > 1)
+    has_shared = any(ids.producer_count < ids.pair_count for ids in facts.select(ID_TOTALS))
+    shared = sorted(facts.select(_SHARED_PRODUCERS)) if has_shared else []
     for owners in group_rows(shared, attrgetter("copy", "producer_id")).values():
         if owners[0].transactional_id != owners[-1].transactional_id:
             yield _describe_shared(owners)
@@ -198,7 +212,7 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
         )
 
 
-def _describe_shared(owners: list[OwnerRow]) -> Finding:
+def _describe_shared(owners: list[_Owner]) -> Finding:
     first, last = owners[0], owners[-1]
     return Finding(
         copy=first.copy,

@@ -121,10 +121,16 @@ class _FencedId(NamedTuple):
 
 _FENCED_IDS = Query(
     _FencedId,
-    f"""SELECT copy, transactional_id, sort_array(collect_list({_STEP})) AS fences FROM {{coordinator_step}}
-    WHERE cause = 'fence' AND append_ms IS NOT NULL GROUP BY copy, transactional_id HAVING count(*) >= :at_least""",
+    f"""SELECT * FROM (
+        SELECT copy, transactional_id, sort_array(collect_list({_STEP})) AS fences FROM {{coordinator_step}}
+        WHERE cause = 'fence' AND append_ms IS NOT NULL GROUP BY copy, transactional_id
+    ) WHERE size(filter(fences, (fence, number) ->
+        try_subtract(fence.append_ms, get(fences, try_cast(number - :storm_gaps AS int)).append_ms) <= :storm_ms
+        OR try_subtract(fence.append_ms, get(fences, try_cast(number - :reuse_gaps AS int)).append_ms) <= :reuse_ms
+    )) > 0""",
     needs=("coordinator_step",),
 )
+"""The ids with a burst of fences. Each restart of a healthy application may fence all its ids once."""
 
 
 class _Burn(NamedTuple):
@@ -160,7 +166,15 @@ def find(facts: Facts) -> Iterator[Finding]:
     at_least = min(limits.storm_fences, limits.reuse_fences)
     steps = [totals for totals in facts.select(STEP_TOTALS) if totals.cause in NEW_EPOCH_CAUSES]
     if any(totals.cause == "fence" and totals.step_count >= at_least for totals in steps):
-        fenced_ids = list(facts.select(_FENCED_IDS, at_least=at_least))
+        fenced_ids = list(
+            facts.select(
+                _FENCED_IDS,
+                storm_gaps=limits.storm_fences - 1,
+                storm_ms=limits.storm_window_ms,
+                reuse_gaps=limits.reuse_fences - 1,
+                reuse_ms=limits.reuse_window_ms,
+            )
+        )
         applications = select_applications(facts, fenced_ids)
         for fenced in fenced_ids:
             yield from _find_storms(fenced, applications[fenced[:2]], limits)

@@ -21,13 +21,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
-from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.lasting import locate_by_evidence
-from pipeline.detect.common.rows import UNUSUAL_OWNERS, OwnerRow
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     INFO,
@@ -43,7 +41,7 @@ from pipeline.model.text import (
     format_span,
 )
 from pipeline.replay.application import Application, identify_application
-from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.facts import Facts
 from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS, TRANSACTION_TOTALS
 from schemas.codes import (
     TWO_PHASE_TIMEOUT_MS,
@@ -131,24 +129,40 @@ _LONG_TIMEOUTS = Query(
 """The example is part of the finding's id, so its choice must not depend on the replicas that were read."""
 
 
-class _ReturnedId(NamedTuple):
-    """An id that was used again after its expiry, with the offset of that record. It has another producer id then."""
+class _ReturnedIds(NamedTuple):
+    """The ids of one copy that were used again after their expiry, and the place of one such record."""
 
     copy: int
+    id_count: int
+    names: list[str]
     coordinator_partition: int
-    transactional_id: str
     offset: int
 
 
 _RETURNED_IDS = Query(
-    _ReturnedId,
-    """SELECT copy, coordinator_partition, transactional_id, min(`offset`) AS `offset` FROM (
-        SELECT *, min(if(cause = 'expiry', `offset`, NULL))
-            OVER (PARTITION BY copy, coordinator_partition, transactional_id) AS expiry_offset
-        FROM {coordinator_step} WHERE cause IN ('expiry', 'init')
-    ) WHERE cause = 'init' AND `offset` > expiry_offset GROUP BY ALL""",
+    _ReturnedIds,
+    f"""WITH returned AS (
+        SELECT copy, coordinator_partition, transactional_id, min(`offset`) AS `offset` FROM (
+            SELECT *, min(if(cause = 'expiry', `offset`, NULL))
+                OVER (PARTITION BY copy, coordinator_partition, transactional_id) AS expiry_offset
+            FROM {{coordinator_step}} WHERE cause IN ('expiry', 'init')
+        ) WHERE cause = 'init' AND `offset` > expiry_offset GROUP BY ALL
+    )
+    SELECT copy, count(*) AS id_count, min(coordinator_partition) AS coordinator_partition,
+        min_by(`offset`, struct(coordinator_partition, transactional_id)) AS `offset`,
+        sort_array(collect_list(if(rank <= {_NAMED_IDS}, transactional_id, NULL))) AS names
+    FROM (SELECT *, row_number() OVER (PARTITION BY copy ORDER BY transactional_id) AS rank FROM returned)
+    GROUP BY copy""",
     needs=("coordinator_step",),
 )
+_REPLACED = """(
+    SELECT * FROM (
+        SELECT copy, transactional_id, producer_id, count(*) OVER (PARTITION BY transactional_id, copy) AS last_rank,
+            row_number() OVER (PARTITION BY transactional_id, copy ORDER BY is_current, append_ms, producer_id) AS rank
+        FROM {owner}
+    ) WHERE last_rank > 1
+)"""
+"""The producer ids of the transactional ids that have had several. The oldest has the rank 1."""
 
 
 class _Overlap(NamedTuple):
@@ -167,33 +181,31 @@ class _Overlap(NamedTuple):
 
 _OVERLAPS = Query(
     _Overlap,
-    """SELECT * FROM (
+    f"""SELECT * FROM (
         SELECT *, lead(rank) OVER turns AS newer_rank, lead(producer_id) OVER turns AS newer_producer_id,
             lead(first_offset) OVER turns AS newer_first_offset
         FROM (
-            SELECT /*+ BROADCAST(owner) */ copy, transactional_id, topic, partition, producer_id, rank,
+            SELECT copy, transactional_id, topic, partition, producer_id, rank,
                 min(first_offset) AS first_offset, max(last_offset) AS last_offset
-            FROM {partition_txn} JOIN {owners} AS owner USING (copy, transactional_id, producer_id)
+            FROM {{partition_txn}} JOIN {_REPLACED} USING (copy, transactional_id, producer_id)
             WHERE first_offset IS NOT NULL GROUP BY ALL
         ) WINDOW turns AS (PARTITION BY copy, transactional_id, topic, partition ORDER BY rank)
     ) WHERE last_offset > newer_first_offset""",
-    needs=("owners", "partition_txn"),
-    inputs={"owners": "copy int, transactional_id string, producer_id bigint, rank int"},
+    needs=("owner", "partition_txn"),
     span=Span.NIGHTS,
 )
 
 
 class _Writer(NamedTuple):
-    copy: int
-    producer_id: int
+    transactional_id: str
 
 
-_WRITERS = Query(
+_REPLACED_WRITERS = Query(
     _Writer,
-    """SELECT DISTINCT copy, producer_id FROM {partition_txn} LEFT SEMI JOIN {producers} USING (copy, producer_id)
-    WHERE first_offset IS NOT NULL""",
-    needs=("producers", "partition_txn"),
-    inputs={"producers": "copy int, producer_id bigint"},
+    f"""SELECT DISTINCT transactional_id FROM {_REPLACED}
+    LEFT SEMI JOIN (SELECT * FROM {{partition_txn}} WHERE first_offset IS NOT NULL) USING (copy, producer_id)
+    WHERE rank < last_rank""",
+    needs=("owner", "partition_txn"),
 )
 
 
@@ -232,22 +244,15 @@ def _query_many_ids(pattern: str | None) -> Query[_ManyIds]:
     )
 
 
-def _list_replaced_owners(facts: Facts) -> list[OwnerRow]:
-    """Returns the producer ids of the transactional ids that have had several.
-
-    An incremental audit needs only the ids of which an older producer id has written tonight.
-    """
-    owners = [owner for owner in facts.select(UNUSUAL_OWNERS) if owner.producer_count > 1]
+def _select_overlaps(facts: Facts) -> list[_Overlap]:
+    """An incremental audit needs only the ids of which an older producer id has written tonight."""
+    if all(ids.id_count == ids.pair_count for ids in facts.select(ID_TOTALS)):
+        return []
     if not facts.is_continued:
-        return owners
-    older = [owner for owner in owners if owner.rank < owner.producer_count]
-    writers = set(
-        facts.select(_WRITERS, producers=[(owner.copy, owner.producer_id) for owner in older])
-    )
-    names = {
-        owner.transactional_id for owner in older if (owner.copy, owner.producer_id) in writers
-    }
-    return [owner for owner in owners if owner.transactional_id in names]
+        return sorted(facts.select(_OVERLAPS))
+    names = {name for (name,) in facts.select(_REPLACED_WRITERS)}
+    overlaps = facts.select(_OVERLAPS) if names else ()
+    return sorted(overlap for overlap in overlaps if overlap.transactional_id in names)
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -258,13 +263,8 @@ def find(facts: Facts) -> Iterator[Finding]:
         for timeouts in facts.select(_LONG_TIMEOUTS, limit_ms=limit_ms):
             yield _describe_above_max(facts, timeouts)
     if any(steps.cause == "expiry" for steps in facts.select(STEP_TOTALS)):
-        returned = group_rows(sorted(facts.select(_RETURNED_IDS)), attrgetter("copy"))
-        yield from map(_describe_returned, returned.values())
-    owners = (
-        (owner.copy, owner.transactional_id, owner.producer_id, owner.rank)
-        for owner in _list_replaced_owners(facts)
-    )
-    overlaps = sorted(facts.select(_OVERLAPS, owners=owners))
+        yield from map(_describe_returned, sorted(facts.select(_RETURNED_IDS)))
+    overlaps = _select_overlaps(facts)
     applications = select_applications(facts, overlaps)
     for key, overlap in {overlap[:2]: overlap for overlap in overlaps}.items():
         yield _describe_interleaved(overlap, applications[key])
@@ -326,26 +326,26 @@ def _describe_above_max(facts: Facts, timeouts: _LongTimeouts) -> Finding:
     )
 
 
-def _describe_returned(ids: list[_ReturnedId]) -> Finding:
-    first, names = ids[0], sorted(returned.transactional_id for returned in ids)[:_NAMED_IDS]
+def _describe_returned(ids: _ReturnedIds) -> Finding:
+    names = ids.names
     return Finding(
-        copy=first.copy,
+        copy=ids.copy,
         label="idle_expired",
-        title=f"{format_count(len(ids), 'transactional id')} expired and came back into use",
-        explanation=f"The coordinator removed {', '.join(names)}{' and others' if len(ids) > len(names) else ''} "
+        title=f"{format_count(ids.id_count, 'transactional id')} expired and came back into use",
+        explanation=f"The coordinator removed {', '.join(names)}{' and others' if ids.id_count > len(names) else ''} "
         "after a pause longer than transactional.id.expiration.ms. Each id was then used again with a new "
         "producer id. A producer that was only idle gets InvalidPidMappingException. Java clients from 2.5 to 3.9 "
         "can then abort and continue. Other producers must be created again.",
         places=[
             Place(
                 TXN_TOPIC,
-                first.coordinator_partition,
-                first.offset,
+                ids.coordinator_partition,
+                ids.offset,
                 "first record after the expiry",
             )
         ],
         topic=TXN_TOPIC,
-        partition=first.coordinator_partition,
+        partition=ids.coordinator_partition,
         transactional_id=names[0],
     )
 

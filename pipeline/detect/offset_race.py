@@ -159,6 +159,7 @@ class _Windows(NamedTuple):
 _WINDOWS = Query(
     _Windows,
     f"""SELECT copy, offsets_partition, group_id, producer_id,
+        '{OFFSETS_TOPIC}' AS topic, offsets_partition AS partition,
         max(producer_epoch) FILTER (WHERE gap_ms IS NOT NULL) AS producer_epoch,
         count(gap_ms) AS commit_count, min(gap_ms) AS shortest_ms, max(gap_ms) AS longest_ms,
         bigint(percentile_disc(0.5) WITHIN GROUP (ORDER BY gap_ms)) AS median_ms,
@@ -169,6 +170,12 @@ _WINDOWS = Query(
     WHERE gap_ms IS NOT NULL OR is_before_marker GROUP BY copy, offsets_partition, group_id, producer_id""",
     needs=("committed_offset",),
     inputs=_PROOFS,
+    limit=RowLimit(
+        "producers that committed offsets soon after a marker",
+        kinds="if(commit_count > 0, 'window', NULL), if(has_bypass, 'bypass', NULL)",
+        order="producer_id, group_id",
+        only_findings=(CODE, INFO),
+    ),
 )
 _BYPASSES = Query(
     CommittedOffset,

@@ -42,6 +42,7 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.model.query import Query, format_list
+from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import (
     format_count,
     format_span,
@@ -188,7 +189,7 @@ _SLOW = Query(
     SELECT copy, transactional_id, label, count(*) AS transaction_count, percentile(took_ms, 0.5) AS median_ms,
         sort_array(collect_set(txn_timeout_ms)) AS timeouts_ms,
         max_by(struct({", ".join(_Example._fields)}), struct(took_ms, -first_step_offset)) AS slowest,
-        max(total_count) AS total_count
+        max(total_count) AS total_count, '{TXN_TOPIC}' AS topic, min(coordinator_partition) AS partition
     FROM slow JOIN (SELECT copy, transactional_id, count(*) AS total_count FROM {{transaction}} GROUP BY ALL)
         USING (copy, transactional_id)
     LEFT ANTI JOIN {{coordinator_step}} AS step
@@ -200,6 +201,13 @@ _SLOW = Query(
     inputs={
         "waits": "copy int, coordinator_partition int, first_step_offset bigint, waited_ms bigint"
     },
+    limit=RowLimit(
+        "transactional ids with slow transactions",
+        kinds="label",
+        order="slowest.first_step_offset, transactional_id",
+        unless="slowest.is_open",
+        only_findings=(CODE, MINOR),
+    ),
 )
 
 
@@ -219,13 +227,15 @@ _HIDDEN = Query(
     _Hidden,
     f"""SELECT txn.copy, txn.transactional_id, topic, partition, sum(record_count) AS record_count,
         min(first_offset) AS first_offset, max(last_offset) AS last_offset
-    FROM {{transaction}} AS txn JOIN {{partition_txn}} AS data
+    FROM (SELECT * FROM {{transaction}} LEFT SEMI JOIN {{ids}} USING (copy, transactional_id)) AS txn
+    JOIN {{partition_txn}} AS data
         ON data.copy = txn.copy AND data.coordinator_partition = txn.coordinator_partition
         AND transaction_offset = first_step_offset
     WHERE cause = 'timeout' AND marker_type = {CONTROL_ABORT:d} AND record_count > 0
         AND topic NOT IN {format_list(sorted(INTERNAL_TOPICS))}
     GROUP BY ALL""",
-    needs=("transaction", "partition_txn"),
+    needs=("ids", "partition_txn"),
+    inputs=IDS,
 )
 
 
@@ -267,7 +277,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     )
     slow_ids = sorted(rows)
     timed_out = [get_id(slow) for slow in slow_ids if slow.label == "timed_out"]
-    hidden = group_rows(sorted(facts.select(_HIDDEN)) if timed_out else (), get_id)
+    hidden = group_rows(sorted(facts.select(_HIDDEN, ids=timed_out)), get_id)
     left_behind = (
         select_left_behind(facts) if any(slow.slowest.is_open for slow in slow_ids) else {}
     )

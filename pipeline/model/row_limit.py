@@ -21,12 +21,15 @@ class RowLimit(NamedTuple):
         kinds: SQL expressions, each of which names what is unusual about a row, or is null.
         order: The SQL by which the rows of a partition are sorted.
         unless: An SQL condition for the rows that are always kept, and do not count.
+        only_findings: The code and severity of the findings, if a row that is left out can have no other effect.
+            Then the run can still pass, unless such a finding could fail it.
     """
 
     subject: str
     kinds: str
     order: str
     unless: str = "false"
+    only_findings: tuple[str, str] | None = None
 
 
 class RowCount(NamedTuple):

@@ -219,6 +219,14 @@ class _Additions(TypedDict, total=False):
     lost_tables: list[str]
 
 
+class CutNote(TypedDict):
+    """Says that findings with this code and severity were left out."""
+
+    code: str
+    severity: str
+    message: str
+
+
 class RunFacts(DoubtFacts, _Additions):
     """What is known of a run before the gate judges it.
 
@@ -226,6 +234,7 @@ class RunFacts(DoubtFacts, _Additions):
         detectors: How much each detector judged, in words. `detector_extents` has the same as values of `Extent`.
         unmet_needs: Why a detector was not attempted, by its code.
         finding_limit: The fields of each `RowCount` of the lists that were cut, by their subject.
+        finding_limit_notes: Those of these lists that are a doubt only for a strict gate.
         lost_proofs: Why an earlier finding cannot be checked, by its id.
         records: The measurements for `gate.records`.
         suites: The results of `gate.suites`, as Great Expectations writes them.
@@ -247,6 +256,7 @@ class RunFacts(DoubtFacts, _Additions):
     group_gaps: NotRequired[dict[str, GroupGaps]]
     duplicate_keys: NotRequired[dict[str, int]]
     finding_limit: NotRequired[dict[str, list[dict[str, Any]]]]
+    finding_limit_notes: NotRequired[dict[str, CutNote]]
     lost_proofs: NotRequired[dict[str, str]]
     declared_applications: NotRequired[Sequence[Mapping[str, Any]]]
     redaction: NotRequired[Mapping[str, Any]]

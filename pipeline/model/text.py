@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from urllib.parse import urlsplit, urlunsplit
 
@@ -93,8 +93,15 @@ def format_figure(value: float) -> str:
 
 def suggest_nearest(word: str, candidates: list[str]) -> str:
     """Returns ` (did you mean 'x'?)` for a mistyped name, or nothing if no candidate is close."""
-    close = difflib.get_close_matches(word, candidates, n=1, cutoff=0.5)
-    return f" (did you mean {close[0]!r}?)" if close else ""
+    return format_suggestion(find_nearest(word, candidates))
+
+
+def find_nearest(word: str, candidates: Iterable[str]) -> str | None:
+    return next(iter(difflib.get_close_matches(word, candidates, n=1, cutoff=0.5)), None)
+
+
+def format_suggestion(name: str | None) -> str:
+    return "" if name is None else f" (did you mean {name!r}?)"
 
 
 class AnnouncedStage(str):

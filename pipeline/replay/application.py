@@ -77,9 +77,9 @@ class Committer(NamedTuple):
 
     transactional_id: str | None
     group_id: str
-    ownership: str | None
-    owner_process_id: str | None
-    group_protocol: str | None
+    ownership: str | None = None
+    owner_process_id: str | None = None
+    group_protocol: str | None = None
 
     @property
     def is_streams(self) -> bool | None:

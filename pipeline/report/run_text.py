@@ -181,6 +181,8 @@ def _list_limits(summary: Summary) -> Iterator[str]:
             f"This copy does not include {_name_brokers(brokers)}, which "
             f"{plural(len(brokers), 'was', 'were')} in {f'run {run_id}' if run_id else 'the cluster'}."
         )
+    for note in summary.get("finding_limit_notes", {}).values():
+        yield f"For {note['code']}, {note['message']}."
     yield from summary["coverage"].get("fetch_limits", ())
     yield from (f"In gate.rules, the {rule}." for rule in summary["gate"].get("idle_rules", ()))
 

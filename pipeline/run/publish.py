@@ -25,6 +25,7 @@ from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
 from pipeline.gate.result import decide
 from pipeline.gold import findings as finding_rows
+from pipeline.gold.cut_lists import list_note_doubts
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import INFO, PROVEN, Finding
@@ -122,6 +123,7 @@ def conclude(
     doubts = [
         *read_doubts(facts),
         *explain_unproved(shown, facts.get("lost_proofs", {}), config),
+        *list_note_doubts(facts.get("finding_limit_notes", {}), config.gate),
         *list_unmet_requirements(config.gate.require, read_detector_states(facts)),
         *list_uncounted(config.applications, facts.get("declared_applications", ())),
     ]

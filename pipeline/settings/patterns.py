@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterator
 from functools import lru_cache
 
-from pipeline.model.text import suggest_nearest
+from pipeline.model.text import find_nearest, format_suggestion
 
 
 @lru_cache(maxsize=1024)
@@ -61,8 +61,12 @@ def _undo_typos(pattern: str) -> Iterator[str]:
         yield f"{pattern[: word.end()]}?{pattern[word.end() :]}"
 
 
-def suggest(pattern: str, names: Collection[str]) -> str:
-    """Suggests the name that was probably meant, and prefers one that differs only in case."""
+def find_meant(pattern: str, names: Collection[str]) -> str | None:
+    """Returns the name that was probably meant, and prefers one that differs only in case."""
     word = pattern.lower()
-    same = [name for name in sorted(names) if fnmatch.fnmatchcase(name.lower(), word)]
-    return f" (did you mean {same[0]!r}?)" if same else suggest_nearest(pattern, sorted(names))
+    same = [name for name in names if fnmatch.fnmatchcase(name.lower(), word)]
+    return min(same) if same else find_nearest(pattern, names)
+
+
+def suggest(pattern: str, names: Collection[str]) -> str:
+    return format_suggestion(find_meant(pattern, names))

@@ -76,12 +76,17 @@ class IdTotals(NamedTuple):
 
     copy: int
     id_count: int
+    producer_count: int
+    pair_count: int
 
 
 ID_TOTALS = Query(
-    IdTotals, "SELECT copy, count(*) AS id_count FROM {owner} GROUP BY copy", needs=("owner",)
+    IdTotals,
+    """SELECT copy, count(DISTINCT transactional_id) AS id_count, count(DISTINCT producer_id) AS producer_count,
+        count(*) AS pair_count
+    FROM {owner} GROUP BY copy""",
+    needs=("owner",),
 )
-"""An id counts once for each of its producer ids, so this is an upper limit."""
 
 
 class StepTotals(NamedTuple):

@@ -20,7 +20,7 @@ from pipeline.detect import COMPARING_CODES
 from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.result import Validation
-from pipeline.gold.cut_lists import count_cut_lists, list_cut_doubts
+from pipeline.gold.cut_lists import count_cut_lists, list_cut_doubts, list_cut_notes
 from pipeline.gold.group_gaps import count_group_gaps
 from pipeline.model.query import Span
 from pipeline.records.measure import measure_records
@@ -55,8 +55,9 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
         summary["finding_limit"] = {
             subject: [count._asdict() for count in counts] for subject, counts in cut_lists.items()
         }
+        summary["finding_limit_notes"] = list_cut_notes(facts)
     # The terminal shows only the first doubts.
-    doubts = [*list_cut_doubts(cut_lists), *read_doubts(summary), *questions]
+    doubts = [*list_cut_doubts(facts, cut_lists), *read_doubts(summary), *questions]
     summary = {**summary, **store_doubts(doubts)}
     summary["lost_proofs"] = find_lost_proofs(
         facts, findings, comparing_codes=COMPARING_CODES, name_finding=format_reference

@@ -35,7 +35,7 @@ OPEN = {"is_open": True, "marker_offset": None, "marker_type": None, "judgement"
 ONGOING = {"is_ended": False, "outcome": None}
 
 
-def _write(root: Path, changes: dict[str, Row]) -> str:
+def _write(root: Path, changes: dict[str, Row], *other_ids: str) -> str:
     rows = stored_output.tables()
     targets = {
         "replica": rows["replica"][0],
@@ -48,6 +48,10 @@ def _write(root: Path, changes: dict[str, Row]) -> str:
     }
     for name, values in changes.items():
         targets[name].update(values)
+    for number, name in enumerate(other_ids, 100):
+        rows["coordinator"].append(
+            targets["owner"] | {"producer_id": number, "transactional_id": name}
+        )
     return stored_output.write(root, rows, summary())
 
 
@@ -214,8 +218,8 @@ def test_no_copy_is_advised_of_what_was_answered() -> None:
 def test_a_connect_task_is_found_by_its_log_and_its_cluster(tmp_path: Path, text: str) -> None:
     changes = {"partition_txn": OPEN | {"transactional_id": "loaders-lines-1"}}
     changes["owner"] = {"transactional_id": "connect-cluster-loaders"}
-    copies = open_copies(RunTables(_write(tmp_path, changes), RUN_ID), summary(), [])
-    copies[0].transactional_ids |= {"loaders-lines-1", "other-lines-1"}
+    output = _write(tmp_path, changes, "loaders-lines-1", "other-lines-1")
+    copies = open_copies(RunTables(output, RUN_ID), summary(), [])
     assert list_questions(copies, find_mentions(text)) == ["loaders-lines-1"]
     assert ask(copies, "loaders").facts[0].label == "OPEN"
 

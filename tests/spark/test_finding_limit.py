@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections import Counter
 from contextlib import closing
@@ -161,4 +162,5 @@ def test_spark_can_cut_every_query_that_has_a_limit(spark, runs):
         mock.patch.object(row_limit, "MAX_ROWS", -1),
     ):
         for query in limited:
-            queries.select(replace(query, needs=()), **dict.fromkeys(query.inputs, ()))
+            numbers = dict.fromkeys(re.findall(r" :(\w+)", query.sql), 1)
+            queries.select(replace(query, needs=()), **numbers | dict.fromkeys(query.inputs, ()))

@@ -278,9 +278,9 @@ def _describe_aborted(copy: CopyTables, replica: Row, txn: Row, offset: int) -> 
     yield Fact("Readers", text, "aborted")
     transaction = copy.find_transaction(txn)
     if transaction and transaction["cause"] == "timeout":
-        yield from describe_timeout_effect(copy.applications.find(transaction["transactional_id"]))
+        yield from describe_timeout_effect(copy.find_application(transaction["transactional_id"]))
     yield from explain_marker(copy, txn)
-    application = copy.applications.find(txn["transactional_id"] or "")
+    application = copy.find_application(txn["transactional_id"] or "")
     if application.is_guess or not application.framework.is_streams:
         text = "If you need this record, check whether the application sent it again. Kafka does not do that."
         yield NextStep("send_again", text)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from itertools import chain
 from typing import Any
 
 import pyarrow.compute as pc
@@ -31,7 +32,7 @@ from pipeline.answers.producers.transactions import (
 from pipeline.answers.texts.absent_names import is_whole
 from pipeline.answers.texts.mentions import Writer
 from pipeline.model.text import format_count
-from pipeline.replay.application import Framework
+from pipeline.replay.application import Application, Framework
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType
@@ -57,9 +58,15 @@ _NO_TRANSACTION_CAUSES: tuple[Cause[CopyTables], ...] = (
 
 def answer_application(copy: CopyTables, name: str) -> Iterator[Part]:
     """Answers for a transactional id, or for all ids of the application or group of that name."""
-    ids = {id_ for id_ in copy.transactional_ids if _belongs_to(copy, id_, name)}
-    committers = {id_ for id_ in ids if name in copy.applications.find(id_).group_ids}
-    if name in copy.transactional_ids and committers <= {name}:
+    ids, committers = set[str](), set[str]()
+    of_group = copy.ids.search_committers(name) if name in copy.groups else ()
+    for names in chain(of_group, copy.ids.search(name)):
+        for id_, application in copy.ids.find_applications(set(names).difference(ids)).items():
+            if _belongs_to(copy, id_, application, name):
+                ids.add(id_)
+            if name in application.group_ids:
+                committers.add(id_)
+    if name in ids and committers <= {name}:
         yield from _describe_writer(copy, name, "transactional_id", {name})
         yield from total_timeouts(copy, [Writer(name)])
         yield from describe_id_history(copy, Writer(name))
@@ -79,17 +86,20 @@ def answer_application(copy: CopyTables, name: str) -> Iterator[Part]:
         yield from describe_expired_of_writers(copy, "transactional_id", ids)
 
 
-def _belongs_to(copy: CopyTables, transactional_id: str, name: str) -> bool:
+def _belongs_to(
+    copy: CopyTables, transactional_id: str, application: Application, name: str
+) -> bool:
     """Whether an id is of that application, or of a source task in the Connect cluster of that name.
 
     The beginning of an id is a name for it too, unless that is the name of a group to which the id does not belong.
     """
-    application = copy.applications.find(transactional_id)
     if name in (transactional_id, application.name, *application.group_ids):
         return True
     if application.framework is not Framework.CONNECT_SOURCE:
-        return copy.applications.guess(transactional_id).name == name and name not in copy.groups
-    clusters = (group for group in copy.connect_groups if application.name.startswith(f"{group}-"))
+        return copy.ids.guess(transactional_id).name == name and name not in copy.groups
+    clusters = (
+        group for group in copy.ids.connect_groups if application.name.startswith(f"{group}-")
+    )
     return name == max(clusters, key=len)
 
 

@@ -119,18 +119,19 @@ def _count_timeouts(copy: CopyTables, is_selected: IsSelected) -> _Totals:
             is_transactional=[True],
             transaction_offset={offset for _, offset in is_counted},
         )
+        applications = copy.ids.find_applications({name for name, _ in is_counted})
         for share_totals, keys in scan.aggregate(
-            partial(_total_aborts, copy.applications.find, is_selected, set(is_counted))
+            partial(_total_aborts, applications, is_selected, set(is_counted))
         ):
             totals.merge(share_totals)
             is_counted |= dict.fromkeys(keys, True)
         for name, count in Counter(key[0] for key in is_counted if is_counted[key]).items():
-            totals.transactions[copy.applications.find(name)] += count
+            totals.transactions[applications[name]] += count
     return totals
 
 
 def _total_aborts(
-    find_application: Callable[[str], Application],
+    applications: dict[str, Application],
     is_selected: IsSelected,
     timeouts: set[_Key],
     pieces: Iterator[pa.Table],
@@ -152,7 +153,7 @@ def _total_aborts(
         )
         if is_selected(coordinates):
             keys.add(key)
-            application = find_application(row["transactional_id"])
+            application = applications[row["transactional_id"]]
             totals.records[application] += row["record_count"]
             totals.add_place(application, row)
     return totals, keys

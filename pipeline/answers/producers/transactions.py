@@ -47,7 +47,7 @@ def name_owner(copy: CopyTables, row: Row) -> str:
     transactional_id = row["transactional_id"]
     if transactional_id is None:
         return f"producer {row['producer_id']}"
-    name, framework, is_guess, group_ids, _ = copy.applications.find(transactional_id)
+    name, framework, is_guess, group_ids, _ = copy.find_application(transactional_id)
     if not framework:
         is_unclear = group_ids and not transactional_id.startswith(name)
         return f"{transactional_id} (application {name})" if is_unclear else str(transactional_id)
@@ -58,7 +58,7 @@ def name_owner(copy: CopyTables, row: Row) -> str:
 
 def is_flink(copy: CopyTables, row: Row) -> bool:
     """Whether the transactional id of a row has the form that Flink's sinks use, and commits no offsets."""
-    return copy.applications.find(row["transactional_id"] or "").framework is Framework.FLINK
+    return copy.find_application(row["transactional_id"] or "").framework is Framework.FLINK
 
 
 def format_at(time_ms: int | None) -> str:

@@ -205,7 +205,7 @@ def find_mentions(
             mentions.dump_lines.append(item)
             mentions.producers += [f"producer {number}" for number in _PRODUCER.findall(item)]
             continue
-        line = _normalise(item) if isinstance(item, str) else _label_cells(item)
+        line = _to_line(item)
         places, loose_offsets = _find_places(line, partitions, mentions.unused)
         writers, loose_epochs = _find_writers(line, ids)
         lines.append(line)
@@ -219,6 +219,16 @@ def find_mentions(
         mentions.transactional_ids = [word for word in mentions.words if word in ids]
     _assign_loose(mentions, offsets, epochs)
     return mentions
+
+
+def list_possible_ids(text: str) -> list[str]:
+    """Returns the words that `find_mentions` may look up in its `ids`."""
+    text = _WRAPPED_NUMBER.sub(r"\1 ", clean_text(text))
+    return _list_words(" ".join([text, *map(_to_line, split_tables(text))]))
+
+
+def _to_line(item: str | Cells) -> str:
+    return _normalise(item) if isinstance(item, str) else _label_cells(item)
 
 
 def _list_words(text: str) -> list[str]:

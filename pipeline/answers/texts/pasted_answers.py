@@ -133,7 +133,7 @@ def _collect_clues(
     failed = [subject for subject in answers if subject in mentions.failed]
     for subject in failed or answers:
         place, writer = parse_place(subject), parse_writer(subject)
-        if writer.transactional_id in copy.transactional_ids or writer.producer_id is not None:
+        if writer.transactional_id in copy.ids or writer.producer_id is not None:
             names, is_whole = trace_writer(copy, writer)
             shown |= names
             is_conclusive &= is_whole

@@ -201,37 +201,6 @@ ONGOING_TRANSACTIONS = Query(
 )
 
 
-class OwnerRow(NamedTuple):
-    """A row of `silver.owner`.
-
-    Attributes:
-        id_count: How many transactional ids had this producer id.
-        producer_count: How many producer ids this transactional id had.
-        rank: The place of this producer id among those, from 1 for the oldest.
-    """
-
-    copy: int
-    transactional_id: str
-    producer_id: int
-    coordinator_partition: int
-    id_count: int
-    producer_count: int
-    rank: int
-
-
-UNUSUAL_OWNERS = Query(
-    OwnerRow,
-    """SELECT * FROM (
-        SELECT *, count(*) OVER (PARTITION BY producer_id, copy) AS id_count,
-            count(*) OVER (PARTITION BY transactional_id, copy) AS producer_count,
-            row_number() OVER (PARTITION BY transactional_id, copy ORDER BY is_current, append_ms, producer_id) AS rank
-        FROM {owner}
-    ) WHERE id_count > 1 OR producer_count > 1""",
-    needs=("owner",),
-)
-"""The producer ids and transactional ids that do not belong to each other alone."""
-
-
 class Repeated(NamedTuple):
     """Offsets of a batch that hold sequences of the earlier batch at `other_offset`."""
 
