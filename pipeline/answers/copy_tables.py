@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise
@@ -26,6 +26,7 @@ from pipeline.replay.application import (
 )
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.report.words import Row
+from pipeline.silver.facts import group_rows
 from pipeline.tables.history import TopicPartition
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.scan import Scan
@@ -361,8 +362,6 @@ def open_copies(
     tables: RunTables, summary: PartialSummary, findings: Sequence[Finding]
 ) -> list[CopyTables]:
     """Opens each copy of the cluster that a run read, the newest first."""
-    replicas = defaultdict(list)
-    for row in tables.read(silver.REPLICA).to_pylist():
-        replicas[row["copy"]].append(row)
+    replicas = group_rows(tables.read(silver.REPLICA).to_pylist(), lambda row: row["copy"])
     copies = [CopyTables(tables, summary, findings, rows) for rows in replicas.values()]
     return sorted(copies, key=lambda copy: (copy.end_ms, copy.log_dir), reverse=True)

@@ -279,13 +279,11 @@ class Client:
             ],
         )
 
-    def list_transactions(
-        self, broker: int, *, producer_ids: Iterable[int] = (), states: Iterable[str] = ()
-    ) -> list[str] | Refusal:
+    def list_transactions(self, broker: int, *, producer_ids: Iterable[int]) -> list[str] | Refusal:
         """Returns the transactional ids of a broker's coordinators. Ids without Describe are left out."""
         answer = self._find_channel(broker).ask(
             admin.ListTransactionsRequest,
-            state_filters=list(states),
+            state_filters=[],
             producer_id_filters=list(producer_ids),
         )
         return _read_error(answer) or [row.transactional_id for row in answer.transaction_states]

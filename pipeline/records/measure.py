@@ -20,6 +20,7 @@ from pipeline.records.formats import load_decoder
 from pipeline.records.plan import EXAMPLES, find_offences, list_transaction_starts
 from pipeline.records.sieve import EVENTS_PER_TASK, sift_events
 from pipeline.settings.record_rules import Comparison, Count, Matches, is_pattern, list_sides
+from pipeline.silver.facts import group_rows
 from pipeline.silver.record_reader import list_record_tasks, make_hash_key
 from pipeline.silver.run import Run
 from pipeline.tables.spark_reader import make_local_frame
@@ -100,9 +101,7 @@ def _divide_logs(
     """Reading begins after the last hole: an ABORT marker in a hole would make aborted records look committed."""
     visible = {key: span for extent in extents.values() for key, span in extent.visible.items()}
     replicas = {replica.replica_id: replica for replica in visible}
-    by_topic = defaultdict(list)
-    for reading in readings:
-        by_topic[reading.topic].append(reading)
+    by_topic = group_rows(readings, lambda reading: reading.topic)
     tasks, starts = list_record_tasks(run.plan, visible, run.ingested.keep_from, run.ingested.whole)
 
     def describe(task: Task) -> LogPart:

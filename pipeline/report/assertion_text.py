@@ -12,6 +12,7 @@ from pipeline.report import run_text
 from pipeline.report.advice import format_question
 from pipeline.report.words import MAX_NAMED, shorten
 from pipeline.settings.sections import Cluster
+from pipeline.silver.facts import group_rows
 
 Place = Mapping[str, Any]
 
@@ -23,9 +24,8 @@ def describe_rules(summary: Summary, output: str, cluster: Cluster | None) -> li
     """
     if not run_text.select_rules(summary, summary["verdict"]):
         return []
-    by_evidence: dict[tuple[str, ...], list[Check]] = {}
-    for check in run_text.select_rules(summary, "failed", "unknown"):
-        by_evidence.setdefault((check["outcome"], *check["evidence"]), []).append(check)
+    unmet = run_text.select_rules(summary, "failed", "unknown")
+    by_evidence = group_rows(unmet, lambda check: (check["outcome"], *check["evidence"]))
     lines, has_read_commands = [], False
     for checks in by_evidence.values():
         check, names = checks[0], ", ".join(check["name"] for check in checks)

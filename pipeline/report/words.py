@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from pipeline.model.text import format_utc as format_utc
 
 Row = dict[str, Any]
-KeyT = TypeVar("KeyT")
 MAX_NAMED = 3
 """How many places or findings a sentence names. It counts the others."""
 COMMAND = "Next"
@@ -22,14 +20,6 @@ class Line(NamedTuple):
 
     label: str
     text: str
-
-
-def group_rows(rows: Iterable[Row], get_key: Callable[[Row], KeyT]) -> dict[KeyT, list[Row]]:
-    """Returns the rows of each key, in their order."""
-    groups = defaultdict(list)
-    for row in rows:
-        groups[get_key(row)].append(row)
-    return dict(groups)
 
 
 def join_some(names: Sequence[str], separator: str = ", ", total: int = 0) -> str:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from pipeline.model.query import format_list
 from schemas.codes import TXN_TOPIC
 
-MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 QUANTILES = (50, 95, 99)
 FRACTIONS = f"array{tuple(quantile / 100 for quantile in QUANTILES)}"
 """The quantiles as `percentile` takes them."""

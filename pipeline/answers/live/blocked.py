@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import KW_ONLY, asdict, dataclass, field, replace
 from functools import cached_property
@@ -38,6 +37,7 @@ from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
 from pipeline.report.words import COMMAND, join_some, shorten
 from pipeline.settings.config import Config
+from pipeline.silver.facts import group_rows
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 
@@ -211,9 +211,9 @@ class Blocked:
         return text
 
     def _list_doubts(self) -> list[Doubt]:
-        by_reason = defaultdict(list)
-        for txn in self._select(UNACCOUNTED):
-            by_reason[self._outlooks[txn].txn.reason].append(txn)
+        by_reason = group_rows(
+            self._select(UNACCOUNTED), lambda txn: self._outlooks[txn].txn.reason
+        )
         undecided = (
             Doubt(
                 DoubtKind.MAY_HANG,

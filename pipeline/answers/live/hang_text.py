@@ -16,6 +16,7 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.replay.markers.outcome import RecordOutcome
 from pipeline.report.screen import COLOURS, print_line, print_whole
 from pipeline.report.words import join_some
+from pipeline.silver.facts import group_rows
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 
 _OUTCOMES = {
@@ -65,9 +66,7 @@ def print_remedies(
     target: Console, hangs: Sequence[Hang], address: tuple[str, str | None] | None
 ) -> None:
     """Prints one section for all hangs that get the same kind of advice."""
-    sections = defaultdict(list)
-    for hang in hangs:
-        sections[_classify(hang)].append(hang)
+    sections = group_rows(hangs, _classify)
     for _, section in sorted(sections.items(), key=lambda item: item[0]):
         places = list(map(_name_place, section))
         subject = (

@@ -17,8 +17,9 @@ from pipeline.report import run_text
 from pipeline.report.applications import stores
 from pipeline.report.applications.view import ApplicationView, Flow, Precision
 from pipeline.report.examples import sort_findings
-from pipeline.report.words import MAX_NAMED, Row, group_rows, join_some, shorten
+from pipeline.report.words import MAX_NAMED, Row, join_some, shorten
 from pipeline.settings.patterns import fits
+from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import (

@@ -23,6 +23,7 @@ from pipeline.model.query import Span
 from pipeline.report.examples import get_offset_topic
 from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
 from pipeline.report.words import Row
+from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, METADATA_TOPIC, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
@@ -237,10 +238,7 @@ class TimelineRows:
             scan = self._tables.scan(bronze.GROUP_METADATA, Span.HISTORY, ["detail"], only)
             for rows in scan.aggregate(parse):
                 records |= {(row["group_id"], row["base_offset"]): row for row in rows}
-        by_group: dict[str | None, list[Row]] = defaultdict(list)
-        for (group, _), row in sorted(records.items()):
-            by_group[group].append(row)
-        return by_group
+        return group_rows((records[key] for key in sorted(records)), lambda row: row["group_id"])
 
     def _list_focuses(self, findings: Sequence[Finding | Coordinates]) -> Iterator[Coordinates]:
         """Places each finding whose offset is that of a coordinator's decision in the coordinator's partition.
@@ -273,7 +271,7 @@ class TimelineRows:
             yield focus
 
     def _read_subjects(self, findings: Sequence[Finding | Coordinates]) -> Iterator[Subject]:
-        producer_ids, ids, replicas = defaultdict(set), defaultdict(set), defaultdict(list)
+        producer_ids, ids = defaultdict(set), defaultdict(set)
         keys = ("producer_id", "transactional_id")
         pairs = {(finding.producer_id, finding.transactional_id) for finding in findings}
         for column, values in (
@@ -283,8 +281,7 @@ class TimelineRows:
             for producer_id, id_ in self._count(silver.OWNER, *keys, **{column: values - {None}}):
                 producer_ids[id_].add(producer_id)
                 ids[producer_id].add(id_)
-        for replica in self.replicas.values():
-            replicas[replica["topic"], replica["partition"]].append(replica)
+        replicas = group_rows(self.replicas.values(), lambda row: (row["topic"], row["partition"]))
         for finding, focus in zip(findings, self._list_focuses(findings)):
             producer_id, id_ = focus.producer_id, focus.transactional_id
             yield Subject(
