@@ -49,7 +49,8 @@ def runs(spark, tmp_path_factory):
 def test_only_the_points_of_charts_grow(runs):
     few, many = runs[FEW][1], runs[MANY][1]
     grown = {kind for kind in many if many[kind] > few.get(kind, 0)}
-    assert {kind.__name__ for kind in grown} <= {"LagSpan"}
+    # A chart has a fixed number of points, which so few transactions do not reach.
+    assert {kind for kind in grown if not kind.__module__.endswith("figures")} == set()
 
 
 def test_minor_findings_that_are_left_out_stop_only_a_gate_that_they_could_fail(runs):
