@@ -15,12 +15,12 @@ def name_streams_id(number):
     return f"shop-{UUID(int=number)}-1"
 
 
-class Partition:
-    """The logs with one partition number: a coordinator of each kind, and a topic."""
+class Cluster:
+    """The two internal topics and the topic `out`, with one partition each."""
 
-    def __init__(self, number):
-        self.number, self.logs, self.aborts = number, defaultdict(list), []
-        self.now_ms, self.producer_id = builders.NOW_MS, number * 10**7
+    def __init__(self):
+        self.logs, self.aborts = defaultdict(list), []
+        self.now_ms, self.producer_id = builders.NOW_MS, 0
 
     def append(self, topic, build, *arguments, **fields):
         self.now_ms += 1
@@ -40,9 +40,9 @@ class Partition:
         records = {"out": 1}
         if group:
             value = builders.offset_value(len(self.logs["out"]), commit_ms=self.now_ms)
-            key = builders.offset_key(group, "in", self.number)
+            key = builders.offset_key(group, "in", 0)
             records[OFFSETS_TOPIC] = [builders.Rec(key, value)]
-        places = [(topic, self.number) for topic in records]
+        places = [(topic, 0) for topic in records]
         writer = {"producer_id": self.producer_id, "producer_epoch": epoch}
         start_ms, offset = self.now_ms, len(self.logs["out"])
         self.log_state(name, builders.ONGOING, partitions=places, start_ms=start_ms, **writer)
@@ -76,18 +76,16 @@ class Partition:
         self.start(name)
 
 
-def write_logs(root, id_count, partition_count=1, checkpoint_ms=0):
-    """Each partition ends with an open transaction, so that the summary has to name an application."""
-    directory, share = LogDir(root), id_count // 4 // partition_count
-    for number in range(partition_count):
-        partition = Partition(number)
-        for index in range(share):
-            partition.add_ids(number * share + index, checkpoint_ms)
-        partition.start(name := name_streams_id(id_count + number))
-        partition.transact(name)
-        del partition.logs[TXN_TOPIC][-2:], partition.logs["out"][-1]
-        for topic, batches in partition.logs.items():
-            directory.segment(topic, number, batches)
-        directory.sidecar("out", number, 0, "txnindex", txn_index(partition.aborts))
+def write_logs(root, id_count, checkpoint_ms):
+    """The last transaction stays open, so that the summary has to name an application."""
+    directory, cluster = LogDir(root), Cluster()
+    for number in range(id_count // 4):
+        cluster.add_ids(number, checkpoint_ms)
+    cluster.start(name := name_streams_id(id_count))
+    cluster.transact(name)
+    del cluster.logs[TXN_TOPIC][-2:], cluster.logs["out"][-1]
+    for topic, batches in cluster.logs.items():
+        directory.segment(topic, 0, batches)
+    directory.sidecar("out", 0, 0, "txnindex", txn_index(cluster.aborts))
     directory.finish()
     return root
