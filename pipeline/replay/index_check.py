@@ -78,11 +78,16 @@ class IndexCheck:
         return IndexProblem(self._index.kind, len(wrong), offset, value, expected)
 
 
+def _find_batches(values: Longs, starts: Longs, end: int) -> tuple[Longs, Longs]:
+    """Returns the entries whose values lie in a chunk, and for each the last batch that begins at or before it."""
+    entries = np.flatnonzero((values >= starts[0]) & (values <= end))
+    return entries, np.searchsorted(starts, values[entries], side="right") - 1
+
+
 def _compare_positions(index: IndexEntries, batches: BatchArrays) -> tuple[Longs, Mask, Longs]:
     """Returns the entries that point at these batches, whether each is wrong, and the position of its batch."""
-    at = np.searchsorted(batches.position, index.value, side="right") - 1
-    entries = np.flatnonzero(at >= 0)
-    batch = at[entries]
+    end = (batches.position + batches.size_bytes).max()
+    entries, batch = _find_batches(index.value, batches.position, end)
     start = batches.position[batch]
     within = index.value[entries] < start + batches.size_bytes[batch]
     is_start = index.value[entries] == start
@@ -92,9 +97,7 @@ def _compare_positions(index: IndexEntries, batches: BatchArrays) -> tuple[Longs
 
 def _compare_times(index: IndexEntries, batches: BatchArrays) -> tuple[Longs, Mask, Longs]:
     """Returns the entries that point at these batches, whether each is wrong, and the timestamp of its batch."""
-    at = np.searchsorted(batches.base_offset, index.offset, side="right") - 1
-    entries = np.flatnonzero(at >= 0)
-    batch = at[entries]
+    entries, batch = _find_batches(index.offset, batches.base_offset, batches.last_offset.max())
     within = index.offset[entries] <= batches.last_offset[batch]
     largest = batches.max_timestamp_ms[batch]
     return entries[within], (index.value[entries] != largest)[within], largest[within]

@@ -14,7 +14,7 @@ from schemas.table import NAME_SUFFIX
 
 
 def derive_columns(rows: pa.Table, kind: str, schema: pa.Schema) -> pa.Table:
-    """Returns the rows of one kind with the schema of their file."""
+    """Returns the rows of one kind with the columns of their file. Parquet takes the names as dictionaries."""
     columns = dict(zip(rows.column_names, rows.columns, strict=True))
     if names := bronze.IN_DETAIL.get(kind):
         fields = _parse_json(rows["detail"], pa.schema(map(schema.field, names)))
@@ -22,7 +22,9 @@ def derive_columns(rows: pa.Table, kind: str, schema: pa.Schema) -> pa.Table:
     for name in set(schema.names) - set(columns):
         coded = name.removesuffix(NAME_SUFFIX)
         codes, labels = zip(*NAMES_BY_COLUMN[coded].items(), strict=True)
-        columns[name] = pa.array(labels).take(pc.index_in(columns[coded], pa.array(codes)))
+        numbers = pc.index_in(columns[coded], pa.array(codes, columns[coded].type))
+        columns[name] = pa.DictionaryArray.from_arrays(numbers.combine_chunks(), labels, safe=False)
+        schema = schema.set(schema.get_field_index(name), pa.field(name, columns[name].type))
     return pa.table({name: columns[name] for name in schema.names}).cast(schema)
 
 

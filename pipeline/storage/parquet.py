@@ -191,18 +191,19 @@ class _Part:
     def _flush(self) -> None:
         if not self.pending:
             return
+        rows = derive_columns(pa.Table.from_batches(self.pending), self.kind, self.schema)
         if self.file is None:
             self.path = os.path.join(self.below, f"part-{uuid.uuid4()}.parquet")
             file = os.path.join(self.folder, self.path)
             self.file = pq.ParquetWriter(
                 file,
-                self.schema,
+                rows.schema,
                 self.system,
+                store_schema=False,  # So readers get plain strings in place of dictionaries.
                 metadata_collector=self.footers,
                 write_page_checksum=True,
                 **_choose_encodings(self.schema),
             )
-        rows = derive_columns(pa.Table.from_batches(self.pending), self.kind, self.schema)
         self.file.write_table(rows, row_group_size=self.pending_rows)
         self.null_counts.update({name: rows[name].null_count for name in rows.column_names})
         self.rows += self.pending_rows

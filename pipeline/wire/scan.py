@@ -89,10 +89,12 @@ class _Scanner:
     def step(self) -> Iterator[Chunk | Damage]:
         """Reads the next chunk as far as it is valid, and walks on from there."""
         data, positions, stop = self._load()
-        if positions:
+        if len(positions):
             chunk, valid_count = self._decode(data, positions, stop)
             if chunk is not None:
-                self.position += stop if valid_count == len(positions) else positions[valid_count]
+                self.position += (
+                    stop if valid_count == len(positions) else int(positions[valid_count])
+                )
                 self.last_offset = int(chunk.arrays.last_offset[-1])
                 yield chunk
             if valid_count == len(positions):
@@ -100,32 +102,31 @@ class _Scanner:
                 return
         yield from self._walk_batches()
 
-    def _load(self) -> tuple[bytes, list[int], int]:
+    def _load(self) -> tuple[bytes, Array, int]:
         """Reads a chunk and finds its batches. A batch that is larger than a chunk is read whole."""
         size = self._walker.window.size
         wanted = min(self._limits.chunk_bytes, size - self.position)
         data = self._read_at(self.position, wanted)
         positions, stop = walk(data, self.end - self.position)
-        if not positions and len(data) >= HEADER.size:
+        if not len(positions) and len(data) >= HEADER.size:
             first = LOG_OVERHEAD + LENGTH.unpack_from(data, LENGTH_AT)[0]
             if len(data) < first <= min(self._limits.max_batch_bytes, size - self.position):
                 data = self._read_at(self.position, first)
                 positions, stop = walk(data, self.end - self.position)
         return data, positions, stop
 
-    def _decode(self, data: bytes, positions: list[int], stop: int) -> tuple[Chunk | None, int]:
+    def _decode(self, data: bytes, starts: Array, stop: int) -> tuple[Chunk | None, int]:
         """Returns the batches before the first invalid one, and their number."""
-        starts = np.array(positions, np.int64)
         headers = gather_headers(data, starts)
         last_offsets = headers.base_offset + headers.last_offset_delta
         is_valid = is_readable(headers, self._limits)
-        is_valid &= self._verify_checksums(data, starts, positions, stop, headers.crc)
+        is_valid &= self._verify_checksums(data, starts, stop, headers.crc)
         is_valid &= headers.base_offset > np.append(self.last_offset, last_offsets[:-1])
         markers = read_markers(data, starts, headers, is_valid, self._limits)
         upcoming = self._peek_offsets(self.position + stop)
         if upcoming and upcoming[0] <= last_offsets[-1]:
             is_valid[-1] = False
-        valid_count = len(positions)
+        valid_count = len(starts)
         if not is_valid.all():
             # The batches just before may be to blame, and are judged with those that follow.
             valid_count = max(int(is_valid.argmin()) - _HELD_BACK, 0)
@@ -136,12 +137,12 @@ class _Scanner:
         return Chunk(arrays, data, self.position), valid_count
 
     def _verify_checksums(
-        self, data: bytes, starts: Array, positions: list[int], stop: int, stored: Array
+        self, data: bytes, starts: Array, stop: int, stored: Array
     ) -> Array | bool:
-        is_small = stop < _CHAIN_BELOW_BYTES * len(positions)
+        is_small = stop < _CHAIN_BELOW_BYTES * len(starts)
         if is_small and self._verifier.are_all_valid(data, starts, stop, stored):
             return True
-        return np.asarray(stored == compute_checksums(data, positions, stop))
+        return np.asarray(stored == compute_checksums(data, starts.tolist(), stop))
 
     def _peek_offsets(self, position: int) -> list[int]:
         """Returns the base offsets of up to two following batches whose headers are plausible."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from struct import Struct
 from typing import Any
 
 import google_crc32c
@@ -25,7 +26,6 @@ from pipeline.wire.header import (
     CRC_COVERS_FROM,
     HEADER,
     HEADER_DTYPE,
-    LENGTH,
     LENGTH_AT,
     LOG_OVERHEAD,
     MIN_LENGTH,
@@ -37,26 +37,26 @@ from pipeline.wire.record import read_control_marker
 
 Headers = Any
 """A `Header` whose fields are arrays of int64."""
+_UNSIGNED_LENGTH = Struct(f">{LENGTH_AT}xI")
+"""A negative length then points beyond the data."""
 _MARKER_RECORD = np.dtype("S17")
 """The size of the record in a marker as brokers write it."""
 
 
-def walk(data: bytes, limit: int) -> tuple[list[int], int]:
+def walk(data: bytes, limit: int) -> tuple[Array, int]:
     """Returns the position of every whole batch that begins before `limit`, and the end of the last one."""
-    positions: list[int] = []
-    append = positions.append
-    length_at = LENGTH.unpack_from
-    size = len(data)
-    limit = min(limit, size - HEADER.size + 1)
-    at = 0
+    limit, read_length = min(limit, len(data) - HEADER.size + 1), _UNSIGNED_LENGTH.unpack_from
+    bounds, at = [0], 0
+    # Only this loop runs in Python for each batch, so it checks as little as it can.
     while at < limit:
-        (length,) = length_at(data, at + LENGTH_AT)
-        following = at + LOG_OVERHEAD + length
-        if following > size or length < MIN_LENGTH:
+        (length,) = read_length(data, at)
+        if length < MIN_LENGTH:
             break
-        append(at)
-        at = following
-    return positions, at
+        at += length + LOG_OVERHEAD
+        bounds.append(at)
+    if at > len(data):
+        bounds.pop()
+    return np.fromiter(bounds, np.int64, len(bounds) - 1), bounds[-1]
 
 
 def compute_checksums(data: bytes, positions: list[int], stop: int) -> Array:

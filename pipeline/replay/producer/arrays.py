@@ -177,7 +177,7 @@ class _SortedBatches:
         length = batches["last_offset"] - batches["base_offset"]
         has_end = batches["last_offset"] != LOW
         is_numbered = self.is_data & has_end & (batches["base_sequence"] >= 0)
-        last = (batches["base_sequence"] + length) % _WRAP
+        last = (batches["base_sequence"] + length) & MAX_SEQUENCE
         self.last_sequence = np.where(is_numbered, last, LOW)
         self.controls = self._add_up(self.is_control, "controls") - self.is_control
         self.last_data = np.maximum.accumulate(np.where(self.is_data, np.arange(len(last)), -1))
@@ -323,8 +323,12 @@ def _reduce_rows(ids: Longs, numbers: Longs, column: Callable[[str], Longs]) -> 
     starts = np.flatnonzero(changes)
     result: dict[str, Any] = {"producer_id": ids[starts], "run_number": numbers[starts]}
     ends = np.append(starts[1:], len(ids)) - 1
+    others = np.flatnonzero(~changes[1:])
+    groups = others - np.arange(len(others))
     for name, ufunc in AGGREGATES.items():
-        is_of_marker = name.startswith("marker_") or name == "has_marker"
+        values = column(name)
+        result[name] = values[ends]
         # Only the last row of a partition transaction can be a marker.
-        result[name] = column(name)[ends] if is_of_marker else ufunc.reduceat(column(name), starts)
+        if not name.startswith("marker_") and name != "has_marker":
+            ufunc.at(result[name], groups, values[others])  # `reduceat` is slow on short groups.
     return result

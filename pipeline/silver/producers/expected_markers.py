@@ -58,7 +58,8 @@ TRANSACTION_COLUMNS = (
     *_INHERITED,
 )
 COMBINED = "copy int, topic string, partition int, numbers binary, transactional_ids array<string>"
-"""Some expected markers of one partition. `numbers` has the `_NUMBERS` of each in turn, as 64-bit integers."""
+"""Some expected markers of one partition. `numbers` has the columns `_NUMBERS`, as compressed 64-bit integers."""
+_CODEC = pa.Codec("lz4_raw")
 
 
 def combine_by_partition(
@@ -86,22 +87,25 @@ def combine_by_partition(
         columns = [*transactions.select([*_INHERITED, "first_step_offset"]).columns, leader_epoch]
         origins = to_longs(transactions["is_provisional"], 0) + CARRIED * is_carried
         columns += [pa.array(origins), pa.nulls(len(transactions))]
-        of_transactions = np.stack([to_longs(column, NONE) for column in columns], axis=1)
+        of_transactions = np.stack([to_longs(column, NONE) for column in columns])
         added_ms = to_longs(listed.field("added_ms"), NONE)
         for first in range(0, len(starts), _ROWS_AT_ONCE):
             bounds = np.append(starts, len(order))[first : first + _ROWS_AT_ONCE + 1]
             markers, heads = slice(bounds[0], bounds[-1]), bounds[:-1]
-            numbers = of_transactions[parent[markers]]
-            numbers[:, -1] = added_ms[order[markers]]
+            numbers = of_transactions.take(parent[markers], axis=1)
+            numbers[-1] = added_ms[order[markers]]
             bounds = (bounds - bounds[0]).astype(np.int32)
-            buffers = [None, pa.py_buffer(bounds * numbers.strides[0]), pa.py_buffer(numbers)]
+            packed = [
+                _CODEC.compress(numbers[:, start:end].tobytes(), asbytes=True)
+                for start, end in pairwise(bounds.tolist())
+            ]
             ids = transactions["transactional_id"].take(parent[markers])
             yield pa.record_batch(
                 [
                     transactions["copy"].take(parent[heads]),
                     listed.field("topic").take(order[heads]),
                     listed.field("partition").take(order[heads]),
-                    pa.Array.from_buffers(pa.binary(), len(heads), buffers),
+                    packed,
                     pa.ListArray.from_arrays(bounds, ids),
                 ],
                 schema=parse_ddl(COMBINED),
@@ -126,13 +130,19 @@ def address_to_replicas(combined: DataFrame, replicas: DataFrame) -> DataFrame:
 
 def unpack(combined: pa.Table) -> pa.Table:
     """Returns the expected markers of one partition's `COMBINED` rows, in the order of the coordinators' offsets."""
-    packed = b"".join(combined["numbers"].to_pylist())
-    numbers = np.frombuffer(packed, np.int64).reshape(-1, len(_NUMBERS))
-    keys = (_NUMBERS.index(name) for name in ("coordinator_partition", "transaction_offset"))
-    order = np.lexsort([numbers[:, key] for key in keys])
-    columns = np.ascontiguousarray(numbers[order].T)
-    expected = {"transactional_id": pc.list_flatten(combined["transactional_ids"]).take(order)}
-    for name, values in zip(_NUMBERS, columns, strict=True):
+    ids, width = combined["transactional_ids"], len(_NUMBERS)
+    parts = [
+        np.frombuffer(_CODEC.decompress(packed, 8 * width * count), np.int64).reshape(width, count)
+        for packed, count in zip(
+            combined["numbers"].to_pylist(), pc.list_value_length(ids).to_pylist()
+        )
+    ]
+    numbers = dict(zip(_NUMBERS, np.hstack([np.empty((width, 0), np.int64), *parts]), strict=True))
+    del parts
+    order = np.lexsort((numbers["coordinator_partition"], numbers["transaction_offset"]))
+    expected = {"transactional_id": pc.list_flatten(ids).take(order)}
+    for name, column in numbers.items():
+        values = column[order]
         is_null = values == NONE
         has_nulls = name not in _NEVER_NULL and is_null.any()
         expected[name] = pa.array(values, mask=is_null if has_nulls else None)
