@@ -27,6 +27,8 @@ MAX_APPLICATIONS = 200
 """The busiest applications have figures of their own. All others are counted as `OTHER`."""
 OTHER = "(other)"
 _MAX_BROADCAST_IDS = 200_000
+_STRETCH_MS = 4_000
+"""Divides an hour. Spark sorts short stretches side by side, and keeps their windows in memory."""
 _APPLICATION = f"coalesce(application, '{OTHER}') AS application"
 
 _METRICS = f"""
@@ -54,14 +56,14 @@ WITH alike AS (
         FROM {{markers}} LEFT JOIN {{applications}} USING (transactional_id) GROUP BY ALL
     )
 ), step AS (
-    SELECT *, time_ms - time_ms % {HOUR_MS} AS bucket_start_ms FROM (
+    SELECT *, time_ms - time_ms % {_STRETCH_MS} AS stretch_ms FROM (
         SELECT copy, {_APPLICATION}, {STEPS} FROM {{transaction}} LEFT JOIN {{applications}} USING (transactional_id)
     ) WHERE time_ms IS NOT NULL
-), hour AS (
-    -- Each hour counts from 0. Within one millisecond the ends come first. The level of an end is the one before it.
-    SELECT copy, application, bucket_start_ms, max(level) AS peak, sum(change) AS change FROM (
+), stretch AS (
+    -- Each stretch counts from 0. Within one millisecond the ends come first. The level of an end is the one before it.
+    SELECT copy, application, stretch_ms, max(level) AS peak, sum(change) AS change FROM (
         SELECT *, sum(change) OVER (
-            PARTITION BY bucket_start_ms, application, copy ORDER BY time_ms, change ROWS UNBOUNDED PRECEDING
+            PARTITION BY stretch_ms, application, copy ORDER BY time_ms, change ROWS UNBOUNDED PRECEDING
         ) - least(change, 0) AS level FROM step
     ) GROUP BY ALL
 ), bucket AS (
@@ -69,9 +71,10 @@ WITH alike AS (
         percentile(amount, {FRACTIONS}, count) AS percentiles
     FROM histogram WHERE name IS NOT NULL AND bucket_start_ms IS NOT NULL AND amount IS NOT NULL GROUP BY ALL
     UNION ALL
-    SELECT copy, application, 'transactions_ongoing', bucket_start_ms,
-        peak - change + sum(change) OVER (PARTITION BY copy, application ORDER BY bucket_start_ms), NULL
-    FROM hour
+    SELECT copy, application, 'transactions_ongoing', stretch_ms - stretch_ms % {HOUR_MS}, max(level), NULL FROM (
+        SELECT *, peak - change + sum(change) OVER (PARTITION BY copy, application ORDER BY stretch_ms) AS level
+        FROM stretch
+    ) GROUP BY 1, 2, 4
 )
 SELECT copy, name, application, quantile, bucket_start_ms,
     bigint(if(name = 'epochs_burnt', {DAY_MS}, {HOUR_MS})) AS bucket_ms,

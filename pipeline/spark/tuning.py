@@ -31,6 +31,7 @@ def choose_settings(spark: SparkSession, input_bytes: int) -> dict[str, str]:
         "spark.sql.sources.parallelPartitionDiscovery.threshold": "10000",
         "spark.sql.sources.parallelPartitionDiscovery.parallelism": "4",
         "spark.sql.adaptive.coalescePartitions.parallelismFirst": "false",
+        "spark.sql.adaptive.advisoryPartitionSizeInBytes": str(_PARTITION_BYTES),
     }
     if input_bytes < PLANNED_ONCE_BYTES:
         wanted["spark.sql.adaptive.enabled"] = "false"
