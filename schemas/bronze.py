@@ -30,8 +30,8 @@ ENTRY = Table(
         Column(
             "kind",
             "string",
-            "batch, txn_state, offset_commit, group_metadata, sidecar, unreadable or scan. The rows of the kind scan "
-            "are only for the audit's own use.",
+            "batch, txn_state, offset_commit, group_metadata, sidecar, unreadable, batch_summary or scan. The last "
+            "two are only for the audit's own use.",
         ),
         *PLACE,
         Column(
@@ -250,6 +250,34 @@ BATCH = Table(
     ("replica_id", "base_offset"),
     since=(1, 0),
     history=BY_REPLICA,
+)
+
+BATCH_SUMMARY = Table(
+    "bronze",
+    "batch_summary",
+    "A part of the rows of `batch`, for questions about whole producers. It has each producer's last data batch "
+    "and last marker of each type in every segment, and before every producer snapshot. It may have further "
+    "rows. Each row also counts the records of the batches that it stands for.",
+    PLACE
+    + _pick_entry_columns(
+        "base_offset",
+        "last_offset",
+        "is_transactional",
+        "is_control",
+        "max_timestamp_ms",
+        "producer_id",
+        "producer_epoch",
+        "base_sequence",
+        "records_count",
+        "control_type",
+        "coordinator_epoch",
+    ),
+    ("replica_id", "base_offset"),
+    since=(1, 0),
+    history=OneRun.INDEPENDENT,
+    why_unchecked="The gate checks the same rows in `batch`.",
+    is_documented=False,
+    summarises=BATCH,
 )
 
 TXN_STATE = Table(
@@ -564,10 +592,19 @@ def _explain_by_kind(column: Column) -> Column:
 ENTRY = ENTRY._replace(
     columns=tuple(map(_explain_by_kind, (*ENTRY.columns, *_FURTHER.values()))),
     parts=(
-        *((table.name, table.names) for table in (BATCH, TXN_STATE, OFFSET_COMMIT)),
+        *((table.name, table.names) for table in (BATCH, BATCH_SUMMARY, TXN_STATE, OFFSET_COMMIT)),
         *((kind, (*_DETAIL, *names)) for kind, names in IN_DETAIL.items()),
         ("scan", _DETAIL),
     ),
 )
 
-TABLES = (BATCH, TXN_STATE, OFFSET_COMMIT, GROUP_METADATA, SIDECAR, UNREADABLE, SEGMENT)
+TABLES = (
+    BATCH,
+    BATCH_SUMMARY,
+    TXN_STATE,
+    OFFSET_COMMIT,
+    GROUP_METADATA,
+    SIDECAR,
+    UNREADABLE,
+    SEGMENT,
+)

@@ -107,6 +107,7 @@ class Table(NamedTuple):
         is_documented: Users can rely on its columns, and it has a view.
         parts: Where rows of several kinds are stored together: kind -> columns that its rows use. Such a table has a
             column `kind`.
+        summarises: A larger table that gives the same answers. It is read for a run that has no rows of this one.
     """
 
     layer: str
@@ -121,6 +122,7 @@ class Table(NamedTuple):
     why_key_unchecked: str | None = None
     is_documented: bool = True
     parts: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    summarises: Table | None = None
 
     @property
     def names(self) -> tuple[str, ...]:

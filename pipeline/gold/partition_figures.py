@@ -175,7 +175,7 @@ _RECORDS = Query(
         CASE WHEN has_producer THEN if(is_transactional, 'transactional', 'idempotent') ELSE 'plain' END AS name
     FROM (
         SELECT /*+ BROADCAST(logs) */ producer_id >= 0 AS has_producer, is_transactional, sum(records_count) AS records
-        FROM {batch} LEFT SEMI JOIN {logs} AS logs USING (replica_id)
+        FROM {batch_summary} LEFT SEMI JOIN {logs} AS logs USING (replica_id)
         WHERE :logs AND is_control IS NOT TRUE GROUP BY 1, 2
     ) GROUP BY name
     """,

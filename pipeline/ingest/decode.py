@@ -7,6 +7,7 @@ from functools import partial
 
 import pyarrow as pa
 
+from pipeline.ingest.batch_summary import Snapshots, add_summary
 from pipeline.ingest.equal_parts import EqualParts
 from pipeline.ingest.plan_rows import build_plan_batches
 from pipeline.ingest.read_file import read_task
@@ -18,14 +19,17 @@ from pipeline.replay.pseudonyms import Pseudonyms
 Batches = Iterator[pa.RecordBatch]
 
 
-def decode_shares(shares: Batches, cache: SegmentCache | None, names: Pseudonyms | None) -> Batches:
+def decode_shares(
+    shares: Batches, cache: SegmentCache | None, names: Pseudonyms | None, snapshots: Snapshots
+) -> Batches:
     """Yields the rows of `bronze.entry`."""
-    return redact_batches(_read_shares(shares, cache), names)
+    return redact_batches(_read_shares(shares, cache, snapshots), names)
 
 
-def _read_shares(shares: Batches, cache: SegmentCache | None) -> Batches:
+def _read_shares(shares: Batches, cache: SegmentCache | None, snapshots: Snapshots) -> Batches:
     for plan_items, tasks in unpack_shares(shares):
         yield from build_plan_batches(plan_items)
         read = partial(read_task, equal=EqualParts(tasks))
         for task in tasks:
-            yield from read(task) if cache is None else cache.read(task, read)
+            entries = read(task) if cache is None else cache.read(task, read)
+            yield from add_summary(task, entries, snapshots.get(task.replica_id, ()))

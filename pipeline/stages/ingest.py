@@ -12,6 +12,7 @@ from operator import attrgetter
 
 from pyspark.sql import DataFrame, SparkSession
 
+from pipeline.ingest.batch_summary import list_snapshots
 from pipeline.ingest.bronze import Ingested, read_details, read_segments
 from pipeline.ingest.decode import decode_shares
 from pipeline.ingest.entry import Row
@@ -55,7 +56,7 @@ def ingest_logs(
 
     Of the replicas in `resumes`, only what earlier runs have not read is read and stored.
     """
-    decode = partial(decode_shares, cache=cache, names=names)
+    decode = partial(decode_shares, cache=cache, names=names, snapshots=list_snapshots(plan))
 
     def write_entries(whole: Collection[int]) -> tuple[list[Row], Iterable[Row]]:
         tasks = list_tasks(plan, whole=whole, adjust=make_resumer(plan, resumes or {}))

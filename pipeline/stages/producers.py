@@ -55,7 +55,7 @@ def replay_partitions(run: Run) -> None:
     if (state := run.read_previous(PRODUCER_STATE)) is not None:
         restored = restored.union(state.selectExpr("replica_id", "explode(producer_ids)"))
     owners = find_owners(
-        batch=run.read(bronze.BATCH, ("replica_id", "producer_id")).where(is_replayed),
+        batch=run.read(bronze.BATCH_SUMMARY, ("replica_id", "producer_id")).where(is_replayed),
         restored=restored,
         owner=run.read(silver.OWNER),
         replicas=replicas,

@@ -116,7 +116,7 @@ _WRONG_ENTRIES = Query(
     f"""
     WITH last_batch AS (
         SELECT /*+ BROADCAST(stretches) */ stretches.replica_id, producer_id, end_offset, is_control, {_LAST_BATCH}
-        FROM (SELECT * FROM {{batch}} WHERE :stretches) JOIN {{stretches}} AS stretches USING (segment_id)
+        FROM (SELECT * FROM {{batch_summary}} WHERE :stretches) JOIN {{stretches}} AS stretches USING (segment_id)
         WHERE base_offset >= start_offset AND base_offset < end_offset AND producer_id >= 0
             -- A control batch that the cleaner emptied does not change the producer's state.
             AND (NOT is_control OR (control_type IN ({CONTROL_ABORT:d}, {CONTROL_COMMIT:d}) AND coordinator_epoch >= 0))
