@@ -24,7 +24,8 @@ _WITH_UNKNOWN_COMMITTERS = Query(
     _Copy,
     f"""
     WITH committer AS (
-        SELECT /*+ BROADCAST(log) */ DISTINCT copy, producer_id FROM {{batch_summary}} JOIN {{logs}} AS log USING (replica_id)
+        SELECT /*+ BROADCAST(log) */ DISTINCT copy, producer_id
+        FROM {{batch_summary}} JOIN {{logs}} AS log USING (replica_id)
         WHERE control_type = {CONTROL_COMMIT:d} AND max_timestamp_ms > since_ms
     ), logged AS (
         SELECT copy, explode(array(producer_id, previous_producer_id, next_producer_id)) AS producer_id FROM (

@@ -116,6 +116,9 @@ class PartitionTotals(NamedTuple):
     copy: int
     topic: str
     partition: int
+    replica_id: int
+    irregular_txns: int
+    last_irregular_offset: int | None
     records: int | None
     is_transactional: bool
     aborted_records: int | None
@@ -134,7 +137,9 @@ class PartitionTotals(NamedTuple):
 PARTITION_TOTALS = Query(
     PartitionTotals,
     f"""
-    SELECT copy, topic, partition, sum(if(record_count > 0, record_count, NULL)) AS records,
+    SELECT copy, topic, partition, max(replica_id) AS replica_id,
+        count(last_irregular_offset) AS irregular_txns, max(last_irregular_offset) AS last_irregular_offset,
+        sum(if(record_count > 0, record_count, NULL)) AS records,
         any(is_transactional) AS is_transactional,
         sum(if(is_transactional AND marker_type = {ControlType.ABORT:d}, record_count, NULL)) AS aborted_records,
         any(alignment IN {format_list(UNJUDGED_ALIGNMENTS)}) AS has_unjudged_markers,

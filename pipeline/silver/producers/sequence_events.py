@@ -6,14 +6,12 @@ retention, where the first batch of nearly every producer is irregular.
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.model.query import Query
 from pipeline.silver.facts import Facts
 from pipeline.silver.producers import sequence_windows as history
+from pipeline.silver.totals import PARTITION_TOTALS
 from schemas.codes import OFFSETS_TOPIC
 
 OVERLAPS = "segment_id bigint, keep_from bigint"
@@ -22,26 +20,13 @@ _PRODUCER = ["replica_id", "producer_id"]
 _LAST = "last_irregular_offset"
 
 
-class _Irregular(NamedTuple):
-    replica_id: int
-    txn_count: int
-    last_offset: int
-
-
-_IRREGULAR = Query(
-    _Irregular,
-    f"""SELECT replica_id, count(*) AS txn_count, max({_LAST}) AS last_offset
-    FROM {{partition_txn}} WHERE {_LAST} IS NOT NULL GROUP BY replica_id""",
-    needs=("partition_txn",),
-)
-
-
 def count_irregular_txns(facts: Facts) -> dict[int, int]:
     """Returns the number of partition transactions with an irregular step, for each replica that has a new one."""
     return {
-        row.replica_id: row.txn_count
-        for row in facts.select(_IRREGULAR)
-        if row.last_offset >= facts.get_night_log(row.replica_id).start_offset
+        row.replica_id: row.irregular_txns
+        for row in facts.select(PARTITION_TOTALS)
+        if row.last_irregular_offset is not None
+        and row.last_irregular_offset >= facts.get_night_log(row.replica_id).start_offset
     }
 
 
