@@ -118,9 +118,9 @@ class RunTables:
     ) -> Scan:
         """Does what `scan` does. With `replica_ids`, earlier nights may leave out the rows of other replicas."""
         table, by_log = search.table, search.table.history
+        self.require(table)
         if table.summarises and not stored.list_files(table, self.output, self.run_id):
             table = table.summarises
-        self.require(table)
         if span is Span.PREVIOUS:
             return Scan(self.output, search, self._plan_previous(table))
         if span is Span.RUN or not isinstance(by_log, ByLog):
