@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise
@@ -12,6 +12,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.answers.copy_ids import CopyIds
 from pipeline.coverage.doubts import (
     read_doubts,
 )
@@ -20,9 +21,12 @@ from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
 from pipeline.model.finding import Finding
 from pipeline.model.query import RowT, Span, build_row
 from pipeline.model.summary import PartialSummary
-from pipeline.replay.application import ApplicationIndex, Committer, find_connect_groups
+from pipeline.replay.application import (
+    Application,
+)
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.report.words import Row
+from pipeline.silver.facts import group_rows
 from pipeline.tables.history import TopicPartition
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.scan import Scan
@@ -76,7 +80,8 @@ class CopyTables:
     ) -> None:
         self._tables = tables
         self._superseded_ids: dict[str, pa.Array] = {}
-        self._application_pattern = summary.get("application_pattern")
+        self.ids = CopyIds(self.plan, summary.get("application_pattern"))
+        self._applications: dict[str, Application] = {}
         self.is_redacted = "redaction" in summary
         self._has_fetch = "coverage" in summary and "fetched" in summary["coverage"]
         self._copy = replicas[0]["copy"]
@@ -262,7 +267,7 @@ class CopyTables:
                 OngoingTransaction, silver.TRANSACTION, state=[ONGOING], is_ended=[False]
             ),
             self._read_last_commits,
-            lambda _, name: self.applications.find(name),
+            lambda _, name: self.find_application(name),
         )
         return {name: txn for (_, name), txn in left_behind.items()}
 
@@ -331,31 +336,17 @@ class CopyTables:
         return {row["producer_id"]: row for row in rows}
 
     @cached_property
-    def transactional_ids(self) -> set[str]:
-        """All ids that the copied coordinators know."""
-        return set(self.count_values(silver.OWNER, "transactional_id"))
-
-    @cached_property
     def groups(self) -> set[str]:
         """All groups that committed offsets."""
         return set(self.count_values(silver.COMMITTED_OFFSET, "group_id"))
 
-    @cached_property
-    def connect_groups(self) -> frozenset[str]:
-        """The `group.id` of each Connect cluster."""
-        workers = self.read(silver.OWNER, pc.starts_with(pc.field("transactional_id"), "connect-"))
-        return find_connect_groups(row["transactional_id"] for row in workers)
-
-    @cached_property
-    def applications(self) -> ApplicationIndex:
-        """Which application each transactional id belongs to."""
-        commits = self.count_values(
-            silver.COMMITTED_OFFSET, "producer_id", *Committer._fields[1:], is_transactional=[True]
-        )
-        owners = self.read(silver.OWNER, producer_id={commit[0] for commit in commits})
-        ids = {row["producer_id"]: row["transactional_id"] for row in owners}
-        committers = (Committer(ids.get(commit[0]), *commit[1:]) for commit in commits)
-        return ApplicationIndex(committers, self._application_pattern, self.connect_groups)
+    def find_application(self, transactional_id: str) -> Application:
+        """Returns the application of an id. Those of all open transactions are looked up with the first one."""
+        if transactional_id not in self._applications:
+            rows = () if self._applications else self.iterate_open_transactions()
+            names = {transactional_id, *(row["transactional_id"] or "" for row in rows)}
+            self._applications |= self.ids.find_applications(names)
+        return self._applications[transactional_id]
 
     def find_transaction(self, partition_txn: Row) -> Row | None:
         """Returns the coordinator's transaction that a marker was matched with."""
@@ -373,8 +364,6 @@ def open_copies(
     tables: RunTables, summary: PartialSummary, findings: Sequence[Finding]
 ) -> list[CopyTables]:
     """Opens each copy of the cluster that a run read, the newest first."""
-    replicas = defaultdict(list)
-    for row in tables.read(silver.REPLICA).to_pylist():
-        replicas[row["copy"]].append(row)
+    replicas = group_rows(tables.read(silver.REPLICA).to_pylist(), lambda row: row["copy"])
     copies = [CopyTables(tables, summary, findings, rows) for rows in replicas.values()]
     return sorted(copies, key=lambda copy: (copy.end_ms, copy.log_dir), reverse=True)
