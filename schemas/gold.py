@@ -215,6 +215,7 @@ PROOF = Table(
         ),
         Column("outcome_batch_count", "long", "The number of these batches.", True),
         Column("outcome_checksum", "long", "The sum of their checksums.", True),
+        Column("outcome_log_end_offset", "long", "They had no marker below this offset.", True),
         Column(
             "counted_records",
             "long",

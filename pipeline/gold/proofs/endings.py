@@ -70,7 +70,7 @@ def find_endings(logs: PresentLogs, absent: Sequence[Proof], others: Sequence[Fi
     by_producer = group_rows(others, _get_producer)
     for proof in hangs:
         producer = _get_producer(proof.finding)
-        marker = _find_own_marker(logs, proof.finding, markers[producer])
+        marker = _find_own_marker(logs, proof, markers[producer])
         reason = endings.reasons[proof.finding_id] = _compare(proof, marker, by_producer[producer])
         if marker and reason is EndReason.WRONG_MARKER:
             endings.torn.extend(_describe_damage(proof, marker, by_producer[producer]))
@@ -93,11 +93,11 @@ def pair_with_hangs(
 
 
 def _find_own_marker(
-    logs: PresentLogs, hang: Finding, markers: Sequence[PartitionTxn]
+    logs: PresentLogs, proof: Proof, markers: Sequence[PartitionTxn]
 ) -> PartitionTxn | None:
     """Returns the producer's next marker, unless an earlier one may have been deleted or not copied."""
-    first = hang.first_offset or 0
-    last = max(first, hang.last_offset or 0)
+    first = proof.finding.first_offset or 0
+    last = max(first, proof.finding.last_offset or 0)
     later = (txn for txn in markers if (txn.marker_offset or 0) > first)
     if (txn := min(later, key=attrgetter("marker_offset", "copy"), default=None)) is None:
         return None
@@ -108,13 +108,10 @@ def _find_own_marker(
         and logs.get_first_copied(log) <= txn.first_offset <= last
         and logs.is_intact(log)
     )
-    is_unbroken = (
-        max(log.unbroken_offset, logs.facts.get_night_log(log.replica_id).kept_offset) <= last + 1
-    )
-    is_followed = log.unbroken_offset <= last + 1 and txn.first_offset == first
-    return (
-        txn if txn.marker_type is not None and (has_records or is_unbroken or is_followed) else None
-    )
+    open_until = max(last + 1, (proof.outcome and proof.outcome.log_end_offset) or 0)
+    has_all_rows = logs.facts.get_night_log(log.replica_id).kept_offset <= open_until
+    is_unbroken = log.unbroken_offset <= open_until and (has_all_rows or txn.first_offset == first)
+    return txn if txn.marker_type is not None and (has_records or is_unbroken) else None
 
 
 def _compare(proof: Proof, marker: PartitionTxn | None, related: Sequence[Finding]) -> EndReason:

@@ -75,7 +75,10 @@ class OpenRecords:
         """Returns what the proof of a finding has to store. What was proven about the first batches stays true."""
         if finding.code != hanging_transaction.CODE or (txn := self.find_open(finding)) is None:
             return None
-        earlier = self._proofs[txn].outcome if txn in self._proofs else None
+        log = self._facts.replica_by_id.get(txn.replica_id)
+        end = log.log_end_offset if log else 0
+        if earlier := self._proofs[txn].outcome if txn in self._proofs else None:
+            earlier = earlier._replace(log_end_offset=max(end, earlier.log_end_offset or 0))
         basis = self.recall(txn) or (Basis.PARTLY_LOST_COMMIT if self._awaits_commit(txn) else None)
         if basis is None or (basis.outcome is RecordOutcome.UNKNOWN and not basis.points_to_commit):
             return earlier
@@ -85,7 +88,7 @@ class OpenRecords:
                 return earlier
         totals = self._sum_batches(txn)
         checksum = totals.checksum if totals else None
-        return ProvenOutcome(basis, txn.last_offset, txn.max_epoch, txn.batch_count, checksum)
+        return ProvenOutcome(basis, txn.last_offset, txn.max_epoch, txn.batch_count, checksum, end)
 
     def _awaits_commit(self, txn: PartitionTxn) -> bool:
         """Whether the coordinator has decided to commit, and cannot deliver the marker."""

@@ -66,6 +66,7 @@ class ProvenOutcome(NamedTuple):
     epoch: int | None
     batch_count: int | None = None
     checksum: int | None = None
+    log_end_offset: int | None = None
 
 
 class LastCount(NamedTuple):

@@ -166,8 +166,8 @@ def find_fates(logs: PresentLogs, proofs: Sequence[Proof]) -> dict[str, Fate]:
 
 
 def _has_rows(logs: PresentLogs, log: ReplicaFacts, records: LogRange) -> bool:
-    night_log = logs.facts.get_night_log(log.replica_id)
-    return records.first_offset >= min(night_log.kept_offset, night_log.start_offset)
+    """Whether this run has read that part itself. The rows of earlier nights may have expired."""
+    return records.first_offset >= logs.facts.get_night_log(log.replica_id).start_offset
 
 
 def _is_cleaned(logs: PresentLogs, log: ReplicaFacts, records: LogRange) -> bool:
