@@ -1,6 +1,7 @@
-# make test        what CI runs, in two processes
-# make test-fast   what needs no JVM
-# make test-full   also clusters of brokers, installations and the counts of docs/reliability.md
+# make test        every command and detector, with Spark and one broker: at most 10 minutes on 2 cores
+# make test-long   the tests marked `slow`; CI runs both
+# make test-fast   the part of `make test` that needs no JVM
+# make test-full   everything: also more brokers, installations and the counts of docs/reliability.md
 # make fuzz        coverage-guided inputs of every decoder, RUNS each (Linux; installs atheris)
 # make reliability the larger counts of docs/reliability.md, on demand: hours on 2 cores
 # make notebooks   notebooks/*.ipynb from notebooks/*.py
@@ -12,7 +13,7 @@ PYTEST := $(PYTHON) -m pytest --numprocesses 2 --dist loadfile --no-loadscope-re
 export PYTHONPATH := $(CURDIR)
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup test test-fast test-full fuzz reliability lint format notebooks docs
+.PHONY: setup test test-long test-fast test-full fuzz reliability lint format notebooks docs
 
 setup:
 	@for python in "$${PYTHON_FOR_SETUP:-python3}" python3.14 python3.13 python3.12 python3.11; do \
@@ -20,10 +21,13 @@ setup:
 	  exec "$$python" -m jobs.set_up --dev; done; echo "Python 3.11 to 3.14 is needed" >&2; exit 2
 
 test: setup
-	$(PYTEST) -rsfE -m "not full"
+	$(PYTEST) -rsfE -m "not slow and not full"
+
+test-long: setup
+	$(PYTEST) -rsfE -m "slow and not full"
 
 test-fast: setup
-	$(PYTEST) -m "not spark and not slow and not full"
+	$(PYTEST) -m "not spark and not broker and not slow and not full"
 
 test-full: setup
 	AUDIT_FULL=1 $(PYTHON) -m pytest -rs

@@ -1,10 +1,13 @@
-"""What all tests share: one Spark session, made when the first test asks for it, and the values of shared fixtures."""
+"""What all tests share: their order, one Spark session, an audited output, and the values of shared fixtures."""
 
+import gc
 import os
 import sys
 
 import pytest
 
+from tests.support.recordings import recording
+from tests.support.shared_audits import build_once
 from tests.support.shared_fixtures import build_values
 from tests.support.shared_spark import get_spark
 
@@ -12,9 +15,49 @@ os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """The modules and tests live to the end, so the garbage collector need not look at them again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(items):
+    """Marks the tests whose fixtures need Spark, and orders the modules.
+
+    Those without a JVM are short and come last, so that the workers end together. The order by name mixes the folders,
+    so that one worker usually computes while the other waits for brokers.
+    """
+    for test in items:
+        if {"spark", "shared_values"} & {*test.fixturenames}:
+            test.add_marker("spark")
+    yield
+    with_jvm = {
+        test.path for test in items if any(map(test.get_closest_marker, ("spark", "broker")))
+    }
+    items.sort(key=lambda test: (test.path not in with_jvm, test.path.name, test.path))
+
+
 @pytest.fixture(scope="session")
 def spark():
     return get_spark()
+
+
+@pytest.fixture(scope="session")
+def hanging_output(spark, tmp_path_factory):
+    """The output of a whole audit of recording 06, which has hanging transactions. Copy it before you change it."""
+    from tests.reliability.stored import RUN
+    from tests.spark.audits import run_audit
+
+    logs = recording("06") / "logs"
+    return build_once(
+        tmp_path_factory, "hanging", lambda output: run_audit(spark, logs, output, run_id=RUN)
+    )
 
 
 @pytest.fixture(scope="module")

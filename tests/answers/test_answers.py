@@ -29,7 +29,7 @@ from tests.storage import released
 from tests.support.recordings import recording
 from tests.support.texts import find_numbers, has_facts
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 SIDE_BY_SIDE = ("05a", "06", "10a", "16a", "20a")
 
 

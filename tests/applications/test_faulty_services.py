@@ -14,7 +14,7 @@ from tests.support.group_records import consumer_assignment
 from tests.support.shared_spark import map_together
 from tests.support.texts import find_numbers
 
-pytestmark = [pytest.mark.slow, pytest.mark.spark]
+pytestmark = pytest.mark.spark
 
 CASES = {}
 DECLARATION = {"group": "app", "outputs": "app-out", "outputs_per_input": 1}
@@ -499,6 +499,7 @@ def results(tmp_path_factory):
     return dict(zip(CASES, map_together(audit, CASES)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_alarms_and_doubts(results, name):
     judged, (alarms, exit_code, doubt, says) = results[name], CASES[name][-1]
@@ -511,6 +512,7 @@ def test_alarms_and_doubts(results, name):
         assert judged.findings == judged.list_alarms(), "no note may say that the count is right"
 
 
+@pytest.mark.slow
 def test_the_detector_says_what_compaction_hid(results):
     judged = results["stale_owner_whose_history_was_compacted"]
     assert [int(find_numbers(text)[0]) for text in judged.exceptions] == [
@@ -523,12 +525,14 @@ def test_the_detector_says_what_compaction_hid(results):
     assert list(map(find_numbers, judged.exceptions)) == [["1"]]
 
 
+@pytest.mark.slow
 def test_transactions_whose_commits_are_gone_are_listed_as_not_checked(results):
     (note,) = results["twelve_transactions_lost_their_commits"].findings
     assert find_numbers(note.explanation)[0] == "5"
     assert "13" in find_numbers(note.explanation)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["framework_that_keeps_its_own_offsets", "monitor_that_keeps_step_with_another_group"]
 )

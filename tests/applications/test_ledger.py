@@ -34,7 +34,7 @@ from tests.support.shared_spark import map_together
 from tests.support.stored_output import RUN_ID
 from tests.support.texts import has_facts
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 INPUT, OUTPUT = INPUTS[0], OUTPUTS[0]
 INPUT_REASONS = {
     "delete_records": "below_log_start",

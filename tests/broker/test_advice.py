@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
-from pipeline.model.installation import ROOT
+from jobs import cli
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab.lab import AUDIT_SETTINGS, Finding, Lab
 from tests.lab.questions import Hanging, find_commands
 from tests.lab.raw import RawProducer
 from tests.support.score import read_findings
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
-
-LAUNCHER = ROOT / "spark-submit.sh"
+pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark]
 
 
 @pytest.fixture(scope="module")
@@ -28,16 +25,15 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 
 def audit(folder: Path, copy: Path, started_ms: int | None, status: int) -> list[Finding]:
-    """Audits a copy with `./spark-submit.sh` and returns the findings."""
+    """Audits a copy with the command line and returns the findings."""
     conf = folder / "audit.yaml"
     conf.write_text(json.dumps(AUDIT_SETTINGS))
-    command = [str(LAUNCHER), "--input", str(copy / "logs"), "--output", str(folder / "audit"),
+    command = ["audit", "--input", str(copy / "logs"), "--output", str(folder / "audit"),
                "--conf", str(conf)]  # fmt: skip
     if started_ms is not None:
         started = datetime.fromtimestamp(started_ms / 1000, UTC)
         command += ["--copy-started", started.isoformat(timespec="milliseconds")]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
-    assert done.returncode == status, done.stdout + done.stderr
+    assert cli.run(command) == status
     newest = max((folder / "audit" / "runs").glob("*/findings.jsonl"))
     return read_findings(newest.parent)
 
@@ -53,6 +49,7 @@ def select_hanging(findings: list[Finding], status: str) -> dict[Hanging, Findin
     }  # fmt: skip
 
 
+@pytest.mark.usefixtures("spark")
 def test_what_the_broker_finds_is_found_and_our_advice_ends_it(lab: Lab, tmp_path: Path) -> None:
     topic = lab.create_topic("orders")
     late = RawProducer(lab.raw, "orders-writer")

@@ -24,7 +24,7 @@ from tests.lab.raw import RawProducer
 from tests.lab.secured import KEY_PASSWORD, OAUTH_MODULE, PASSWORD, SESSION_MS, run_secured
 from tests.support.texts import extract_commands, has_parts
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow]
+pytestmark = pytest.mark.broker
 READ, IDS = "allow Read topic *", "allow Describe id *"
 CLUSTER = "allow Describe cluster kafka-cluster"
 TIMEOUT_MS = 900_000

@@ -18,7 +18,7 @@ from tests.lab.raw import RawProducer, retry
 from tests.planting import in_sidecars
 from tests.planting.copied import CopiedLogs
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
+pytestmark = [pytest.mark.broker, pytest.mark.slow]
 
 DAMAGE = {
     "index_mismatch": ("damaged_log", in_sidecars.index_mismatch),
@@ -148,6 +148,7 @@ def _remove(lab: Lab, topic: str, patterns: list[str]) -> None:
             file.unlink()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("topic", DAMAGE)
 def test_the_broker_knows_transactions_and_sequences_again(repair: Repair, topic: str) -> None:
     lab, history = repair.lab, repair.histories[topic]
@@ -163,6 +164,7 @@ def test_the_broker_knows_transactions_and_sequences_again(repair: Repair, topic
     assert epochs.read_text().splitlines()[2] == "0 0"
 
 
+@pytest.mark.full
 def test_the_warnings_against_moving_fewer_files_are_true(repair: Repair) -> None:
     lab, histories, _ = repair
     assert histories[SNAPSHOTS_ALONE].open_offset in consume_offsets(lab, SNAPSHOTS_ALONE, 0)
@@ -182,6 +184,7 @@ def test_the_abort_ends_a_transaction_that_only_a_snapshot_holds(repair: Repair)
     assert lab.ask.fetch_ends(SNAPSHOT_ONLY, 0) == (8, 8)
 
 
+@pytest.mark.full
 def test_the_next_audit_finds_no_damage(repair: Repair) -> None:
     repair.lab.stop()
     topics = {fault.topic for fault in repair.lab.copy_and_audit(is_live=False).faults}

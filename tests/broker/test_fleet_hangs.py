@@ -25,7 +25,7 @@ from tests.spark.audits import list_findings, run_audit
 from tests.support import harness
 from tests.support.doubts import list_doubts
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
+pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark]
 
 WAYS = ("doc", "cp", "tar")
 SETTLED_S = 35
@@ -69,6 +69,7 @@ def list_hangs(fleet: Fleet) -> set[Place]:
     return {hang.place for hang in fleet.hangs.values()}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("way", WAYS)
 def test_one_copy_finds_or_names_each_hang(
     fleet: Fleet, starts: dict[str, int | None], way: str
@@ -82,6 +83,7 @@ def test_one_copy_finds_or_names_each_hang(
         assert "{}-{}@{}".format(*twin.place) not in doubts
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("way", WAYS)
 def test_two_copies_find_all(fleet: Fleet, starts: dict[str, int | None], way: str) -> None:
     assert set(select_aborts(audit(fleet, way, starts[way]).findings)) == list_hangs(fleet)
@@ -122,6 +124,7 @@ def test_the_advice_of_two_plain_copies_frees_every_consumer(
     )
 
 
+@pytest.mark.full
 def test_a_stopped_follower_gets_no_legal_transaction_aborted(fleet: Fleet) -> None:
     """The copy lacks broker 2, which leads the coordinators. Meanwhile an operator tears another transaction."""
     torn = fleet.legal["legal-busy"]

@@ -29,7 +29,7 @@ from tests.lab.lab import Fault, Lab, predict_hang, wait_until
 from tests.lab.questions import find_commands
 from tests.lab.raw import RawProducer, Refused, check, retry
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
+pytestmark = [pytest.mark.broker, pytest.mark.slow]
 
 TOPIC, QUIET = "processed", "quiet"
 GROUPS = ("deleted", "offsets-deleted", "fenced", "died", "classic", "consumer")
@@ -88,6 +88,7 @@ def begin(lab: Lab, name: str, timeout_ms: int = 60_000) -> RawProducer:
     return producer
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("deletes", ["deleted", "offsets-deleted"])
 def test_a_group_is_deleted_while_its_offsets_are_pending(lab: Lab, deletes: str) -> None:
     """DeleteGroups and OffsetDelete, after one commit and before the marker of another."""
@@ -106,6 +107,7 @@ def test_a_group_is_deleted_while_its_offsets_are_pending(lab: Lab, deletes: str
     lab.commit(producer)
 
 
+@pytest.mark.full
 def test_a_member_of_an_old_generation_is_refused(lab: Lab) -> None:
     producer = begin(lab, "fenced")
     add_offsets(producer, "fenced")
@@ -115,6 +117,7 @@ def test_a_member_of_an_old_generation_is_refused(lab: Lab) -> None:
     lab.wait_for_state(producer.transactional_id, "CompleteAbort")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_a_member_that_was_fenced_out(lab: Lab, protocol: str) -> None:
     """The group went on to another member; the first one's commit is refused, its transaction aborted."""
@@ -152,6 +155,7 @@ def join_group(lab: Lab, protocol: str) -> Consumer:
     return member
 
 
+@pytest.mark.full
 def test_a_client_dies_before_it_commits_offsets(lab: Lab) -> None:
     """A marker in `__consumer_offsets` that ends nothing."""
     producer = begin(lab, "died", timeout_ms=1_000)
@@ -159,6 +163,7 @@ def test_a_client_dies_before_it_commits_offsets(lab: Lab) -> None:
     lab.wait_for_state(producer.transactional_id, "CompleteAbort")
 
 
+@pytest.mark.full
 def test_another_process_takes_the_id_over(lab: Lab) -> None:
     """Pending offsets of the first are aborted, those of the second count."""
     old = begin(lab, "taken")
@@ -172,6 +177,7 @@ def test_another_process_takes_the_id_over(lab: Lab) -> None:
     lab.commit(new)
 
 
+@pytest.mark.full
 def test_an_admin_fences_many(lab: Lab) -> None:
     """`Admin.fenceProducers`: InitProducerId with a timeout of 1 ms, for each id (KIP-618)."""
     tasks = [begin(lab, f"connect-{number}") for number in range(5)]
@@ -184,6 +190,7 @@ def test_an_admin_fences_many(lab: Lab) -> None:
         lab.wait_for_state(task.transactional_id, "Empty")
 
 
+@pytest.mark.full
 def test_records_are_deleted_in_the_middle_of_a_transaction(lab: Lab) -> None:
     """DeleteRecords of what it wrote so far; the topic gets a partition, and the transaction writes to that too."""
     producer = begin(lab, "cut")
@@ -194,6 +201,7 @@ def test_records_are_deleted_in_the_middle_of_a_transaction(lab: Lab) -> None:
     lab.commit(producer)
 
 
+@pytest.mark.full
 def test_what_hangs_is_found_beside(lab: Lab) -> None:
     """An orphan is found, and the files give the same offsets for each group as the broker."""
     topic = lab.create_topic("hangs", 1)
@@ -272,5 +280,6 @@ def _fetch_stable_offset(lab: Lab, group: str) -> int:
     return int(partition.committed_offset)
 
 
+@pytest.mark.full
 def test_after_a_stop(lab: Lab) -> None:
     lab.check_stopped()

@@ -20,7 +20,7 @@ from tests.lab.lab import COORDINATORS, wait_until
 from tests.lab.raw import RawProducer, retry
 from tests.support import builders, harness
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
+pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark]
 VERSION = "4.3.1"
 TOPIC, LONE_BROKER = "payments", 3
 FILLER = b"value"

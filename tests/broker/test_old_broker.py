@@ -21,7 +21,7 @@ from tests.lab.program import Program, write_properties
 from tests.lab.questions import find_commands
 from tests.lab.raw import RawProducer, check
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
+pytestmark = [pytest.mark.broker, pytest.mark.slow]
 
 VERSION, TOOLS_VERSION = "2.8.1", "3.9.1"
 DAY_MS = 86_400_000
@@ -89,6 +89,7 @@ def test_the_abort_names_the_coordinator_epoch_that_the_broker_accepts(lab: Lab)
     assert offsets[-1] > offset
 
 
+@pytest.mark.full
 def test_an_old_offset_expires_while_a_member_joins(lab: Lab) -> None:
     """KAFKA-13636: the group was empty for a moment only, and still it loses its offset."""
     group = "classic"

@@ -9,7 +9,7 @@ from tests.support import builders
 from tests.support.builders import ABORT
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 WORKER, REPLACEMENT, OTHER = 0, 1, 2
 HEALTH = {"slow_transaction/long_running", "slow_transaction/near_timeout"}

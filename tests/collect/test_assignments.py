@@ -40,6 +40,7 @@ def stored(tmp_path):
     return tmp_path / "stored"
 
 
+@pytest.mark.spark
 @pytest.mark.parametrize("method", ["collected", "fetched"])
 def test_emptied_assignments_are_unknown(method, stored):
     assert read_owners(stored / method) == UNKNOWN_OWNERS
@@ -58,6 +59,7 @@ def collect_in_format_1(logs, copy, stored, monkeypatch):
     return copy
 
 
+@pytest.mark.spark
 def test_a_collection_of_format_1_is_read_again(stored, tmp_path, monkeypatch):
     logs = write_history(tmp_path / "logs", THREE_PROTOCOLS)
     copy = collect_in_format_1(logs, tmp_path / "copy", stored, monkeypatch)
@@ -79,6 +81,7 @@ def test_a_collection_of_either_format_follows_the_cleaner(stored, tmp_path, mon
         )
 
 
+@pytest.mark.spark
 @pytest.mark.parametrize("version", [1, 2])
 def test_a_fetch_of_either_format_keeps_compacted_history(version, stored, tmp_path):
     served = serve(write_history(tmp_path / "logs", THREE_PROTOCOLS))
@@ -91,6 +94,7 @@ def test_a_fetch_of_either_format_keeps_compacted_history(version, stored, tmp_p
     assert served.fetch_into(copy).fetched_bytes == 0
 
 
+@pytest.mark.spark
 def test_emptied_members_stay_unknown_beside_newer_records(stored, tmp_path):
     served = serve(write_history(tmp_path / "logs", THREE_PROTOCOLS))
     newcomers = [
@@ -112,6 +116,7 @@ class Killed(BaseException):
     """Stands for `kill -9` between two files."""
 
 
+@pytest.mark.spark
 def test_a_fetch_of_format_1_may_be_killed_before_any_file(stored, tmp_path, monkeypatch):
     served = serve(write_history(tmp_path / "logs", THREE_PROTOCOLS))
     compact_and_append(served, THREE_PROTOCOLS)

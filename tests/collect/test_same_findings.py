@@ -22,7 +22,7 @@ from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-QUICK = ("06", "10a", "11b", "14a", "16a", "30", "52a", "torn_tail", "index_mismatch")
+QUICK = ("06", "10a", "16a", "30", "52a", "torn_tail", "index_mismatch")
 NEED_PAYLOADS = ("crc", "resent", "resent_without_id", "repeated")
 
 

@@ -20,7 +20,7 @@ from tests.support.doubts import extract_facts
 from tests.support.log_layout import LogDir
 from tests.support.recordings import recording
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 NOW_MS = 1_800_000_000_000
 
 

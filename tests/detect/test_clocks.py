@@ -11,7 +11,7 @@ from tests.support import builders, harness
 from tests.support.builders import ABORT, EMPTY, NOW_MS, ONGOING
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 @shared_fixture

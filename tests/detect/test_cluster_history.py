@@ -21,7 +21,7 @@ from tests.support.recordings import recording
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.texts import find_numbers, has_facts, has_parts
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 ELECTED = re.compile(r"broker 3 \D*2026-11-28 00:18:22Z")
 

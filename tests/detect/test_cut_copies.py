@@ -5,7 +5,6 @@ some copies lack a coordinator partition, a broker or a segment, or hold an old 
 merged one. Grace and clock skew are scaled to recordings that last seconds.
 """
 
-import os
 import random
 import shutil
 from itertools import chain
@@ -15,13 +14,14 @@ import pytest
 from pipeline.settings.config import Config
 from tests.planting.copied import CopiedLogs, split
 from tests.support import cuts, harness
+from tests.support.counts import choose_count
 from tests.support.recordings import recording
 from tests.support.score import find_mismatches, format_finding, is_alarm, read_expectation
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-CUTS = int(os.environ.get("AUDIT_CUTS", "25"))
+CUTS = choose_count(usual=6, full=25, variable="AUDIT_CUTS")
 CLEAN = (
     "01", "02", "04a", "05a", "10a", "10c", "11a", "11b", "12a", "13a", "14a", "25a", "26a", "30",
     "34", "36", "37b", "40b", "41a", "43a", "44a", "45a", "46b", "48a", "50a", "51a", "52a",
@@ -84,7 +84,11 @@ LATE = {
 }
 
 
-LATE_CUTS = [(number, seed) for number, seeds in LATE.items() for seed in seeds]
+LATE_CUTS = [
+    (number, seed)
+    for number, seeds in LATE.items()
+    for seed in seeds[-choose_count(usual=1, full=3) :]
+]
 
 
 @shared_fixture
@@ -157,7 +161,7 @@ def _find_alarms_without(segment, source, target):
 def alarms_without_segment(root, number, last):
     source = recording(number) / "logs"
     segments = _list_segments(source, last=last)
-    chosen = random.Random(0).sample(segments, min(10, len(segments)))
+    chosen = random.Random(0).sample(segments, min(choose_count(usual=2, full=10), len(segments)))
     return map_together(
         lambda file: _find_alarms_without(file, source, root / str(chosen.index(file))), chosen
     )

@@ -10,7 +10,7 @@ from tests.support.log_layout import LogDir
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.texts import find_numbers
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 PRODUCER = {"producer_id": 1, "producer_epoch": 0}
 LOGS = {

@@ -16,7 +16,7 @@ from tests.detect.handmade import make_facts
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.texts import find_numbers
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 NOW = 1_795_000_000_000
 TRANSACTION = {

@@ -8,7 +8,7 @@ from tests.support import builders, harness
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.texts import extract_commands
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 @shared_fixture

@@ -12,7 +12,7 @@ from tests.support import builders
 from tests.support.log_layout import LogDir
 from tests.support.texts import find_numbers
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 def _build_batches(*batches: tuple[int, int, int]) -> list[bytes]:

@@ -22,7 +22,7 @@ from tests.support.builders import ABORT, COMMIT, COMPLETE_COMMIT, EMPTY, ONGOIN
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together, run_together
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 MISSING, UNEXPECTED = "marker_audit/missing", "marker_audit/unexpected"
 MANUAL, LATE_DATA = "manual_abort/manual_abort", "write_outside_transaction/after_completion"

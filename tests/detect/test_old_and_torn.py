@@ -23,7 +23,7 @@ from tests.support.doubts import list_doubts
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 STARTED = Config(copy_started_ms=NOW_MS + 100_000)
 

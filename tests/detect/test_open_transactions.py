@@ -28,7 +28,7 @@ from tests.support import builders, harness, stored_output
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.texts import extract_commands, find_numbers
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 def _begin(prefix, timeout_ms=HOUR_MS):

@@ -8,7 +8,7 @@ from tests.support import builders
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 ORPHAN = {"hanging_transaction/orphan_producer", "lso_pinned/pinned"}
 HANGING, MISSING = "hanging_transaction/not_in_transaction", "marker_audit/missing"

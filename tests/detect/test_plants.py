@@ -13,14 +13,15 @@ from pipeline.settings.config import Config
 from tests.planting import in_gaps, in_offsets
 from tests.planting.copied import CopiedLogs
 from tests.support import builders, harness, log_layout
-from tests.support.plant import OLD, PLANTS, plant
+from tests.support.counts import IS_FULL
+from tests.support.plant import OLD, PLANTS, QUICK_PLANTS, plant
 from tests.support.recordings import recording
 from tests.support.score import format_finding, is_alarm, matches
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 from tests.support.tally import Tally
 
-pytestmark = [pytest.mark.slow, pytest.mark.spark]
+pytestmark = pytest.mark.spark
 
 SHORTER = {"code": "committed_offset", "class": "beyond_end"}
 """A batch that was taken out leaves groups with offsets beyond the end."""
@@ -34,7 +35,12 @@ def audit_plant(name):
     with TemporaryDirectory() as root:
         logs = Path(root, "logs")
         planted = plant(name, recording(PLANTS[name].recording) / "logs", logs)
-        findings = harness.find(logs, Config(deep=True))
+        deep = IS_FULL or planted.must["code"] in (
+            "content_duplicate",
+            "duplicate_batch",
+            "damaged_log",
+        )
+        findings = harness.find(logs, Config(deep=deep))
     wanted = [planted.must, *OTHER.get(name, [])]
     return findings, wanted, [*wanted, *planted.may, SHORTER]
 
@@ -44,9 +50,16 @@ def audited_plant(name):
     return audit_plant(name)
 
 
-@pytest.mark.parametrize("name", sorted(PLANTS))
-def test_a_planted_fault(audited_plant):
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=() if name in QUICK_PLANTS.values() else pytest.mark.slow)
+        for name in sorted(PLANTS)
+    ],
+)
+def test_a_planted_fault(audited_plant, name):
     findings, wanted, allowed = audited_plant
+    assert name not in QUICK_PLANTS.values() or QUICK_PLANTS[wanted[0]["code"]] == name
     extra = [
         format_finding(finding)
         for finding in findings
@@ -60,9 +73,10 @@ def test_a_planted_fault(audited_plant):
 @shared_fixture
 def findings_after_window(root, name):
     planted = plant(name, recording(PLANTS[name].recording) / "logs", root / "logs")
-    return planted, harness.find(root / "logs")
+    return planted, harness.find_with(planted.must["code"], root / "logs")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["race_regression", "healed"])
 def test_a_lower_commit_after_a_window_is_reported(findings_after_window):
     planted, findings = findings_after_window
@@ -78,9 +92,10 @@ def test_a_lower_commit_after_a_window_is_reported(findings_after_window):
 def findings_after_reset(root):
     source = recording(PLANTS["race_regression"].recording) / "logs"
     in_offsets.set_back(CopiedLogs(source, root / "logs"))
-    return harness.find(root / "logs")
+    return harness.find_with("offset_race", root / "logs")
 
 
+@pytest.mark.slow
 def test_an_offset_that_a_tool_set_back_is_no_race(findings_after_reset):
     """Neither `kafka-consumer-groups --reset-offsets` nor the reset tool of Kafka Streams uses a transaction."""
     assert {
@@ -92,9 +107,10 @@ def test_an_offset_that_a_tool_set_back_is_no_race(findings_after_reset):
 def findings_of_deleted_offset(root, difference):
     source = recording(PLANTS["deleted_at_join"].recording) / "logs"
     planted = in_offsets.deleted_at_join(CopiedLogs(source, root / "logs"), **difference)
-    return planted, harness.find(root / "logs")
+    return planted, harness.find_with(planted.must["code"], root / "logs")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "difference",
     [{}, {"commit_age_ms": 3_600_000}, {"empty_ms": 7 * 86_400_000}, {"join_ms": 300_001},
@@ -109,6 +125,7 @@ def test_only_an_old_offset_deleted_at_a_join_is_reported(findings_of_deleted_of
     assert not any("KAFKA-13636" in row["advice"] for row in findings)
 
 
+@pytest.mark.slow
 def test_each_class_has_a_plant(tmp_path):
     has_plant = set()
     for name, fault in PLANTS.items():
@@ -132,7 +149,9 @@ def tally():
     return counts
 
 
+@pytest.mark.full
 def test_recall_and_precision_of_each_detector(tally):
+    """Prints the sums of what `test_a_planted_fault` checks."""
     print("\n".join(["", *tally.lines()]))
     assert tally.planted
     assert not tally.false
@@ -147,6 +166,7 @@ def gaps_with_cause(root, edit):
     return wanted, findings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("edit", in_gaps.CAUSES, ids=lambda edit: edit.__name__)
 def test_the_cause_of_a_sequence_gap_is_named(gaps_with_cause, edit):
     wanted, findings = gaps_with_cause
@@ -163,6 +183,7 @@ def gaps_of_twin(root, edit):
     return list(sequence_gap.find(harness.read(logs.path)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("edit", in_gaps.TWINS, ids=lambda edit: edit.__name__)
 def test_a_similar_healthy_log_has_no_sequence_gap(gaps_of_twin):
     assert gaps_of_twin == []
@@ -176,6 +197,7 @@ def gaps_of_late_first_sequence(root, offset):
     return list(sequence_gap.find(harness.read(root)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("offset", "expected"), [(0, [("lost", "info", "consistent_with")]), (9, [])]
 )

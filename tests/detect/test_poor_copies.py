@@ -18,7 +18,7 @@ from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 from tests.support.texts import has_facts
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 FIRST, SECOND = log_layout.segment_name(0), log_layout.segment_name(12)
 

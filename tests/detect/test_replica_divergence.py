@@ -15,7 +15,7 @@ from tests.support.log_layout import LogDir
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.texts import find_numbers
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 DAY_MS = 86_400_000
 CODE = "replica_divergence"

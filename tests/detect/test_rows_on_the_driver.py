@@ -10,7 +10,7 @@ from tests.support import harness, log_layout
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 def count_rows_read(root, ahead_ms, transactions):

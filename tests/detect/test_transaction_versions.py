@@ -8,7 +8,7 @@ from tests.support.builders import NOW_MS, Rec
 from tests.support.log_layout import LogDir
 from tests.support.texts import find_numbers
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 STALE, NEW = 1, 2
 HISTORIES = {

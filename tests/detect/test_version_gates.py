@@ -34,7 +34,7 @@ def _plant(name, target):
 
 
 def _find_planted(planted, logs, version=None):
-    findings = harness.find(logs, Config(kafka_version=version))
+    findings = harness.find_with(planted.must["code"], logs, Config(kafka_version=version))
     return [finding for finding in findings if matches(finding, planted.must)]
 
 

@@ -6,6 +6,8 @@ from pipeline.wire.sidecars import producer_snapshot, txn_index
 from tests.differential.replicas import list_replicas
 from tests.support.recordings import all_recordings
 
+pytestmark = pytest.mark.slow
+
 FOLDERS = pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
 MARKER_SETS_OFFSET = ("0.11",)
 MARKER_KEEPS_TIME = ("1.1.1", "2.0.1", "2.3.1")

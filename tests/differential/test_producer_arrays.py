@@ -18,7 +18,7 @@ from tests.support.log_layout import LogDir
 from tests.support.producer_history import History, to_record_batch
 from tests.support.shared_spark import map_together
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 KINDS = {"first", "exact", "overlap", "reset", "gap", "bump_not_zero", "epoch_regressed"}
 

@@ -20,7 +20,7 @@ from tests.fetch.served import Log, Served
 from tests.support import builders, harness
 from tests.support.doubts import list_doubts
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 ORDERS = ("orders", 0)
 BATCH_BYTES = len(builders.batch(0, 2))
@@ -214,7 +214,6 @@ def test_only_its_own_files_are_touched(served, tmp_path):
         served.fetch_into(tmp_path / "hostile")
 
 
-@pytest.mark.slow
 def test_the_copy_may_lie_on_an_object_store(served, monkeypatch):
     from tests.storage.servers import make_bucket, use_server
     from tests.support.s3_server import format_options, start_moto

@@ -19,7 +19,7 @@ from tests.support import builders, harness
 from tests.support.doubts import list_doubts
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 FAULT = Path(__file__).parents[1] / "faults/slow-tiered-read-ends-log/logs.tar.gz"
 ORDERS = ("orders", 0)

@@ -15,6 +15,8 @@ from tests.fuzz import mutate
 from tests.fuzz.targets import Target, make_targets
 from tests.support.segments import read_and_split
 
+pytestmark = pytest.mark.slow
+
 
 def test_mutated_inputs() -> None:
     count, seed = 20_000, mutate.read_environment(0)[1]
@@ -25,7 +27,6 @@ def test_mutated_inputs() -> None:
     assert 0 < result.refused < count
 
 
-@pytest.mark.slow
 @pytest.mark.full
 @pytest.mark.timeout(1800)
 def test_a_million_mutated_inputs() -> None:

@@ -10,6 +10,8 @@ from pipeline.storage import unfinished
 from tests.gate.test_checkpoint import remove
 from tests.support.stored_output import RUN_ID, finding, make_finding
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("new_values", [None, {"severity": "info"}, {"status": "resolved"}])
 def test_changed_findings_are_not_judged(output, new_values):

@@ -20,8 +20,11 @@ from schemas import silver
 from schemas.applications import TRANSACTION_OUTPUT
 from tests.report.rendered import list_numbers
 from tests.support import stored_output
+from tests.support.counts import choose_count
 from tests.support.stored_output import RUN_ID, START_MS, finding
 from tests.support.texts import has_parts
+
+pytestmark = pytest.mark.slow
 
 NO_DUPLICATES = dict.fromkeys(("bronze.batch", "silver.owner", "gold.finding"), 0)
 
@@ -105,10 +108,10 @@ def test_a_fault_fails_its_expectation_with_evidence(tmp_path, name, change, evi
 
 @pytest.mark.spark
 def test_duplicate_keys_are_counted_exactly(spark, tmp_path):
-    """All 100,000 keys of a table occur twice, far apart. Two batches at one offset of a file are no duplicates."""
-    tables = stored_output.tables()
+    """All keys of a table occur twice, far apart. Two batches at one offset of a file are no duplicates."""
+    tables, count = stored_output.tables(), choose_count(usual=35_000, full=100_000)
     owners, owner = locate(tables, "owner")
-    owners[:] = [owner | {"producer_id": number} for number in range(100_000)] * 2
+    owners[:] = [owner | {"producer_id": number} for number in range(count)] * 2
     for change in (
         repeat("batch", position=9_999),
         repeat("txn_state"),
@@ -120,14 +123,14 @@ def test_duplicate_keys_are_counted_exactly(spark, tmp_path):
         counts = count_duplicate_keys(queries.select, RunTables(output, RUN_ID))
     assert {name: count for name, count in counts.items() if count} == {
         "bronze.txn_state": 1,
-        "silver.owner": 100_000,
+        "silver.owner": count,
         "gold.finding": 1,
     }
     checks = judge(tmp_path / "judged", duplicate_keys=counts)
     assert [checks[f"{layer}.keys"].outcome for layer in ("bronze", "silver", "gold")] == [
         "failed"
     ] * 3
-    assert checks["silver.keys"].evidence == ("silver.owner: duplicates 100000",)
+    assert checks["silver.keys"].evidence == (f"silver.owner: duplicates {count}",)
 
 
 @pytest.mark.spark

@@ -13,6 +13,8 @@ import kafka_transaction_audit as kta
 from pipeline.model.installation import ROOT
 from tests.support import stored_output
 
+pytestmark = pytest.mark.slow
+
 USERS_TESTS = """
 import shutil, types, warnings
 import pytest

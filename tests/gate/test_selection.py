@@ -17,6 +17,8 @@ from tests.support.log_layout import LogDir
 from tests.support.stored_output import START_MS, finding, row
 from tests.support.texts import has_parts
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def write_run(output):

@@ -16,7 +16,7 @@ from tests.support import builders
 from tests.support.log_layout import LogDir
 from tests.support.recordings import recording
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 def ingest(spark, root, output, run_id):

@@ -19,7 +19,7 @@ from tests.support.recordings import recording
 from tests.support.score import is_alarm
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 NAMES = Pseudonyms(b"a key of the tests, long enough", None, (4,))
 SAME = ("code", "class", "severity", "topic", "partition", "producer_id", "first_offset")

@@ -21,7 +21,7 @@ from tests.support.recordings import recording
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 KINDS = (".tar", ".tar.gz", ".tgz", ".zip")
 

@@ -31,7 +31,7 @@ from tests.support.recordings import recording
 from tests.support.segments import read_segment
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 def exported(logs, topic):

@@ -31,7 +31,7 @@ from tests.support.log_layout import segment_name
 from tests.support.recordings import recording
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 HEALTHY = {f"good-0/{LOG}": batch(0, 2) + batch(2, 3)}
 NOBODY = 65534

@@ -15,7 +15,7 @@ from tests.support.recordings import recording
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 APPLE_DOUBLE = b"\0\x05\x16\x07\0\x02\0\0Mac OS X".ljust(82)
 

@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+from functools import partial
 from unittest import mock
 
 import pytest
@@ -12,10 +13,10 @@ from pipeline.storage import files
 from tests.support import harness
 from tests.support.doubts import list_doubts
 from tests.support.recordings import recording
-from tests.support.shared_spark import map_together
+from tests.support.shared_spark import run_together
 from tests.support.texts import has_parts
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 def refuse(path):
@@ -42,7 +43,6 @@ def list_alarms(audit):
 )
 def test_one_file_of_each_kind_and_topic_is_refused(name):
     logs = recording(name) / "logs"
-    expected = list_alarms(harness.read(logs))
     paths = sorted(logs.rglob("*"), key=lambda path: (path.stat().st_size, path))
     largest = {
         (path.parent.name.rpartition("-")[0], path.suffix or path.name): path
@@ -51,17 +51,21 @@ def test_one_file_of_each_kind_and_topic_is_refused(name):
         if path.suffix not in (".checkpoint", ".deleted")
     }
 
+    alarms = {}
+
     def check(path):
         with refuse(path):
             decoded = harness.decode(logs)
         audit = harness.prepare(*decoded)
-        assert list_alarms(audit) <= expected, path
+        alarms[path] = list_alarms(audit)
         assert any(
             has_parts(doubt, f"{path.relative_to(logs)} ... {os.strerror(errno.EACCES)}")
             for doubt in list_doubts(audit)
         )
 
-    map_together(check, largest.values())
+    checks = [partial(check, path) for path in largest.values()]
+    expected, *_ = run_together([lambda: list_alarms(harness.read(logs)), *checks])
+    assert [path for path, own in alarms.items() if own - expected] == []
 
 
 def test_a_failure_that_passes_leaves_no_trace(monkeypatch):

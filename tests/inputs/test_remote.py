@@ -20,7 +20,7 @@ from tests.inputs.reading import identify_findings, list_reasons, read_tasks
 from tests.support import harness, s3_server
 from tests.support.recordings import recording
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 moto_settings = pytest.importorskip("moto.settings")
 KEY, SECRET = "testing", "s3cr3t-never-shown"
@@ -43,7 +43,8 @@ def bucket(endpoint):
 
 def test_a_bucket_gives_the_findings_of_its_tree(bucket):
     logs = recording("06") / "logs"
-    assert identify_findings(harness.find(bucket)) == identify_findings(harness.find(logs))
+    remote, local = harness.detect_together(harness.read(bucket), harness.read(logs))
+    assert identify_findings(remote) == identify_findings(local)
     assert find_gaps(bucket) == find_gaps(str(logs)) == []
 
 

@@ -16,7 +16,7 @@ from tests.support import harness
 from tests.support.recordings import all_recordings, recording
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 @shared_fixture

@@ -10,6 +10,8 @@ import pytest
 from pipeline.ingest.tasks import list_tasks
 from tests.inputs.reading import DUMPS, plan_inputs, read_tasks, write_files
 
+pytestmark = pytest.mark.slow
+
 STAMP = "2026-11-27T23:53:22.403112233Z "
 
 

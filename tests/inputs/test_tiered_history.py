@@ -11,7 +11,7 @@ from tests.support import builders, harness, log_layout
 from tests.support.doubts import extract_facts
 from tests.support.recordings import recording
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 REMOTE = ["orders-0", "4"]
 

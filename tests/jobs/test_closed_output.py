@@ -13,6 +13,8 @@ import pytest
 from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, finding, summary
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).resolve().parents[2]
 _REPORT = ("report", "--now", "2026-11-26T03:00:00Z")
 

@@ -51,6 +51,7 @@ def test_a_self_check_of_the_same_cluster_is_continued(tmp_path: Path) -> None:
     assert _choose_root(tmp_path, cluster_id=cluster_id) == str(root)
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_the_sample_holds_the_faults_that_its_readme_names() -> None:
     expected = json.loads((self_check.SAMPLE / "expect.json").read_text(encoding="utf-8"))

@@ -14,6 +14,7 @@ from pipeline.tables.spark_reader import to_frame
 from schemas import gold
 from tests.spark.audits import copy_side_by_side, run_audit
 from tests.support.recordings import recording
+from tests.support.shared_audits import build_once
 
 BEFORE, NOW = "before", "now"
 
@@ -21,7 +22,10 @@ BEFORE, NOW = "before", "now"
 @pytest.fixture(scope="session")
 def output(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Output root of the run `NOW`, and of `BEFORE`, which lacked one of its findings."""
-    root = tmp_path_factory.mktemp("notebooks")
+    return build_once(tmp_path_factory, "notebooks", lambda root: _audit(spark, root)) / "output"
+
+
+def _audit(spark: SparkSession, root: Path) -> None:
     folders = {name: recording(name) / "logs" for name in ("06", "16a")}
     output = root / "output"
     run_audit(spark, copy_side_by_side(folders, root / "copies"), output, run_id=NOW)
@@ -34,4 +38,3 @@ def output(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Pat
         changed = [tuple((row | earlier)[name] for name in table.names) for row in rows]
         stored.replace_rows(changed, table, str(output), BEFORE)
     shutil.copytree(output / "runs" / NOW, output / "runs" / BEFORE)
-    return output

@@ -17,6 +17,8 @@ from pipeline.report.words import format_instant
 from tests.collect import collecting
 from tests.notebooks.conftest import BEFORE, NOW
 
+pytestmark = pytest.mark.slow
+
 HOSTILE = "<img src=x>$a$\x1b[2J\u202e"
 
 

@@ -13,6 +13,8 @@ from mkdocs.exceptions import Abort
 
 from pipeline.model.installation import ROOT
 
+pytestmark = pytest.mark.slow
+
 LOADED = re.compile(r"<(?:link|script|img|iframe)\b[^>]*?(?:href|src)=[\"']?([^\"' >]+)")
 
 

@@ -13,6 +13,8 @@ from pipeline.model.errors import UsageError
 from pipeline.settings.sections import Health
 from tests.notebooks.conftest import NOW
 from tests.spark.audits import run_audit
+from tests.support import builders
+from tests.support.log_layout import LogDir
 from tests.support.recordings import recording
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -55,8 +57,11 @@ def test_applications_in_sql(
 ) -> None:
     """The function uses the pattern of the run that was opened."""
     health = Health(application_pattern=pattern)
-    run_audit(spark, recording("04a") / "logs", tmp_path, health=health)
-    catalog.open_tables(spark, str(tmp_path))
+    logs = LogDir(tmp_path / "logs")
+    logs.segment("orders", 0, [builders.batch(0, 1)])
+    logs.finish()
+    run_audit(spark, logs.path, tmp_path / "out", health=health)
+    catalog.open_tables(spark, str(tmp_path / "out"))
     ids = "values (0, 'pay-0_1'), (1, 'orders-7'), (2, 'solo'), (3, null) as t(n, id)"
     query = f"select application(id) as name from {ids} order by n"
     assert [row["name"] for row in spark.sql(query).collect()] == expected

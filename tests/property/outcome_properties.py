@@ -17,7 +17,7 @@ from tests.support.score import Finding, format_finding, is_alarm
 
 COMMITTED, NOT_COMMITTED, UNKNOWN = "committed", "not_committed", "unknown"
 QUICK_AUDITS, QUICK_VISITS = 32, 80
-"""How many clusters `make test` gives to the audit and to `blocked`."""
+"""How many clusters `make test-long` gives to the audit and to `blocked`."""
 _RARE_SEEDS = {
     134: "only the CompleteCommit of a lost commit survives compaction",
     171: "a commit that wrote nothing loses its marker between a lost commit and a late write",
@@ -33,7 +33,7 @@ _LOSING_HISTORY = {"compacted coordinators", "compacted data", "retention", "sta
 
 
 def list_seeds(quick_count: int, known_faults: Mapping[int, str] | None = None) -> list:
-    """Returns the seeds of the full run. `make test` takes the first ones and the rare ones."""
+    """Returns the seeds of the full run. `make test-long` takes the first ones and the rare ones."""
     first = int(os.environ.get("AUDIT_OUTCOME_SEED", "0"))
     count = int(os.environ.get("AUDIT_OUTCOMES", "800"))
     seeds = []

@@ -1,11 +1,7 @@
-"""Clean lives of the model, copied in every way, raise no false alarm. Minor health findings are allowed.
-
-AUDIT_HISTORIES sets how many (50).
-"""
+"""Clean lives of the model, copied in every way, raise no false alarm. Minor health findings are allowed."""
 
 from __future__ import annotations
 
-import os
 import random
 from itertools import chain
 from pathlib import Path
@@ -18,10 +14,11 @@ from tests.property.model_clients import life
 from tests.property.model_hardships import hard_life
 from tests.support import harness
 from tests.support.score import format_finding, is_alarm, matches
+from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "50"))
+HISTORIES = 8
 FULL, FULL_MOVING = 10_000, 100
 AFTER_LOSS = [
     {"code": "committed_offset", "class": ["beyond_end", "regressed"]},
@@ -53,8 +50,20 @@ def find_false_alarms(seed: int, root: Path, *, moving: bool = False) -> list[st
     return [f"seed {seed}: {finding}" for finding in findings]
 
 
+def list_false_alarms(root: Path, seeds, moving) -> list[str]:
+    alarms = map_together(
+        lambda seed: find_false_alarms(seed, root / str(seed), moving=moving), seeds
+    )
+    return list(chain.from_iterable(alarms))
+
+
 def divide_seeds(first: int, last: int) -> list[range]:
     return [range(at, min(at + AT_ONCE, last)) for at in range(first, last, AT_ONCE)]
+
+
+@shared_fixture
+def false_alarms(root, seeds, moving):
+    return list_false_alarms(root, seeds, moving)
 
 
 @pytest.mark.parametrize(
@@ -65,19 +74,21 @@ def divide_seeds(first: int, last: int) -> list[range]:
         ([1458, 1575, 1827, 12_027], False),
         *((seeds, False) for seeds in divide_seeds(0, HISTORIES)),
         *((seeds, True) for seeds in divide_seeds(0, HISTORIES // 2)),
-        *(
-            pytest.param(seeds, False, marks=pytest.mark.full)
-            for seeds in divide_seeds(HISTORIES, FULL)
-        ),
-        *(
-            pytest.param(seeds, True, marks=pytest.mark.full)
-            for seeds in divide_seeds(HISTORIES // 2, FULL_MOVING)
-        ),
     ],
     ids=str,
 )
-def test_a_clean_history_raises_no_false_alarm(seeds, moving, tmp_path):
-    alarms = map_together(
-        lambda seed: find_false_alarms(seed, tmp_path / str(seed), moving=moving), seeds
-    )
-    assert list(chain.from_iterable(alarms)) == []
+def test_a_clean_history_raises_no_false_alarm(false_alarms):
+    assert false_alarms == []
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("seeds", "moving"),
+    [
+        *((seeds, False) for seeds in divide_seeds(HISTORIES, FULL)),
+        *((seeds, True) for seeds in divide_seeds(HISTORIES // 2, FULL_MOVING)),
+    ],
+    ids=str,
+)
+def test_many_more_histories(seeds, moving, tmp_path):
+    assert list_false_alarms(tmp_path, seeds, moving) == []

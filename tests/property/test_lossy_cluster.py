@@ -1,4 +1,4 @@
-"""The seeds of `make test` hold every case for which the tests of record outcomes have a rule."""
+"""The seeds of `make test-long` hold every case for which the tests of record outcomes have a rule."""
 
 import pytest
 

@@ -13,15 +13,20 @@ import pytest
 from tests.property import model_output
 from tests.property.model_faults import FAULTS, plant
 from tests.support import harness
+from tests.support.counts import choose_count
 from tests.support.score import format_finding, is_alarm, matches
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 from tests.support.tally import Tally
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-LIVES = 4
+LIVES = choose_count(usual=1, full=4)
 DOUBTFUL = ("manual_abort", "unexpected_commit")
-"""A lone marker that may belong to another transaction is not judged, so one history of four may miss it."""
+"""A lone marker that may belong to another transaction is not judged, so one of the histories may miss it."""
+
+
+def count_lives(name):
+    return max(LIVES, 2) if name in DOUBTFUL else LIVES
 
 
 def audit_life(life):
@@ -34,7 +39,7 @@ def audit_life(life):
 @cache
 def audit_lives(name, moving):
     """Returns the findings of each life, and what its alarms must match. The first of those is the fault."""
-    return map_together(audit_life, islice(plant(name, moving=moving), LIVES))
+    return map_together(audit_life, islice(plant(name, moving=moving), count_lives(name)))
 
 
 @shared_fixture
@@ -55,8 +60,8 @@ def test_a_planted_fault_is_found_and_nothing_else(audited_lives, name, moving):
         ] == []
         detections.append(any(matches(finding, allowed[:1]) for finding in findings))
     print(name, "moving" if moving else "still", sum(detections), "of", len(detections))
-    assert len(detections) == LIVES
-    assert sum(detections) >= LIVES - (name in DOUBTFUL)
+    assert len(detections) == count_lives(name)
+    assert sum(detections) >= count_lives(name) - (name in DOUBTFUL)
 
 
 @pytest.fixture(scope="module")
@@ -71,7 +76,7 @@ def tally():
 
 def test_recall_and_precision_of_each_detector(tally):
     print("\n".join(["", *tally.lines()]))
-    assert tally.planted.total() == 2 * len(FAULTS) * LIVES
+    assert tally.planted.total() == 2 * sum(map(count_lives, FAULTS))
     assert not tally.false
     doubtful = 2 * sum(name in DOUBTFUL for name in FAULTS)
     assert tally.planted.total() - tally.detected.total() <= doubtful

@@ -1,9 +1,8 @@
 """Whatever brokers and stale replicas a copy has: no abort of a legal transaction, and no pass with a hang.
 
-AUDIT_CLUSTERS sets how many clusters are generated (40).
+AUDIT_CLUSTERS sets how many clusters are generated.
 """
 
-import os
 import random
 
 import pytest
@@ -13,12 +12,13 @@ from pipeline.settings.config import Config
 from tests.property.replicated_cluster import FIRST_COPY_MS, SECOND_COPY_MS, ReplicatedCluster
 from tests.support import harness
 from tests.support.builders import NOW_MS
+from tests.support.counts import choose_count
 from tests.support.doubts import list_doubts
 from tests.support.score import format_finding, is_alarm
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-CLUSTERS = int(os.environ.get("AUDIT_CLUSTERS", "40"))
+CLUSTERS = choose_count(usual=10, full=40, variable="AUDIT_CLUSTERS")
 STARTED = Config(copy_started_ms=NOW_MS + FIRST_COPY_MS)
 
 

@@ -15,7 +15,7 @@ from tests.support import harness
 from tests.support.recordings import recording
 from tests.support.score import find_mismatches, read_expectation
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 PLANTED = "tests/detect/test_plants.py::test_a_planted_fault"
 AUDITED = "tests/detect/test_recordings.py::test_a_recording_holds_what_it_is_expected_to_hold"

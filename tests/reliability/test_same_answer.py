@@ -23,11 +23,12 @@ from tests.e2e.processes import run_module
 from tests.reliability.stored import RUN, read_tables
 from tests.spark.audits import run_audit
 from tests.support import builders, harness
+from tests.support.counts import choose_count
 from tests.support.recordings import recording
 from tests.support.segments import read_segment
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 TEN_YEARS_MS = 10 * 365 * 86_400_000
 PLACES = (
@@ -109,14 +110,12 @@ def findings_with_odd_times(root, seed):
     return harness.find(root / "logs", Config())
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(choose_count(usual=2, full=5)))
 def test_odd_times_are_read(findings_with_odd_times):
     """With such times the audit can decide less, but it must not crash."""
     assert isinstance(findings_with_odd_times, list)
 
 
-@pytest.mark.slow
 @pytest.mark.full
 def test_tables_of_another_process_and_place(spark: SparkSession, tmp_path: Path) -> None:
     """A process of its own, with another hash seed, time zone and locale."""
@@ -128,7 +127,6 @@ def test_tables_of_another_process_and_place(spark: SparkSession, tmp_path: Path
     assert read_tables(tmp_path / "there") == read_tables(tmp_path / "here")
 
 
-@pytest.mark.slow
 @pytest.mark.full
 def test_tables_of_other_clocks(
     spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -21,6 +21,7 @@ from pipeline.silver.offsets.offset_rows import (
 )
 from tests.support import harness
 from tests.support.builders import Rec, group_key
+from tests.support.counts import choose_count
 from tests.support.group_records import (
     PRIVATE,
     Member,
@@ -39,6 +40,8 @@ from tests.support.owned_commits import (
     read_owners,
     write_history,
 )
+
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 A_OWNS = classic_group("g", [Member("a", {"in": [0, 1]})])
 B_OWNS = classic_group("g", [Member("a", {"in": [1]}), Member("b", {"in": [0]})])
@@ -169,7 +172,7 @@ def compact(records, end):
     return [record if at >= last.get(record.key, 0) else GAP for at, record in enumerate(records)]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(choose_count(usual=4, full=12)))
 def test_compaction_never_gives_a_wrong_answer(seed, tmp_path):
     """The beginning of the log is read before the cleaner runs again, and the rest after it."""
     chance = random.Random(seed)

@@ -14,7 +14,7 @@ from tests.support.producer_history import History, PartitionTransaction
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 def list_steps(*batches: Batch, start: int = 0, is_offsets: bool = False) -> list[tuple[str, int]]:

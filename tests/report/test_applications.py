@@ -35,6 +35,8 @@ from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, START_MS, row, summary
 from tests.support.texts import has_facts, has_parts
 
+pytestmark = pytest.mark.slow
+
 
 def make_topic(group, role, topic, count, **changed):
     values = {"partition_count": 2, "transaction_count": 9, "first_ms": START_MS, "is_exact": True}

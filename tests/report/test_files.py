@@ -15,6 +15,8 @@ from pipeline.storage.store import write_files
 from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, finding, summary
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).resolve().parents[2]
 NAMES = ("report.html", "junit.xml", "summary.md")
 

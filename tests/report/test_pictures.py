@@ -43,6 +43,8 @@ from tests.report.rendered import list_numbers
 from tests.support import stored_output
 from tests.support.stored_output import FIGURES, RUN_ID, START_MS, Tables, make_finding, summary
 
+pytestmark = pytest.mark.slow
+
 CHARTS = ("lag", "outcomes", "latency", "open", "backlog", "epochs", "ids", "producers")
 
 

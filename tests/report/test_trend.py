@@ -29,6 +29,8 @@ from tests.support import stored_output
 from tests.support.stored_output import Row
 from tests.support.texts import find_numbers, has_facts
 
+pytestmark = pytest.mark.slow
+
 GREEN_DOT = 'fill="#2f7d4f"'
 
 

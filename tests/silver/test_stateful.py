@@ -15,7 +15,7 @@ from schemas import silver
 from tests.support import harness
 from tests.support.recordings import recording
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 STAGES = {
     coordinators: (

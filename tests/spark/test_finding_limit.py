@@ -26,7 +26,7 @@ from tests.support import builders
 from tests.support.builders import NOW_MS, Rec, batch, marker
 from tests.support.log_layout import meta_properties, segment_name
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 LIMIT, COUNT = 12, 20
 
 

@@ -10,7 +10,7 @@ from tests.support import builders
 from tests.support.log_layout import LogDir
 from tests.support.recordings import recording
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from tests.support import harness
 from tests.support.score import format_finding, is_alarm
 from tests.support.texts import find_numbers, has_facts
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 def test_clocks_too_far_apart_are_no_pass(spark: SparkSession, tmp_path: Path) -> None:

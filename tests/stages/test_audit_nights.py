@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -21,17 +23,18 @@ from tests.support.log_layout import LogDir
 from tests.support.recordings import recording
 from tests.support.score import find_mismatches, read_expectation, read_findings
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 SOME = ["after bronze.entry", "before silver.partition_txn", "after gold.finding"]
 POINTS = kills.POINTS if os.environ.get("AUDIT_FULL") == "1" else SOME
 
 
 @pytest.fixture(scope="module")
-def night(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    output = tmp_path_factory.mktemp("night")
-    result = run_audit(spark, recording("06") / "logs", output, run_id=RUN)
+def night(hanging_output: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    output = shutil.copytree(hanging_output, tmp_path_factory.mktemp("night") / "output")
+    folder = output / "runs" / RUN
+    exit_code = json.loads((folder / "summary.json").read_text())["exit_code"]
     assert (
-        find_mismatches(result.examples, read_expectation(recording("06")), result.exit_code) == []
+        find_mismatches(read_findings(folder), read_expectation(recording("06")), exit_code) == []
     )
     return output
 

@@ -1,6 +1,6 @@
 """Planted faults and cut copies through Spark, many side by side in one audit.
 
-`tests/detect` tests all of them without Spark. This file takes a few, or all with AUDIT_FULL=1.
+`tests/detect` tests all of them without a verdict or reports. This file takes a few, or all with AUDIT_FULL=1.
 """
 
 from __future__ import annotations

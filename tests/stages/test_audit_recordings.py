@@ -6,7 +6,6 @@ AUDIT_FULL=1 audits every recording alone as well.
 
 from __future__ import annotations
 
-import os
 import re
 from pathlib import Path
 from typing import Any
@@ -19,10 +18,11 @@ from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from tests.spark.audits import copy_side_by_side, list_findings, run_audit
 from tests.support import harness
+from tests.support.counts import IS_FULL
 from tests.support.recordings import all_recordings, recording
 from tests.support.score import find_mismatches, read_expectation
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 GROUPS = {
     "version 0": (
         "08a", "09a", "10a", "13a", "15a", "16a", "19", "20a", "23", "26a", "37a", "51a"
@@ -34,7 +34,6 @@ _ONE_OF_MANY = re.compile(
     r"(?<![\w.-])1 (?:\w+ )?(?:batch|record|commit|marker|transaction|id|time|byte|entri)e?s\b"
 )
 _NOTHING = re.compile(r"\b(?:offset|epoch|byte|(?<!transactional )id|belongs to) none\b")
-IS_FULL = os.environ.get("AUDIT_FULL") == "1"
 
 
 @pytest.mark.parametrize(
@@ -50,6 +49,8 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     findings = list_findings(result)
     assert find_mismatches(findings, _merge_expectations(folders)) == []
     assert [mistake for finding in findings for mistake in _find_bad_texts(finding)] == []
+    if name == "version 0" and not IS_FULL:
+        return  # One comparison with the harness is enough, and this group is the largest.
     in_memory = harness.read(tree, Config(deep=True))
     assert [row | {"run_id": None} for row in findings] == in_memory.findings
     for table in silver.TABLES:

@@ -25,7 +25,7 @@ from tests.spark.audits import copy_side_by_side, list_findings, run_audit
 from tests.support.plant import plant
 from tests.support.recordings import recording
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 KEY = "a key of the tests, long enough"
 SAME = (
     "code", "class", "severity", "certainty", "topic", "partition", "producer_id",

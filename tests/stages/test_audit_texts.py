@@ -12,7 +12,7 @@ from pipeline.model.verdict import Verdict
 from pipeline.report import terminal
 from tests.spark.audits import list_findings, run_audit
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 DUMPS = Path(__file__).parents[1] / "dumps"
 

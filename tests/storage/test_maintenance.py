@@ -28,6 +28,8 @@ from tests.support import stored_output
 from tests.support.recordings import recording
 from tests.support.stored_output import COORDINATOR, PARTITION_HISTORY
 
+pytestmark = pytest.mark.slow
+
 RUN = "tuesday"
 TABLES = (bronze.ENTRY, COORDINATOR, PARTITION_HISTORY, gold.FINDING, gold.RUN)
 NO_RETENTION = "'delta.deletedFileRetentionDuration' = 'interval 0 hours'"

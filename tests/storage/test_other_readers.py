@@ -17,7 +17,7 @@ from schemas import bronze, get_physical_table, gold, silver
 from tests.spark.audits import run_audit
 from tests.support.recordings import recording
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 TABLES = (*bronze.TABLES, *silver.TABLES, *gold.TABLES)
 DOCS = Path(__file__).parents[2] / "docs"
 PAGE = (DOCS / "tables.md").read_text()

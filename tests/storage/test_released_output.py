@@ -37,6 +37,8 @@ from tests.storage.released import (
 from tests.support.recordings import recording
 from tests.support.texts import extract_commands
 
+pytestmark = pytest.mark.slow
+
 OF_FORMATS_1_AND_2 = pytest.mark.parametrize("output", RELEASES[:2], indirect=True)
 
 
@@ -162,7 +164,6 @@ def test_a_lost_table_of_findings_is_not_an_empty_one(
     assert "gold/finding" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_stored_tables_need_no_pyspark() -> None:
     code = "import sys, pipeline.tables.stored; sys.exit('pyspark' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)

@@ -7,6 +7,7 @@
 import json
 from dataclasses import dataclass
 
+from pipeline.detect import DETECTORS
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.gold import findings
 from pipeline.ingest.redaction import redact_plan
@@ -31,6 +32,15 @@ def find_faults(root, config=None):
     notes = ("version_inferred", "marker_audit", "replica_divergence")
     return [
         row for row in find(root, config) if row["severity"] != "info" or row["code"] not in notes
+    ]
+
+
+def find_with(code, root, config=None):
+    """Returns the findings of one detector. Stages and queries that only the others need do not run."""
+    audit = read(root, config)
+    others = {detector.code: "left out" for detector in DETECTORS if detector.code != code}
+    return [
+        finding.to_row() for finding in findings.detect(audit, find_unmet_needs(audit) | others)
     ]
 
 

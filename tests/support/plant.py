@@ -74,6 +74,16 @@ PLANTS: dict[str, Plant] = {
     for recording, edits in ((OLD, _OLD), (NEW, _NEW), (REPLICATED, _REPLICATED))
     for edit in edits
 }
+QUICK_PLANTS = {
+    "hanging_transaction": "orphan_producer", "duplicate_batch": "exact_duplicate", "zombie_write": "after_fence",
+    "write_outside_transaction": "partition_not_added", "marker_audit": "torn",
+    "coordinator_state": "illegal_transition", "committed_offset": "regressed", "offset_race": "bypass",
+    "sequence_gap": "lost_batch", "visibility": "aborted_exposed", "lso_pinned": "pinned",
+    "slow_transaction": "timed_out", "fencing_storm": "storm", "content_duplicate": "resent",
+    "replica_divergence": "same_offset_other_bytes", "producer_id_block": "overlapping_block", "damaged_log": "crc",
+    "id_hygiene": "idle_expired", "manual_abort": "manual_abort", "version_inferred": "transaction_version",
+}  # fmt: skip
+"""The fault that `make test` plants for each detector."""
 
 
 def plant(name: str, source: Path, target: Path) -> Planted:

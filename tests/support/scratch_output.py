@@ -4,6 +4,7 @@ Creating thirty Delta tables would take longer than all the rest of a small audi
 """
 
 import json
+import os
 import shutil
 import tempfile
 import weakref
@@ -24,12 +25,18 @@ class ScratchOutput:
     """
 
     def __init__(self):
-        self.path, self.files = tempfile.mkdtemp(prefix="audit-scratch-"), {}
+        self.path, self.files = tempfile.mkdtemp(prefix="audit-scratch-", dir=_choose_parent()), {}
         _outputs[self.path] = self
         weakref.finalize(self, shutil.rmtree, self.path, ignore_errors=True)
 
     def has_table(self, table, run_id):
         return run_id in self.files.get(stored.locate(table, self.path), ())
+
+
+def _choose_parent():
+    """Returns the folder that Linux keeps in memory, if it has room. Deleting many files from a disk is slow."""
+    has_room = os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 2 << 30
+    return "/dev/shm" if has_room else None
 
 
 def _find_output(folder):

@@ -21,7 +21,7 @@ from pipeline.model.earlier_formats import SHARED_FOLDERS
 from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary
 from pipeline.model.version import VERSION
-from pipeline.storage import parquet
+from pipeline.storage import parquet, store
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.tables import stored
 from schemas import DOCUMENTED, bronze, gold, silver
@@ -32,6 +32,7 @@ START_MS = 1_795_658_400_000
 REPLICAS = {1: ("orders", 0), 2: ("orders", 1), 3: ("__transaction_state", 0)}
 Row = dict[str, Any]
 Tables = dict[str, list[Row]]
+_written: dict[object, dict[Path, bytes]] = {}
 
 
 def _declare_union(name: str) -> Table:
@@ -217,6 +218,15 @@ def write_table(root: Path | str, table: Table, rows: list[Row], run_id: str) ->
             write_table(root, member, [row for row in rows if row["kind"] == member.name], run_id)
         return
     folder = stored.locate(table, str(root))
+    # Most tests change one table of the same run. Copying the others is ten times faster than committing them.
+    key = None
+    if len(rows) < 20 and not store.is_remote(folder) and not Path(folder).exists():
+        key = table, run_id, repr(rows), parquet.write  # Some tests replace that function.
+    if key in _written:
+        for name, content in _written[key].items():
+            Path(folder, name).parent.mkdir(parents=True, exist_ok=True)
+            Path(folder, name).write_bytes(content)
+        return
     by_kind: dict[str | None, list[Row]] = defaultdict(list)
     for row in rows:
         by_kind[row["kind"] if table.parts else None].append(row)
@@ -227,6 +237,9 @@ def write_table(root: Path | str, table: Table, rows: list[Row], run_id: str) ->
         ((table, batch) for batch in batches), {table.name: folder}, f"run_id={run_id}"
     )
     stored.commit_files(files, table, str(root), run_id)
+    if key:
+        paths = filter(Path.is_file, Path(folder).rglob("*"))
+        _written[key] = {path.relative_to(folder): path.read_bytes() for path in paths}
 
 
 def _build_entry(replica: int, offset: int, is_coordinator: bool, is_marker: bool) -> Row:

@@ -22,16 +22,9 @@ from tests.support.texts import has_parts
 JOBS = (["gate"], ["report"], ["show", "h-topic-1@6"])
 
 
-@pytest.fixture(scope="module")
-def whole(spark, tmp_path_factory):
-    root = tmp_path_factory.mktemp("lost") / "output"
-    run_audit(spark, recording("06") / "logs", root)
-    return root
-
-
 @pytest.fixture
-def output(whole, tmp_path):
-    return shutil.copytree(whole, tmp_path / "output")
+def output(hanging_output, tmp_path):
+    return shutil.copytree(hanging_output, tmp_path / "output")
 
 
 def assert_refused(output, capsys, exit_code, *words):
@@ -110,8 +103,8 @@ def test_an_answer_that_needs_bronze_is_refused(output, capsys):
     assert re.search(r"Waiting [^.]*(bronze|silver)/", text)
 
 
-def test_a_lost_table_has_no_view(whole, output, spark):
-    catalog.open_tables(spark, str(whole))
+def test_a_lost_table_has_no_view(hanging_output, output, spark):
+    catalog.open_tables(spark, str(hanging_output))
     shutil.rmtree(output / "silver" / "partition_txn" / "_delta_log")
     with pytest.warns(UserWarning, match="silver_partition_txn"):
         catalog.open_tables(spark, str(output))

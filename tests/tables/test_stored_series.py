@@ -27,6 +27,8 @@ from schemas.table import ByLog, Column
 from tests.storage.released import RELEASES, RUNS, SERIES, unpack
 from tests.support.stored_output import write_table
 
+pytestmark = pytest.mark.slow
+
 NEWEST = RUNS[-1]
 STORED = [table for table in schemas.TABLES if table.since <= (1, 2)]
 SPREAD = [table for table in STORED if isinstance(table.history, ByLog)]

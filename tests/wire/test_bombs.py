@@ -15,6 +15,8 @@ from pipeline.wire.errors import WireError
 from pipeline.wire.limits import DecodeLimits
 from tests.support import builders
 
+pytestmark = pytest.mark.slow
+
 CODECS = (builders.GZIP, builders.SNAPPY, builders.LZ4, builders.ZSTD)
 TEXT = b"value " * 100
 

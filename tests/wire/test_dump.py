@@ -16,6 +16,8 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.support.recordings import all_recordings
 from tests.support.segments import read_and_split
 
+pytestmark = pytest.mark.slow
+
 DECODERS = {TXN_TOPIC: txn_state.decode, OFFSETS_TOPIC: group_offsets.decode}
 PRINTED_ONLY_AS_JSON = {
     "value_version",

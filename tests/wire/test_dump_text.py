@@ -17,6 +17,7 @@ from pipeline.wire.dump_text.keyed import parse_group_entry
 from pipeline.wire.dump_text.reader import Section, is_dump, parse
 from pipeline.wire.errors import WireError
 from tests.inputs.reading import DUMPS
+from tests.support.counts import choose_count
 
 # name, batches, records of internal topics, producers of snapshots, lines that gave no row
 TICKETS = [
@@ -180,7 +181,7 @@ def test_changed_numbers_and_bytes_never_raise(tmp_path: Path, ticket: str) -> N
     rng = random.Random(ticket)
     text = (DUMPS / f"{ticket}.txt").read_bytes()
     numbers = list(re.finditer(rb"-?\d+", text))
-    for _ in range(60):
+    for _ in range(choose_count(usual=15, full=60)):
         match = rng.choice(numbers)
         changed = text[: match.start()] + rng.choice(VALUES) + text[match.end() :]
         cut = rng.randrange(len(changed))

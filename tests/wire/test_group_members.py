@@ -42,6 +42,7 @@ def test_kafkas_own_decoder_prints_what_the_bytes_give():
     )
 
 
+@pytest.mark.spark
 def test_a_dump_gives_owners_except_by_topic_id():
     classic, _, streams = OWNERS_OF_THREE_PROTOCOLS
     # A text may lack the records of other members, so it does not give their number.
