@@ -226,3 +226,9 @@ def test_the_report_of_an_earlier_release_gets_spark_if_it_can(
     assert cli.run(["report", "--output", output]) == 0
     assert "pyspark" in installs.read_text().splitlines()[-1]
     assert Path(output, "runs", "wednesday", "figures.log").is_file()
+
+
+def test_the_command_names_an_environment_that_it_cannot_write_to(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr("sys.prefix", str(tmp_path / "absent"))
+    assert cli.run(["set-up"]) == 2
+    assert str(tmp_path / "absent") in capsys.readouterr().err
