@@ -379,7 +379,7 @@ def _open_answers(ledger, root, ledger_tables=applications.TABLES[:2]):
     """Stores the tables that `show` reads, and returns a function that asks about a record."""
     others = (bronze.ENTRY, silver.REPLICA, silver.PARTITION_TXN, silver.TRANSACTION, silver.OWNER)
     for table in (*others, *ledger_tables):
-        rows, folder = ledger.audit.tables[table.name], stored.locate(table, str(root))
+        rows, folder = ledger.audit.tables.stored.read(table), stored.locate(table, str(root))
         if table is bronze.ENTRY:
             rows = rows.filter(pc.equal(rows["kind"], "batch"))
         files = parquet.write(

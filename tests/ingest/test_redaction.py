@@ -12,6 +12,7 @@ from pipeline.model.errors import AuditError, ConfigError, UsageError
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection
+from schemas import TABLES
 from tests.inputs.reading import DUMPS, plan_inputs, write_files
 from tests.support import harness
 from tests.support.plant import PLANTS, plant
@@ -53,7 +54,7 @@ def plain_and_redacted(root, name):
 def test_the_findings_are_the_same_without_names(plain_and_redacted):
     plain, other, ids = plain_and_redacted
     assert count_alarms(other) == count_alarms(plain)
-    tables = [rows.to_pylist() for rows in other.tables.rows.values()]
+    tables = [other.tables.stored.read(table).to_pylist() for table in TABLES]
     all_text = str([tables, other.replicas, other.segments, other.unreadable, other.findings])
     assert len(ids) > 4
     assert [

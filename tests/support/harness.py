@@ -98,7 +98,7 @@ class Audit(Facts):
 
     @cached_answer
     def findings(self):
-        detected = findings.detect(self, find_unmet_needs(self))
+        detected = findings.detect(self, find_unmet_needs(self), self.tables.map_detectors)
         return [finding.to_row() for finding in findings.assign_statuses(detected, [], None)]
 
     def read_rows(self, table, columns=(), **only):

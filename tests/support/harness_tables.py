@@ -5,6 +5,7 @@ from contextvars import ContextVar
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.detect import DETECTORS
 from pipeline.model.query import Span
 from pipeline.stages.applications import write_ledger
 from pipeline.stages.cluster import write_cluster_tables
@@ -43,6 +44,18 @@ class Tables(Asker):
         self.output = output or ScratchOutput()
         self.stored = RunTables(self.output.path, f"run-{self.serial}", is_being_written=True)
         self.run, self.rows, self._answers, self._finished_stages = None, {}, {}, set()
+        self.turn = self._detector_number = 0
+        self._stage_number = len(STAGES)
+
+    @property
+    def progress(self):
+        return self.turn, self._detector_number, self._stage_number if self.run else -1
+
+    def map_detectors(self, function, detectors):
+        """Does what `map` does, so that all audits finish a detector before any begins the next."""
+        for detector in detectors:
+            self._detector_number = DETECTORS.index(detector)
+            yield function(detector)
 
     def __getitem__(self, name):
         if name not in self.rows:
@@ -61,7 +74,7 @@ class Tables(Asker):
 
     def _run_stage(self, stage):
         self.number_ids(replica.replica_id for replica in self.run.replicas)
-        token = _is_in_stage.set(True)
+        token, self._stage_number = _is_in_stage.set(True), STAGES.index(stage)
         try:
             if stage is check_streams_state:  # The rows of its jobs name no copy or replica.
                 stage(self.run)
@@ -70,6 +83,7 @@ class Tables(Asker):
                     stage(self.run._replace(spark=session))
         finally:
             _is_in_stage.reset(token)
+            self._stage_number = len(STAGES)
         self._finished_stages.add(stage)
 
     def read_span(self, name, span):

@@ -70,13 +70,18 @@ def _make_folder():
 
 
 class Asker:
-    """One audit. It is answered only when no audit with a lower `turn` waits."""
+    """One audit.
 
-    turn = 0
+    Attributes:
+        progress: It is answered only when no audit with a lower value waits.
+        asked: The questions that it has had answered.
+    """
+
+    progress = ()
 
     def __init__(self):
         self.serial, self._rank = next(_serials), 0
-        self._shifted_ids, self._own_ids = {}, {}
+        self._shifted_ids, self._own_ids, self.asked = {}, {}, set()
 
     def number_ids(self, ids):
         """Returns values for ids that no other audit has, and that tell the serial. New ones ascend."""
@@ -112,6 +117,7 @@ class Asker:
         self._rank = _ranks[question[0]] = max(_ranks[question[0]], self._rank + 1)
         _wait_for([request])
         rows = request.answer.result()
+        self.asked.add(question)
         # Stored rows have no order, so every test also checks that none is relied on.
         return rows if is_sorted else _reverse(rows)
 
@@ -203,8 +209,14 @@ def _wait_for(requests):
         thread.pause(requests)
         return
     # The audits that are furthest behind are answered first, so that they catch up with the others.
+    passed = set().union(*(request.asker.asked for request in requests))
     question = min(
-        requests, key=lambda request: (request.asker.turn, _ranks[request.question[0]])
+        requests,
+        key=lambda request: (
+            request.asker.progress,
+            request.question[:-1] not in passed,
+            _ranks[request.question[0]],
+        ),
     ).question
     # The rows of two requests of one audit could not be told apart.
     chosen = list(
