@@ -34,7 +34,7 @@ from tests.support.shared_spark import map_together
 from tests.support.stored_output import RUN_ID
 from tests.support.texts import has_facts
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 INPUT, OUTPUT = INPUTS[0], OUTPUTS[0]
 INPUT_REASONS = {
     "delete_records": "below_log_start",
@@ -379,7 +379,7 @@ def _open_answers(ledger, root, ledger_tables=applications.TABLES[:2]):
     """Stores the tables that `show` reads, and returns a function that asks about a record."""
     others = (bronze.ENTRY, silver.REPLICA, silver.PARTITION_TXN, silver.TRANSACTION, silver.OWNER)
     for table in (*others, *ledger_tables):
-        rows, folder = ledger.audit.tables[table.name], stored.locate(table, str(root))
+        rows, folder = ledger.audit.tables.stored.read(table), stored.locate(table, str(root))
         if table is bronze.ENTRY:
             rows = rows.filter(pc.equal(rows["kind"], "batch"))
         files = parquet.write(
