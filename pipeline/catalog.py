@@ -157,7 +157,8 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
                         f"table in {folder}. Use another schema."
                     )
                 )
-    for table in set(bronze.TABLES) - set(folders):
+    kinds = [table for table in bronze.TABLES if table.is_documented and table not in folders]
+    for table in kinds:
         columns = ", ".join(
             f"`{column.name}` COMMENT {_quote(column.doc)}"
             for column in table.add_code_names().columns
@@ -167,7 +168,7 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
             f"SELECT run_id, {', '.join(views.list_expressions(table))} "
             f"FROM {prefix}.{bronze.ENTRY.view_name} WHERE kind = '{table.name}'"
         )
-    return sorted({table.view_name for table in (*bronze.TABLES, *folders)})
+    return sorted({table.view_name for table in (*kinds, *folders)})
 
 
 def _quote(text: str) -> str:

@@ -164,6 +164,7 @@ class _Part:
         self.absent_names = sorted(
             {*table.add_code_names().names} - {RUN, KIND, *self.schema.names}
         )
+        self.required_names = set(self.schema.names)
         self.null_counts: Counter[str] = Counter()
         self.footers: list[pq.FileMetaData] = []
         self.system, self.folder = store.locate(folder)
@@ -192,6 +193,18 @@ class _Part:
         if not self.pending:
             return
         rows = derive_columns(pa.Table.from_batches(self.pending), self.kind, self.schema)
+        # A column without nulls is faster to write and to read if the file declares that.
+        if any(rows[name].null_count for name in self.required_names):
+            self._close()
+            self.required_names = {
+                name for name in self.required_names if not rows[name].null_count
+            }
+        if self.file is None and len(rows) < GROUP_ROWS:
+            self.required_names = set()
+        fields = (
+            field.with_nullable(field.name not in self.required_names) for field in rows.schema
+        )
+        rows = rows.cast(pa.schema(fields))
         if self.file is None:
             self.path = os.path.join(self.below, f"part-{uuid.uuid4()}.parquet")
             file = os.path.join(self.folder, self.path)
@@ -280,4 +293,5 @@ def _choose_encodings(schema: pa.Schema) -> dict[str, Any]:
         "use_dictionary": [leaf.path for leaf in columns if leaf.path not in numbers],
         "column_encoding": dict.fromkeys(numbers, "DELTA_BINARY_PACKED"),
         "write_batch_size": 1 << 13,
+        "max_rows_per_page": 1 << 17,
     }

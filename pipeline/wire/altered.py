@@ -111,7 +111,7 @@ def find_cause(read_at: ReadAt, size: int, damage: Damage, *, is_active: bool = 
 def find_cause_in_sidecar(data: bytes) -> str | None:
     """Returns the alteration that explains an unreadable index or snapshot."""
     head = data[:HEAD_BYTES]
-    if data.count(b"\r\n") == data.count(b"\n") > 0:
+    if b"\n" in data and not re.search(rb"(?<!\r)\n", data):
         return _CONVERTED[0][2]
     return _find_cause_in_head(head)
 
