@@ -33,7 +33,8 @@ _MODULES = (
     "version_inferred",
 )
 """The report lists the detectors in this order."""
-DETECTORS: list[Detector] = [import_module(f"{__name__}.{name}").DETECTOR for name in _MODULES]
+MODULES = {name: import_module(f"{__name__}.{name}") for name in _MODULES}
+DETECTORS: list[Detector] = [module.DETECTOR for module in MODULES.values()]
 BY_CODE = {detector.code: detector for detector in DETECTORS}
 
 

@@ -156,8 +156,6 @@ DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     is_about_applications=True,
     list_exceptions=_list_exceptions,

@@ -432,8 +432,6 @@ DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     caused_by=CausedBy("hanging_transaction", _is_blocking),
     lifetime={

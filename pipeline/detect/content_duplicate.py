@@ -246,8 +246,6 @@ DETECTOR = Detector(
     CODE,
     (Need.RECORDS, Need.DEEP),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     list_exceptions=_list_exceptions,

@@ -290,8 +290,6 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     lifetime={
         "prepare_with_all_markers": Ending(

@@ -470,8 +470,6 @@ DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="another copy of the same files in which they match",

@@ -292,8 +292,6 @@ DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     advice=_ADVICE,
     refuted_by="a declaration that does not describe the application",
     classes=CLASSES,

@@ -201,8 +201,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     refuted_by="only a damaged batch header, because both batches are in the log",
 )

@@ -271,8 +271,6 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="logs of the application that show one restart after another, and never two instances at once",

@@ -269,8 +269,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     lifetime=ENDS_WITH_MARKER,
     not_in_id=("label", "transactional_id"),

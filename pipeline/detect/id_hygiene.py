@@ -376,8 +376,6 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the application's configuration of transactional.id and transaction.timeout.ms",

@@ -286,8 +286,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     refuted_by="the marker of the transaction, in a file that was copied later",
     lifetime=ENDS_WITH_MARKER,

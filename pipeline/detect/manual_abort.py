@@ -75,8 +75,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     more_exact={"manual_abort": ("torn", "wrong_outcome")},
 )

@@ -473,8 +473,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     after_lost_tail=("missing",),
     lifetime={

@@ -434,8 +434,6 @@ DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     explain_skip=_explain_skip,
     explain_unjudged=_explain_unjudged,

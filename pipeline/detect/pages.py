@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from inspect import cleandoc
 
-from pipeline.detect import BY_CODE
+from pipeline.detect import BY_CODE, MODULES
 from pipeline.model.text import sanitise, suggest_nearest
 
 
@@ -20,8 +20,8 @@ def _format_fixes(versions: str | Mapping[str, str]) -> str:
 
 
 PAGES = {
-    code: f"{cleandoc(detector.page or '')}\n\nFixed in: {_format_fixes(detector.fixed_in)}"
-    for code, detector in sorted(BY_CODE.items())
+    code: f"{cleandoc(module.__doc__ or '')}\n\nFixed in: {_format_fixes(module.FIXED_IN)}"
+    for code, module in sorted(MODULES.items())
 }
 CLASSES = {code: detector.classes for code, detector in BY_CODE.items()}
 

@@ -100,8 +100,6 @@ DETECTOR = Detector(
     CODE,
     (),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice={"overlap": _ADVICE},
     refuted_by="a metadata log that was put together from the files of different clusters",

@@ -468,8 +468,6 @@ DETECTOR = Detector(
     CODE,
     (),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     explain_skip=_explain_skip,
     explain_unjudged=lambda facts: (

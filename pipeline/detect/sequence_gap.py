@@ -204,8 +204,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     after_lost_tail=("lost",),
     advice=_ADVICE,

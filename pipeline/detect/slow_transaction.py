@@ -428,8 +428,6 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="a change of the clock on the coordinator's broker during the transaction",

@@ -215,8 +215,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     is_about_applications=True,
     get_cause_key=_get_cause_key,

@@ -155,8 +155,6 @@ DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="only a copy that comes from another cluster",

@@ -348,8 +348,6 @@ DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="another copy of the same .txnindex that is correct",

@@ -125,8 +125,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     get_fault_key=identify_stray_write,
     cause_rank=2,

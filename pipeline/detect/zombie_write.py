@@ -233,8 +233,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
-    page=__doc__,
-    fixed_in=FIXED_IN,
     classes=CLASSES,
     get_fault_key=identify_stray_write,
     cause_rank=1,

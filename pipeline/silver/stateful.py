@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from functools import cache, partial, reduce
 from itertools import groupby, pairwise
 from operator import itemgetter
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, cast
 
 import numpy as np
 import pyarrow as pa
@@ -57,25 +57,25 @@ class SavedRows(NamedTuple):
 
 
 class LogReplay(Protocol):
-    """The replay of one log. It yields rows of any tables.
+    """The replay of one log. It yields rows of any tables."""
 
-    Attributes:
-        state_type: The type of the items of its state, besides `SavedRows`. Pydantic converts it to JSON and back.
-    """
+    def apply(self, rows: pa.Table) -> Iterable[TableRows]:
+        """Takes the next rows of the log, in the order of their offsets."""
+
+    def finish(self) -> Iterable[TableRows]:
+        """Returns the remaining rows, which include what is still open at the end of the log."""
+
+
+class ResumableReplay(LogReplay, Protocol):
+    """A replay with a state. Its items are `SavedRows`, or of the `state_type`, which Pydantic converts to JSON."""
 
     state_type: Any
 
     def restore(self, state: Iterable[Any]) -> None:
         """Takes what an earlier replay of the log has saved. This is called first, or not at all."""
 
-    def apply(self, rows: pa.Table) -> Iterable[TableRows]:
-        """Takes the next rows of the log, in the order of their offsets."""
-
     def save(self) -> Iterable[Any]:
         """Returns the state from which a later replay can continue. This is called after `finish`."""
-
-    def finish(self) -> Iterable[TableRows]:
-        """Returns the remaining rows, which include what is still open at the end of the log."""
 
 
 StartReplay = Callable[[int, pa.Table], LogReplay]
@@ -161,7 +161,7 @@ def map_groups_with_state(
 
     Args:
         logs: The groups.
-        replay: Starts the replay of one group.
+        replay: Starts the replay of one group. With a state, that has to be a `ResumableReplay`.
         attached: Further rows with a `replica_id`. A replay gets all of its own at its start.
         initial_state: The state at which an earlier replay ended. `logs` then holds only the rows after it.
         state_table: One of `schemas.nights.STATE_TABLES`, which gets the state at the end of each log.
@@ -206,7 +206,7 @@ def _replay_share(
     reader = open_reader()
     for replica_id, slices in group_sorted(batches, "replica_id"):
         places, attached, state = _split_parts(pa.Table.from_batches(slices))
-        replay = start_replay(replica_id, attached)
+        replay = cast(ResumableReplay, start_replay(replica_id, attached))
         del attached  # The replay keeps what it needs, in a smaller form.
         if len(state):
             replay.restore(_decode_state(replay, state))
@@ -220,7 +220,7 @@ def _replay_share(
             )
 
 
-def _encode_state(replay: LogReplay) -> Iterator[tuple[Any, ...]]:
+def _encode_state(replay: ResumableReplay) -> Iterator[tuple[Any, ...]]:
     """Yields the columns `name`, `state`, `packed` and `producer_ids` of a state table."""
     for item in replay.save():
         if isinstance(item, SavedRows):
@@ -233,7 +233,7 @@ def _encode_state(replay: LogReplay) -> Iterator[tuple[Any, ...]]:
             yield None, _get_adapter(replay.state_type).dump_json(item).decode(), None, None
 
 
-def _decode_state(replay: LogReplay, rows: pa.Table) -> Iterator[Any]:
+def _decode_state(replay: ResumableReplay, rows: pa.Table) -> Iterator[Any]:
     for name, state, packed in zip(*rows.select(["name", "state", "packed"]).to_pydict().values()):
         if name is None:
             yield _get_adapter(replay.state_type).validate_json(state)

@@ -13,7 +13,8 @@ import pyarrow.compute as pc
 
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.model.text import format_count
-from pipeline.replay.columns import Longs, group_row_numbers
+from pipeline.replay.columns import group_row_numbers
+from pipeline.storage.arrow_arrays import to_longs
 from schemas import bronze, silver
 from schemas.codes import ControlType
 
@@ -92,19 +93,15 @@ def count_contents(copy: CopyTables, stable: Mapping[int, range]) -> dict[int, C
 
 def _split(rows: pa.Table, column: str) -> Iterator[tuple[int, pa.Table]]:
     """Yields each value of a column with its rows, which keep their order."""
-    values = _to_longs(rows, column)
+    values = to_longs(rows[column], -1)
     for row_numbers in group_row_numbers(values):
         yield int(values[row_numbers[0]]), rows.take(row_numbers)
-
-
-def _to_longs(rows: pa.Table, column: str) -> Longs:
-    return np.asarray(rows[column].cast(pa.int64()).fill_null(-1))
 
 
 def _count_batches(batches: pa.Table, stable: range, hidden: Mapping[int, pa.Table]) -> Contents:
     batches = batches.filter(pc.field("last_offset") >= stable.start)
     base, last, records, producers, transactional, control = (
-        _to_longs(batches, column)
+        to_longs(batches[column], -1)
         for column in (
             "base_offset",
             "last_offset",
@@ -119,9 +116,9 @@ def _count_batches(batches: pa.Table, stable: range, hidden: Mapping[int, pa.Tab
     for producer_id in hidden.keys() & np.unique(producers).tolist():
         transactions = hidden[producer_id]
         own = np.flatnonzero((producers == producer_id) & (transactional == 1))
-        at = np.searchsorted(_to_longs(transactions, "first_offset"), base[own], "right") - 1
-        is_inside = (at >= 0) & (base[own] < _to_longs(transactions, "marker_offset")[at])
-        is_aborted = _to_longs(transactions, "marker_type")[at[is_inside]] == ControlType.ABORT
+        at = np.searchsorted(to_longs(transactions["first_offset"], -1), base[own], "right") - 1
+        is_inside = (at >= 0) & (base[own] < to_longs(transactions["marker_offset"], -1)[at])
+        is_aborted = to_longs(transactions["marker_type"], -1)[at[is_inside]] == ControlType.ABORT
         kinds[own[is_inside]] = np.where(is_aborted, code(Content.ABORTED), code(Content.UNDECIDED))
     kinds[control == 1] = code(Content.MARKER)
     skipped = np.maximum(stable.start - base, 0)

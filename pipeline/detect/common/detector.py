@@ -92,8 +92,6 @@ class Detector(NamedTuple):
         code: Its name.
         needs: What the input has to hold.
         find: Its rule.
-        page: The module's docstring, with the paragraphs Promise, Rule, Normal and Refuted by.
-        fixed_in: The releases of Kafka with a fix, for all classes or for each. `*` stands for the other classes.
         advice: Class -> what to do, for findings without advice of their own.
         refuted_by: What would prove a finding wrong, for findings that do not say it themselves.
         classes: A finding gets the severity and certainty of its class unless it sets them.
@@ -124,8 +122,6 @@ class Detector(NamedTuple):
     code: str
     needs: tuple[Need, ...]
     find: Callable[[Facts], Iterable[Finding]]
-    page: str | None = None
-    fixed_in: str | Mapping[str, str] = ""
     advice: Mapping[str, str | Advice] = MappingProxyType({})
     refuted_by: str = ""
     classes: Sequence[FindingClass] = ()

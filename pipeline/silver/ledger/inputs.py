@@ -28,9 +28,6 @@ from schemas.codes import OFFSETS_TOPIC
 
 SOURCES = [select_columns(bronze.BATCH, BATCH_COLUMNS)]
 _SCHEMA = build_arrow_schema(TRANSACTION_INPUT)
-_NO_STATE = (
-    "a later commit may name any earlier offset, so the ledger reads the stored batches instead"
-)
 
 
 class InputReplay:
@@ -40,8 +37,6 @@ class InputReplay:
         attached: The rows of `ledger_commits.describe_commits`.
         earlier: In an incremental audit, the batches of the earlier nights. A commit may point at any of them.
     """
-
-    state_type: Any = None
 
     def __init__(
         self,
@@ -94,14 +89,6 @@ class InputReplay:
 
     def _find_latest(self) -> Mask:
         return self._is_effective & ~self._has_later(self._is_effective | self._is_tombstone)
-
-    def restore(self, state: Iterable[Any]) -> None:
-        # The ledger reads the stored batches of earlier nights, so this replay has no state.
-        raise NotImplementedError(_NO_STATE)
-
-    def save(self) -> Iterable[Any]:
-        # The ledger reads the stored batches of earlier nights, so this replay has no state.
-        raise NotImplementedError(_NO_STATE)
 
     def apply(self, rows: pa.Table) -> Iterable[TableRows]:
         self._counter.add(rows)

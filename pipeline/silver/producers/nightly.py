@@ -28,6 +28,8 @@ _IS_PROVISIONAL, _IS_COUNTED_AGAIN = "is_provisional", "is_counted_again"
 class NightlyPartitionReplay(PartitionReplay):
     """It saves the state of each producer, and the rows that `settled` selects."""
 
+    state_type: Any = None
+
     def __init__(
         self, partitions: Partitions, night: Night, replica_id: int, attached: pa.Table
     ) -> None:

@@ -6,7 +6,6 @@ Its batches, the owners of its producer ids and the transactions that list it me
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -46,7 +45,6 @@ _OWNER = {
 """Columns of an owner, in the order in which they rank the owners of one producer id, and their new names."""
 
 SOURCES = [select_columns(bronze.BATCH, INPUT)]
-_NO_STATE = "only `NightlyPartitionReplay` has a state"
 REPLICAS = "replica_id bigint, copy int, topic string, partition int"
 PRODUCERS = "replica_id bigint, producer_id bigint"
 
@@ -112,8 +110,6 @@ class PartitionReplay:
         attached: The rows of `find_owners`, and those of `expected_markers.address_to_replicas`.
     """
 
-    state_type: Any = None
-
     def __init__(self, partitions: Partitions, replica_id: int, attached: pa.Table) -> None:
         is_owner = attached["producer_id"].is_valid()
         self._owners = attached.select(["producer_id", *_OWNER.values()]).filter(is_owner)
@@ -130,14 +126,6 @@ class PartitionReplay:
         self._builder = PartitionTransactionBuilder(
             self._log.history_start_offset, is_offsets=self._key[1] == OFFSETS_TOPIC
         )
-
-    def restore(self, state: Iterable[Any]) -> None:
-        # An incremental audit uses `NightlyPartitionReplay`, so this replay has no state.
-        raise NotImplementedError(_NO_STATE)
-
-    def save(self) -> Iterable[Any]:
-        # An incremental audit uses `NightlyPartitionReplay`, so this replay has no state.
-        raise NotImplementedError(_NO_STATE)
 
     def apply(self, rows: pa.Table) -> Iterable[TableRows]:
         has_producer = rows["producer_id"].to_numpy() >= 0
