@@ -4,15 +4,24 @@ from types import SimpleNamespace
 from typing import NamedTuple
 from unittest import mock
 
+import pyarrow as pa
 import pytest
 
+from pipeline.coverage.night import NightLog
 from pipeline.run import accepted_gaps
 from pipeline.run.accepted_gaps import RepartitionSigns
+from pipeline.run.expiry import list_retained_runs
 from pipeline.run.last_reads import find_gaps, find_last_reads
+from pipeline.silver.ledger.inputs import InputReplay
+from pipeline.silver.ledger.logs import LedgerLog, Lifetime
 from pipeline.tables import stored
 from pipeline.tables.history import read_progress
+from pipeline.tables.run_tables import RunTables
+from schemas import gold
+from schemas.applications import TRANSACTION_INPUT
 from schemas.codes import OFFSETS_TOPIC
 from tests.storage.released import SERIES, unpack
+from tests.support.stored_output import write_table
 
 OF_STREAMS = {"retention.ms": "-1", "segment.bytes": "52428800"}
 
@@ -71,3 +80,24 @@ def test_a_gap_begins_where_any_run_ended_even_one_of_an_earlier_release(tmp_pat
     assert find_gaps(output, runs, reads, {log: end}) == {}
     assert find_gaps(output, runs, reads, {log: end + 5}) == {1: (end, end + 5)}
     assert find_gaps(output, runs, reads, {Log("created again"): 3}) == {1: (0, 3)}
+
+
+def test_the_last_night_outlives_the_full_audits_after_it(tmp_path):
+    output = unpack(tmp_path, SERIES)
+    night = stored.read_completed_runs(output)[-1]
+    full = night | {"run_id": "full", "sequence": night["sequence"] + 1, "summary": "{}"}
+    write_table(output, gold.RUN, [full], "full")
+    assert list_retained_runs(output, "next", 2) == [night["run_id"], "full", "next"]
+
+
+@pytest.mark.parametrize(("kept_offset", "reason"), [(1000, "expired"), (0, "not_read")])
+def test_input_whose_rows_have_expired_is_not_called_damaged(tmp_path, kept_offset, reason):
+    tables = RunTables(unpack(tmp_path, SERIES), "wednesday")
+    commit = tables.read(TRANSACTION_INPUT, only={"record_count": [1]}).slice(0, 1)
+    commit = commit.append_column("previous_record_offset", pa.array([0]))
+    night = NightLog(None, start_offset=1000, kept_offset=kept_offset)
+    log = LedgerLog(1, 0, 1000, 1000, 0, True, False, True, Lifetime(), night)
+    (row,) = commit.to_pylist()
+    keys = (0, row["topic"], row["partition"]), (0, OFFSETS_TOPIC, row["offsets_partition"])
+    ((_, rows),) = InputReplay(dict.fromkeys(keys, log), 1, commit).finish()
+    assert rows["count_reason"].to_pylist() == [reason]
