@@ -275,6 +275,10 @@ def describe_counts(summary: Summary) -> Iterator[Line]:
         if count := counts.get("not_seen"):
             text += f" This run could not check {format_count(count, 'earlier finding')} (status not_seen)."
         yield Line("Changed", text)
+    yield from list_unused_proofs(summary)
+
+
+def list_unused_proofs(summary: Summary) -> Iterator[Line]:
     if proofs := summary.get("proofs"):
         sources = {
             "with another redaction key": proofs["other_key"],

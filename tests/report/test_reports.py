@@ -115,6 +115,15 @@ def test_a_failed_check_is_named_beside_the_verdict(output: str) -> None:
     assert "<code>rows</code>" in _cut(page, 'id="verdict"')
 
 
+def test_ended_findings_and_unused_proofs_are_named(output: str) -> None:
+    findings = [make_finding(status="ended", end_reason="topic_deleted", title="it is gone")]
+    run = change_summary(previous_run="r0", proofs={"other_key": 77, "other_cluster": 0})
+    page = _cut(render_page(run, findings, output), 'id="changes"')
+    for text in (render_markdown(run, findings, 10, output), page):
+        assert "it is gone" in text
+        assert "77 proofs" in text
+
+
 def test_changes_are_named_everywhere_and_fail_nothing(output: str) -> None:
     statuses = ("new", "open", "resolved", "not_seen")
     findings = [
