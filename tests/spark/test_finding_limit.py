@@ -121,7 +121,7 @@ def test_the_first_of_each_kind_are_kept(runs):
 
 def test_a_cut_neither_adds_nor_changes_nor_resolves_a_finding(runs):
     whole, cut = runs
-    assert {finding.status for finding in cut.findings} == {"open"}
+    assert {finding.status for finding in cut.findings} == {"open", "not_seen"}
     before, after = (
         {finding.finding_id: (finding.severity, finding.explanation) for finding in run.findings}
         for run in (whole, cut)
