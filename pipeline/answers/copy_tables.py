@@ -13,17 +13,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.answers.copy_ids import CopyIds
-from pipeline.coverage.doubts import (
-    read_doubts,
-)
+from pipeline.coverage.doubts import read_doubts
 from pipeline.detect.common.left_behind import SUBTASK_END, LastCommit, LeftBehind, find_left_behind
 from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
 from pipeline.model.finding import Finding
 from pipeline.model.query import RowT, Span, build_row
 from pipeline.model.summary import PartialSummary
-from pipeline.replay.application import (
-    Application,
-)
+from pipeline.replay.application import Application
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.report.words import Row
 from pipeline.silver.facts import group_rows

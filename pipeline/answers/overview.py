@@ -7,10 +7,7 @@ from collections.abc import Sequence
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.logs.partitions import describe_blockers, is_partly_read
 from pipeline.answers.producers.timeouts import IsSelected, describe_timeouts
-from pipeline.answers.producers.transactions import (
-    index_hanging,
-    is_flink,
-)
+from pipeline.answers.producers.transactions import index_hanging, is_flink
 from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.summary import Summary

@@ -13,10 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from pathlib import PurePosixPath
 
-from pipeline.coverage.doubts import (
-    Doubt,
-    DoubtKind,
-)
+from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.segments import Unreadable
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import LOG, TEXT, Plan, Skipped, TextKind

@@ -10,10 +10,7 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.doubts import (
-    Doubt,
-    DoubtKind,
-)
+from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.inputs.inventory import Plan
 from pipeline.model.text import format_utc, plural, sanitise
 from pipeline.settings.patterns import fits

@@ -10,12 +10,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from pipeline.coverage.clean_stops import (
-    Broker,
-    get_end_offset,
-    group_into_logs,
-    identify_broker,
-)
+from pipeline.coverage.clean_stops import Broker, get_end_offset, group_into_logs, identify_broker
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
 from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import LogDir, Plan, Replica

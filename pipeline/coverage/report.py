@@ -9,11 +9,7 @@ from typing import Any, NamedTuple, Protocol
 
 from pipeline.coverage import fetched_copies
 from pipeline.coverage.certainty_limits import explain_missing_logs, find_altered_dirs, list_unread
-from pipeline.coverage.doubts import (
-    Doubt,
-    DoubtKind,
-    make_doubt,
-)
+from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece
 from pipeline.coverage.replica_facts import ReplicaFacts

@@ -62,15 +62,10 @@ from pipeline.model.finding import (
 from pipeline.model.group_tool import GroupTool
 from pipeline.model.query import Query, Span
 from pipeline.model.row_limit import RowLimit
-from pipeline.model.text import (
-    format_value,
-    plural,
-)
+from pipeline.model.text import format_value, plural
 from pipeline.silver.facts import Facts
 from schemas import silver
-from schemas.codes import (
-    OFFSETS_TOPIC,
-)
+from schemas.codes import OFFSETS_TOPIC
 
 CODE = "committed_offset"
 CLASSES = (

@@ -44,16 +44,11 @@ from pipeline.model.finding import (
 )
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
-from pipeline.model.text import (
-    format_count,
-    plural,
-)
+from pipeline.model.text import format_count, plural
 from pipeline.replay.producer.repeats import REPEATED, RESENT, Repeat, Written, select
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import NO_PRODUCER_ID
-from schemas.codes import (
-    INTERNAL_TOPICS,
-)
+from schemas.codes import INTERNAL_TOPICS
 
 CODE = "content_duplicate"
 CLASSES = (

@@ -28,23 +28,12 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Ending, Need
-from pipeline.detect.common.rows import (
-    UNUSUAL_MARKERS,
-)
+from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    MAJOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-    Place,
-)
+from pipeline.model.finding import MAJOR, PROVEN, Finding, FindingClass, Place
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
-from pipeline.model.text import (
-    format_span,
-    format_value,
-)
+from pipeline.model.text import format_span, format_value
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.replay.coordinator_activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
@@ -53,9 +42,7 @@ from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS
 from schemas import silver
-from schemas.codes import (
-    TXN_TOPIC,
-)
+from schemas.codes import TXN_TOPIC
 
 CODE = "coordinator_state"
 CLASSES = (

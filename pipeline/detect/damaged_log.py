@@ -53,25 +53,12 @@ from pipeline.detect.common.snapshot_check import find_wrong_entries
 from pipeline.ingest.segment_stats import NOTHING
 from pipeline.inputs.inventory import Replica
 from pipeline.model.advice import Advice, Case, Step
-from pipeline.model.finding import (
-    INFO,
-    MAJOR,
-    MINOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-    Place,
-)
-from pipeline.model.text import (
-    format_value,
-    plural,
-)
+from pipeline.model.finding import INFO, MAJOR, MINOR, PROVEN, Finding, FindingClass, Place
+from pipeline.model.text import format_value, plural
 from pipeline.replay.index_check import IndexProblem
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import is_damage, is_read_failure
-from schemas.codes import (
-    INTERNAL_TOPICS,
-)
+from schemas.codes import INTERNAL_TOPICS
 
 CODE = "damaged_log"
 CLASSES = (

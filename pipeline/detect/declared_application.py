@@ -43,14 +43,7 @@ from pipeline.detect.services.deleted_input import find_deleted_input
 from pipeline.detect.services.profiles import Profile, read_profiles
 from pipeline.detect.services.stale_owner import FENCE_FORMER_OWNERS
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    CONSISTENT_WITH,
-    INFO,
-    MAJOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-)
+from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, FindingClass
 from pipeline.model.text import format_count, sanitise, suggest_nearest
 from pipeline.silver.facts import Facts
 from schemas.applications import INPUT_REASONS, OUTPUT_REASONS, InputReason, OutputReason

@@ -26,23 +26,11 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.rows import (
-    SEQUENCE_EVENTS,
-    SequenceEvent,
-)
+from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    CRITICAL,
-    PROVEN,
-    Finding,
-    FindingClass,
-)
+from pipeline.model.finding import CRITICAL, PROVEN, Finding, FindingClass
 from pipeline.model.query import Query, Span
-from pipeline.model.text import (
-    format_offsets,
-    is_one_offset,
-    plural,
-)
+from pipeline.model.text import format_offsets, is_one_offset, plural
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT
 

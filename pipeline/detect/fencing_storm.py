@@ -27,27 +27,16 @@ from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.declarations import format_limits
 from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    MINOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-    Place,
-)
+from pipeline.model.finding import MINOR, PROVEN, Finding, FindingClass, Place
 from pipeline.model.query import Query, format_list
-from pipeline.model.text import (
-    format_count,
-    format_span,
-)
+from pipeline.model.text import format_count, format_span
 from pipeline.replay.application import Application
 from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts
 from pipeline.silver.times import DAY_MS
 from pipeline.silver.totals import NEW_EPOCH_CAUSES, STEP_TOTALS
-from schemas.codes import (
-    TXN_TOPIC,
-)
+from schemas.codes import TXN_TOPIC
 
 CODE = "fencing_storm"
 CLASSES = (

@@ -63,10 +63,7 @@ from pipeline.detect.common.open_transactions import (
     list_outlooks,
     rate_open_transaction,
 )
-from pipeline.detect.common.rows import (
-    UNUSUAL_COMMITS,
-    UNUSUAL_TXNS,
-)
+from pipeline.detect.common.rows import UNUSUAL_COMMITS, UNUSUAL_TXNS
 from pipeline.detect.common.visited import list_unreplayed, list_visit_doubts
 from pipeline.model.advice import Advice
 from pipeline.model.finding import (
@@ -78,10 +75,7 @@ from pipeline.model.finding import (
     Finding,
     FindingClass,
 )
-from pipeline.model.text import (
-    format_count,
-    format_value,
-)
+from pipeline.model.text import format_count, format_value
 from pipeline.replay.markers.outcome import Basis
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver import broker_versions

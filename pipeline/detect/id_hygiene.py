@@ -27,26 +27,13 @@ from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.declarations import format_limits
 from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    INFO,
-    MINOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-    Place,
-)
+from pipeline.model.finding import INFO, MINOR, PROVEN, Finding, FindingClass, Place
 from pipeline.model.query import Labelled, Query, Span
-from pipeline.model.text import (
-    format_count,
-    format_span,
-)
+from pipeline.model.text import format_count, format_span
 from pipeline.replay.application import Application, identify_application
 from pipeline.silver.facts import Facts
 from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS, TRANSACTION_TOTALS
-from schemas.codes import (
-    TWO_PHASE_TIMEOUT_MS,
-    TXN_TOPIC,
-)
+from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC
 
 CODE = "id_hygiene"
 CLASSES = (

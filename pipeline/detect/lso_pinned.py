@@ -30,30 +30,13 @@ from pipeline.detect.common.open_transactions import (
     list_outlooks,
     rate_open_transaction,
 )
-from pipeline.detect.common.rows import (
-    NO_MARKER,
-    UNUSUAL_TXNS,
-    PartitionTxn,
-)
+from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS, PartitionTxn
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    CRITICAL,
-    INFO,
-    MAJOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-)
+from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding, FindingClass
 from pipeline.model.query import Query, Span
-from pipeline.model.text import (
-    format_count,
-    format_span,
-    plural,
-)
+from pipeline.model.text import format_count, format_span, plural
 from pipeline.silver.facts import Facts, group_rows
-from schemas.codes import (
-    OFFSETS_TOPIC,
-)
+from schemas.codes import OFFSETS_TOPIC
 
 CODE = "lso_pinned"
 CLASSES = (

@@ -15,19 +15,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.rows import (
-    UNUSUAL_TXNS,
-)
+from pipeline.detect.common.rows import UNUSUAL_TXNS
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    INFO,
-    PROVEN,
-    Finding,
-    FindingClass,
-)
-from pipeline.model.text import (
-    format_value,
-)
+from pipeline.model.finding import INFO, PROVEN, Finding, FindingClass
+from pipeline.model.text import format_value
 from pipeline.silver.facts import Facts
 
 CODE = "manual_abort"

@@ -62,20 +62,13 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.model.query import Query, Span, format_list
-from pipeline.model.text import (
-    format_count,
-    format_value,
-    plural,
-)
+from pipeline.model.text import format_count, format_value, plural
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.totals import PARTITION_TOTALS, UNJUDGED_ALIGNMENTS
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
-from schemas.codes import (
-    OFFSETS_TOPIC,
-    TXN_TOPIC,
-)
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 CODE = "marker_audit"
 CLASSES = (

@@ -29,12 +29,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.rows import (
-    COMMIT_ORDER,
-    UNUSUAL_COMMITS,
-    UNUSUAL_TXNS,
-    CommittedOffset,
-)
+from pipeline.detect.common.rows import COMMIT_ORDER, UNUSUAL_COMMITS, UNUSUAL_TXNS, CommittedOffset
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
@@ -48,22 +43,14 @@ from pipeline.model.finding import (
 )
 from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
-from pipeline.model.text import (
-    format_count,
-    format_value,
-    plural,
-)
+from pipeline.model.text import format_count, format_value, plural
 from pipeline.replay.columns import NONE
 from pipeline.replay.known_defects import DEFECTS, find_fixed_leaders, is_fixed
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.version_bounds import parse_version
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts
-from schemas.codes import (
-    GROUP_RECORDS,
-    OFFSETS_TOPIC,
-    TXN_TOPIC,
-)
+from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC, TXN_TOPIC
 
 CODE = "offset_race"
 CLASSES = (

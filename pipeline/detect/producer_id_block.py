@@ -18,20 +18,11 @@ from collections.abc import Iterator
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.metadata_evidence import cite_metadata
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    MAJOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-)
-from pipeline.model.text import (
-    format_utc,
-)
+from pipeline.model.finding import MAJOR, PROVEN, Finding, FindingClass
+from pipeline.model.text import format_utc
 from pipeline.replay.cluster_history import ProducerIdBlock
 from pipeline.silver.facts import Facts
-from schemas.codes import (
-    METADATA_TOPIC,
-)
+from schemas.codes import METADATA_TOPIC
 
 CODE = "producer_id_block"
 CLASSES = (FindingClass("overlap", (MAJOR,), PROVEN, "Two blocks of producer ids overlap."),)

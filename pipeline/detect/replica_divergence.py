@@ -43,18 +43,11 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.model.query import Query
-from pipeline.model.text import (
-    format_offsets,
-    format_value,
-    plural,
-)
+from pipeline.model.text import format_offsets, format_value, plural
 from pipeline.replay.cluster_history import UNCLEAN
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import CONTROL_COMMIT
-from schemas.codes import (
-    OFFSETS_TOPIC,
-    TXN_TOPIC,
-)
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 CODE = "replica_divergence"
 CLASSES = (

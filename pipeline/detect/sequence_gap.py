@@ -26,19 +26,9 @@ from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.producer_spans import read_spans
-from pipeline.detect.common.rows import (
-    SEQUENCE_EVENTS,
-    SequenceEvent,
-)
+from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    CONSISTENT_WITH,
-    INFO,
-    MAJOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-)
+from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, FindingClass
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
 

@@ -30,23 +30,12 @@ from pipeline.detect.common.applications import IDS, select_applications
 from pipeline.detect.common.declarations import format_limits
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.left_behind import select_left_behind
-from pipeline.detect.common.rows import (
-    ONGOING_TRANSACTIONS,
-)
+from pipeline.detect.common.rows import ONGOING_TRANSACTIONS
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    MINOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-    Place,
-)
+from pipeline.model.finding import MINOR, PROVEN, Finding, FindingClass, Place
 from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
-from pipeline.model.text import (
-    format_count,
-    format_span,
-)
+from pipeline.model.text import format_count, format_span
 from pipeline.replay.application import Application, Framework
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.transaction_state import ONGOING
@@ -56,11 +45,7 @@ from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.times import ONE_CLOCK_LATENCY_MS, UNTIL_PREPARE_MS
 from pipeline.silver.totals import TRANSACTION_TOTALS, TransactionTotals
 from pipeline.wire.batch import CONTROL_ABORT
-from schemas.codes import (
-    INTERNAL_TOPICS,
-    TWO_PHASE_TIMEOUT_MS,
-    TXN_TOPIC,
-)
+from schemas.codes import INTERNAL_TOPICS, TWO_PHASE_TIMEOUT_MS, TXN_TOPIC
 
 CODE = "slow_transaction"
 CLASSES = (

@@ -23,13 +23,7 @@ from operator import attrgetter
 
 from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.model.advice import Advice, Step, make_command
-from pipeline.model.finding import (
-    INFO,
-    PROVEN,
-    Finding,
-    FindingClass,
-    Place,
-)
+from pipeline.model.finding import INFO, PROVEN, Finding, FindingClass, Place
 from pipeline.replay import version_bounds, version_times
 from pipeline.replay.version_bounds import VersionEvidence, format_version
 from pipeline.replay.version_times import ClusterVersions

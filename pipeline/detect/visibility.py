@@ -46,20 +46,10 @@ from pipeline.detect.common.broker_files import (
 from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.detect.common.txn_index_gaps import find_index_gaps
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    CRITICAL,
-    INFO,
-    MINOR,
-    PROVEN,
-    Finding,
-    FindingClass,
-    Place,
-)
+from pipeline.model.finding import CRITICAL, INFO, MINOR, PROVEN, Finding, FindingClass, Place
 from pipeline.model.query import Query, Select, Span
 from pipeline.model.row_limit import RowLimit
-from pipeline.model.text import (
-    format_count,
-)
+from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 

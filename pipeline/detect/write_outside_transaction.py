@@ -26,22 +26,10 @@ from pipeline.detect.common.open_transactions import (
     INSIDE_HANGING_TRANSACTION,
     identify_stray_write,
 )
-from pipeline.detect.common.rows import (
-    UNUSUAL_TXNS,
-    PartitionTxn,
-)
+from pipeline.detect.common.rows import UNUSUAL_TXNS, PartitionTxn
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    CRITICAL,
-    MAJOR,
-    PROVEN,
-    SUSPICION,
-    Finding,
-    FindingClass,
-)
-from pipeline.model.text import (
-    format_value,
-)
+from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, SUSPICION, Finding, FindingClass
+from pipeline.model.text import format_value
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 

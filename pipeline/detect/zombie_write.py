@@ -29,22 +29,10 @@ from pipeline.detect.common.open_transactions import (
     INSIDE_HANGING_TRANSACTION,
     identify_stray_write,
 )
-from pipeline.detect.common.rows import (
-    SEQUENCE_EVENTS,
-    UNUSUAL_TXNS,
-    PartitionTxn,
-    SequenceEvent,
-)
+from pipeline.detect.common.rows import SEQUENCE_EVENTS, UNUSUAL_TXNS, PartitionTxn, SequenceEvent
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    CRITICAL,
-    PROVEN,
-    Finding,
-    FindingClass,
-)
-from pipeline.model.text import (
-    format_value,
-)
+from pipeline.model.finding import CRITICAL, PROVEN, Finding, FindingClass
+from pipeline.model.text import format_value
 from pipeline.silver.facts import Facts
 from schemas.codes import ControlType
 

@@ -12,14 +12,7 @@ from pipeline.gold.group_metrics import compute_group_metrics
 from pipeline.gold.transaction_figures import measure_ids
 from pipeline.replay.application import identify_application
 from pipeline.silver.run import Run
-from pipeline.silver.times import (
-    DAY_MS,
-    FRACTIONS,
-    HOUR_MS,
-    QUANTILES,
-    STEPS,
-    WITH_LATENCY,
-)
+from pipeline.silver.times import DAY_MS, FRACTIONS, HOUR_MS, QUANTILES, STEPS, WITH_LATENCY
 from pipeline.tables.queries import add_labels
 from schemas import bronze, gold, silver
 

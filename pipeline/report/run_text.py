@@ -9,11 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Literal
 
-from pipeline.coverage.doubts import (
-    MAY_HANG,
-    DoubtKind,
-    read_doubts,
-)
+from pipeline.coverage.doubts import MAY_HANG, DoubtKind, read_doubts
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import PROVEN
 from pipeline.model.summary import Check, PartialSummary, Summary, read_detector_states

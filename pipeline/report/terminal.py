@@ -9,12 +9,7 @@ from typing import NamedTuple, Protocol
 
 from rich.console import Console
 
-from pipeline.coverage.doubts import (
-    DoubtKind,
-    list_messages,
-    read_doubts,
-    select_for_groups,
-)
+from pipeline.coverage.doubts import DoubtKind, list_messages, read_doubts, select_for_groups
 from pipeline.detect import get_detector, lso_pinned
 from pipeline.model.advice import ANY_CLUSTER
 from pipeline.model.detector_state import Extent

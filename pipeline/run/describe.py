@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from pipeline.coverage.doubts import (
-    Doubt,
-    store_doubts,
-)
+from pipeline.coverage.doubts import Doubt, store_doubts
 from pipeline.coverage.night import Night
 from pipeline.coverage.night_report import list_night_doubts, summarise_full_reads
 from pipeline.coverage.report import add_lost_brokers, summarise_coverage

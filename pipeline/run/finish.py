@@ -4,12 +4,7 @@ from __future__ import annotations
 
 from typing import cast
 
-from pipeline.coverage.doubts import (
-    Doubt,
-    DoubtKind,
-    read_doubts,
-    store_doubts,
-)
+from pipeline.coverage.doubts import Doubt, DoubtKind, read_doubts, store_doubts
 from pipeline.detect import DETECTORS
 from pipeline.model.summary import Policy, Summary, count_findings
 from pipeline.model.verdict import Verdict

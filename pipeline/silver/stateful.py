@@ -26,13 +26,7 @@ from pipeline.silver.record_reader import batch_rows
 from pipeline.silver.run import Run
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import TableRows
-from pipeline.tables.log_reader import (
-    PLACES,
-    READER_COLUMNS,
-    BronzeFile,
-    LogReader,
-    find_places,
-)
+from pipeline.tables.log_reader import PLACES, READER_COLUMNS, BronzeFile, LogReader, find_places
 from pipeline.tables.search import Search, may_hold
 from pipeline.tables.spark_reader import plan_file_tasks
 from pipeline.tables.writer import TaskRows

@@ -11,10 +11,7 @@ from functools import partial
 
 from pyspark.sql import DataFrame
 
-from pipeline.coverage.doubts import (
-    read_doubts,
-    store_doubts,
-)
+from pipeline.coverage.doubts import read_doubts, store_doubts
 from pipeline.coverage.open_questions import list_questions
 from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.gate.keys import count_duplicate_keys

@@ -11,18 +11,11 @@ from rich.console import Console
 
 from pipeline.answers.live.hang_text import HangRow, print_hang_table, print_remedies
 from pipeline.cluster.pending_commits import PendingCommits
-from pipeline.coverage.doubts import (
-    Doubt,
-    DoubtKind,
-)
+from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.visits import list_unanswered
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.common.hanging_advice import Hang
-from pipeline.detect.common.open_transactions import (
-    HANGING,
-    Outlook,
-    rate_open_transaction,
-)
+from pipeline.detect.common.open_transactions import HANGING, Outlook, rate_open_transaction
 from pipeline.detect.common.rows import CommittedOffset
 from pipeline.detect.common.visited import build_outlook
 from pipeline.gold import findings

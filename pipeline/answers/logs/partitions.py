@@ -19,9 +19,7 @@ from pipeline.answers.producers.transactions import (
     name_offsets,
     name_owner,
 )
-from pipeline.coverage.doubts import (
-    DoubtKind,
-)
+from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect import get_detector, hanging_transaction
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_count

@@ -9,10 +9,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt
 from pipeline.model.advice import Advice
-from pipeline.model.finding import (
-    Finding,
-    FindingClass,
-)
+from pipeline.model.finding import Finding, FindingClass
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from schemas.table import Table

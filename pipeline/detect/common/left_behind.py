@@ -22,9 +22,7 @@ from pipeline.model.query import Query, Span
 from pipeline.replay.application import FLINK_SINK_ID, Application
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
-from schemas.codes import (
-    TWO_PHASE_TIMEOUT_MS,
-)
+from schemas.codes import TWO_PHASE_TIMEOUT_MS
 
 _MIN_AGE_MS = 30_000
 """Producers that only have similar ids overtake each other all the time, but not by so much."""

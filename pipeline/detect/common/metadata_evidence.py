@@ -5,14 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from pipeline.model.finding import (
-    Place,
-)
+from pipeline.model.finding import Place
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
-from schemas.codes import (
-    METADATA_TOPIC,
-)
+from schemas.codes import METADATA_TOPIC
 
 
 class _Record(NamedTuple):

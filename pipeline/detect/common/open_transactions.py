@@ -10,22 +10,10 @@ import numpy as np
 
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import CausedBy, Ending
-from pipeline.detect.common.rows import (
-    ONGOING_TRANSACTIONS,
-    PartitionTxn,
-)
+from pipeline.detect.common.rows import ONGOING_TRANSACTIONS, PartitionTxn
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    CONSISTENT_WITH,
-    CRITICAL,
-    INFO,
-    MAJOR,
-    PROVEN,
-    Finding,
-)
-from pipeline.model.text import (
-    format_span,
-)
+from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, PROVEN, Finding
+from pipeline.model.text import format_span
 from pipeline.replay.application import Application, Framework, identify_application
 from pipeline.replay.log_coverage import NO_COORDINATOR, NOT_COPIED
 from pipeline.replay.markers.reasons import Reason
@@ -33,10 +21,7 @@ from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas import silver
-from schemas.codes import (
-    OFFSETS_TOPIC,
-    TWO_PHASE_TIMEOUT_MS,
-)
+from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 
 HANGING = (
     "orphan_producer",

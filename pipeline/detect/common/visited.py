@@ -18,11 +18,7 @@ from pipeline.detect.common.open_transactions import (
     get_timing,
     is_deleted,
 )
-from pipeline.detect.common.rows import (
-    NO_MARKER,
-    UNUSUAL_TXNS,
-    PartitionTxn,
-)
+from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS, PartitionTxn
 from pipeline.model.query import Query
 from pipeline.replay.markers.outcome import Records
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
@@ -31,9 +27,7 @@ from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
-from schemas.codes import (
-    OFFSETS_TOPIC,
-)
+from schemas.codes import OFFSETS_TOPIC
 
 
 class OwnedProducer(NamedTuple):

@@ -17,15 +17,7 @@ from pipeline.detect.services.count_proofs import may_hold_records
 from pipeline.detect.services.declared_counts import count_applications
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    CONSISTENT_WITH,
-    INFO,
-    MAJOR,
-    MINOR,
-    PROVEN,
-    SUSPICION,
-    Finding,
-)
+from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, PROVEN, SUSPICION, Finding
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts, group_rows
