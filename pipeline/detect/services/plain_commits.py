@@ -93,7 +93,7 @@ _PAIRS = Query(
     ), written AS (
         -- commitTransaction returns when the commit is prepared, so a marker may follow the next plain commit.
         SELECT output.copy, topic, is_whole_group, if(is_whole_group, -1, output.producer_id) AS producer_id,
-            coalesce(prepare_ms, marker_ms) AS at_ms, record_count
+            coalesce(txn.prepare_ms, marker_ms) AS at_ms, record_count
         FROM without_offsets AS output LEFT JOIN {{transaction}} AS txn
             ON txn.copy = output.copy AND txn.producer_id = output.producer_id
                 AND first_step_offset = transaction_offset
