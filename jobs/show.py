@@ -300,6 +300,8 @@ def _show_by_id(prefix: str, stored: StoredRun) -> bool:
         ids = ", ".join(finding.finding_id[:12] for finding in matches[:5])
         raise UsageError(f"{len(matches)} findings begin with {prefix}: {ids}")
     if matches:
+        notes = [("Note", text) for text in _list_limits(stored, None)]
+        screen.print_labelled(screen.make_console(), notes)
         _show_finding(matches[0], findings, stored)
     return bool(matches)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cached_property, partial
 from itertools import islice
@@ -120,7 +121,8 @@ def _sample_committers(
     wanted: set[Application],
     commits: Iterator[pa.Table],
 ) -> dict[tuple[Application, str], str]:
-    pairs = _name_committers(owners, commits)
+    has_name = re.compile("|".join(re.escape(application.name) for application in wanted)).search
+    pairs = (pair for pair in _name_committers(owners, commits) if has_name(pair[0]))
     return {(guess(name), group): name for name, group in pairs if guess(name) in wanted}
 
 

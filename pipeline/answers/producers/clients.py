@@ -60,7 +60,9 @@ def answer_application(copy: CopyTables, name: str) -> Iterator[Part]:
     """Answers for a transactional id, or for all ids of the application or group of that name."""
     ids, committers = set[str](), set[str]()
     of_group = copy.ids.search_committers(name) if name in copy.groups else ()
-    for names in chain(of_group, copy.ids.search(name)):
+    if name not in copy.groups:
+        ids = copy.ids.select([name])
+    for names in () if ids else chain(of_group, copy.ids.search(name)):
         for id_, application in copy.ids.find_applications(set(names).difference(ids)).items():
             if _belongs_to(copy, id_, application, name):
                 ids.add(id_)
