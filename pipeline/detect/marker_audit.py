@@ -302,6 +302,7 @@ def _describe_missing(marker: TransactionPartition) -> Finding:
             Case(
                 "If a later marker has ended them with the same outcome, there is nothing to repair."
             ),
+            Case("If it had the opposite outcome, follow the steps of the torn finding."),
             "The logs do not show why the marker is missing. The coordinator may have skipped the partition while "
             "it had no leader (KAFKA-20734, from 4.3.0 on, still open in 4.4.0), or the log cleaner may have "
             "removed the marker.",

@@ -262,12 +262,12 @@ def describe_counts(summary: Summary) -> Iterator[Line]:
             f"Since run {summary['previous_run']}, {format_count(new, 'finding is', 'findings are')} new, "
             f"{still_open:,} seen before and {resolved:,} resolved."
         )
+        if count := counts.get("info"):
+            text += f" This includes {format_count(count, 'finding')} with the severity info."
         if count := counts.get("ended"):
             text += (
                 f" {format_count(count, 'finding has', 'findings have')} ended without a repair."
             )
-        if count := counts.get("info"):
-            text += f" This includes {format_count(count, 'finding')} with the severity info."
         if count := counts.get("not_seen"):
             text += f" This run could not check {format_count(count, 'earlier finding')} (status not_seen)."
         yield Line("Changed", text)
