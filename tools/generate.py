@@ -28,7 +28,7 @@ LAYERS: tuple[tuple[str, tuple[Table, ...], str], ...] = (
     ),
     (
         "bronze",
-        bronze.TABLES,
+        tuple(table for table in bronze.TABLES if table.is_documented),
         "The bronze tables hold the content of the files, decoded but not interpreted.",
     ),
 )

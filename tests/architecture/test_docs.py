@@ -13,7 +13,7 @@ import pytest
 from jobs import explain
 from pipeline import detect
 from pipeline.detect.pages import CLASSES
-from schemas import bronze, gold, silver
+from schemas import DOCUMENTED, gold
 from tools import generate
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -41,7 +41,7 @@ def test_every_detector_has_a_page_and_no_page_is_left_over() -> None:
 
 def test_every_table_has_a_section() -> None:
     text = (DOCS / "tables.md").read_text(encoding="utf-8")
-    for table in (*gold.TABLES, *silver.TABLES, *bronze.TABLES):
+    for table in DOCUMENTED.values():
         assert f"\n## {table.layer}.{table.name}\n" in text
         assert all(f"| `{name}` |" in text for name in table.names)
 

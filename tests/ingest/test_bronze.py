@@ -34,7 +34,7 @@ def read_tables(spark, output, run_id):
 def count_registered_rows(spark, output):
     catalog.open_tables(spark, str(output))
     counts_by_table = {}
-    for table in bronze.TABLES:
+    for table in (table for table in bronze.TABLES if table.is_documented):
         assert spark.table(table.view_name).columns == [parquet.RUN, *table.add_code_names().names]
         counts = spark.table(table.view_name).groupBy(parquet.RUN).count().collect()
         counts_by_table[table.name] = {row[parquet.RUN]: row["count"] for row in counts}

@@ -162,7 +162,8 @@ def test_a_killed_ingest_withdraws_the_result_of_another_input(spark, outputs, t
     with kill_at("before bronze.entry"):
         run_audit(spark, logs, output, stage="ingest", run_id=RUN)
     for table in (*silver.TABLES, *gold.TABLES):
-        assert stored.list_runs(table, str(output)) == set()
+        # A proof belongs to the output, and not to the run that made it.
+        assert stored.list_runs(table, str(output)) == ({RUN} if table is gold.PROOF else set())
     assert not (output / "runs" / RUN).exists()
     assert not (output / "runs" / "latest").exists()
     for step in ("replay", "detect"):

@@ -18,7 +18,7 @@ from tests.spark.audits import run_audit
 from tests.support.recordings import recording
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
-TABLES = (*bronze.TABLES, *silver.TABLES, *gold.TABLES)
+TABLES = [table for table in (*bronze.TABLES, *silver.TABLES, *gold.TABLES) if table.is_documented]
 DOCS = Path(__file__).parents[2] / "docs"
 PAGE = (DOCS / "tables.md").read_text()
 

@@ -23,7 +23,7 @@ from pipeline.settings.record_rules import SameKeys
 from pipeline.spark import session
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
-from schemas import bronze, gold, silver
+from schemas import DOCUMENTED, bronze, gold, silver
 from tests.report.rendered import list_numbers
 from tests.spark.audits import run_audit
 from tests.storage.released import (
@@ -172,7 +172,7 @@ def test_stored_tables_need_no_pyspark() -> None:
 @pytest.mark.spark
 def test_the_catalog_opens_it_and_the_next_night_goes_on(spark: SparkSession, output: str) -> None:
     assert catalog.open_tables(spark, output) == "wednesday"
-    for table in (*bronze.TABLES, *silver.TABLES, *gold.TABLES):
+    for table in DOCUMENTED.values():
         assert set(table.add_code_names().names) <= set(spark.table(table.view_name).columns)
     rows = spark.sql("SELECT finding_id, status FROM gold_finding WHERE run_id = 'wednesday'")
     assert dict(rows.collect()) == read_statuses(output, "wednesday")
