@@ -24,7 +24,7 @@ test: setup
 	$(PYTEST) -rsfE -m "not slow and not full"
 
 test-long: setup
-	$(PYTEST) -rsfE -m "slow and not full"
+	AUDIT_LONG=1 $(PYTEST) -rsfE -m "slow and not full"
 
 test-fast: setup
 	$(PYTEST) -m "not spark and not broker and not slow and not full"

@@ -47,8 +47,7 @@ FIRST_TIER_BYTES = 2 << 30
 _WHOLE_HEAP = ("-XX:InitialRAMPercentage=100",)
 """The JVM begins with the heap of `spark.driver.memory`. Unlike `-Xms`, this flag can never exceed that limit."""
 _DIRECTIVES = Path(__file__).with_name("compiler_directives.json")
-_SECOND_TIER = (
-    "-XX:+UnlockDiagnosticVMOptions", f"-XX:CompilerDirectivesFile={_DIRECTIVES}",
+LIGHT_OPTIMISATION = (
     "-XX:MaxInlineLevel=7", "-XX:InlineSmallCode=800", "-XX:LoopOptsCount=5", "-XX:-DoEscapeAnalysis",
 )  # fmt: skip
 """Each query has its own code, which runs for seconds. Optimising it further took longer than it saved."""
@@ -281,7 +280,11 @@ def _build_start_settings(
     tier = (
         ("-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=160m")
         if input_bytes < FIRST_TIER_BYTES
-        else _SECOND_TIER
+        else (
+            "-XX:+UnlockDiagnosticVMOptions",
+            f"-XX:CompilerDirectivesFile={_DIRECTIVES}",
+            *LIGHT_OPTIMISATION,
+        )
     )
     # Growing the heap step by step takes two full collections, which is a second of a short audit.
     heap = _WHOLE_HEAP if input_bytes <= PLANNED_ONCE_BYTES else ()

@@ -16,6 +16,7 @@ COMMANDS = {
     "collect": "collect.test_collector",
     "fetch": "jobs.test_next_steps",
     "notebooks": "notebooks.test_ipynb",
+    "publish": "publishing.test_rows",
     "set-up": "jobs.test_set_up",
     "sql": "storage.test_chosen_run",
 }

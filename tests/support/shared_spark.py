@@ -8,6 +8,7 @@ A function must not hold a lock while it waits for Spark, because the next threa
 
 import atexit
 import itertools
+import os
 import shutil
 import tempfile
 import threading
@@ -57,6 +58,12 @@ def get_spark():
         options += ["--conf", setting]
     # Two test processes share the cores, so parallel collection would only spin.
     flags = ["-XX:ParallelGCThreads=1"]
+    if os.environ.get("AUDIT_LONG"):  # The optimising compiler pays off only after some minutes.
+        flags += [
+            "-XX:TieredStopAtLevel=4",
+            "-XX:ReservedCodeCacheSize=400m",
+            *session.LIGHT_OPTIMISATION,
+        ]
     return session.build(
         options=options, input_bytes=0, log=_make_folder() / "spark.log", java_flags=flags
     )
