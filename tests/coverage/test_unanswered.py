@@ -55,6 +55,8 @@ def test_a_missing_broker_is_asked_for_where_nobody_else_has_its_partitions(
     assert reasons == [
         (DoubtKind.ABSENT_PARTITION, ["s-topic-1", "2"]),
         (DoubtKind.MISSING_BROKER, ["3", second.run_id, "s-topic-1"]),
+        # The first run has proven two hangs there, and the LSO that the older one pins.
+        *((DoubtKind.LOST_PROOF, ["s-topic-1", offset]) for offset in ("2", "3", "2")),
     ]
 
 

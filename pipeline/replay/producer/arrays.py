@@ -221,7 +221,7 @@ class _SortedBatches:
         """Returns the producer's sum up to and including each batch."""
         state = self.states.get_column(name, 0)
         if not values.any():  # Sequences hardly ever wrap.
-            return state[self.state_rows][self.group]
+            return np.asarray(state[self.state_rows][self.group])
         sums = np.cumsum(values, dtype=np.int64)
         sums += (state[self.state_rows] - sums[self.starts] + values[self.starts])[self.group]
         state[self.state_rows] = sums[self.ends]
