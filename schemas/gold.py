@@ -43,6 +43,17 @@ END_REASONS = {
     EndReason.REPLACED: "Another finding now describes the same place more exactly.",
 }
 
+
+class Effect(StrEnum):
+    """The values of `gold.affected_range.effect`."""
+
+    LOST = "lost"
+    REPEATED = "repeated"
+    ABORTED = "aborted"
+    UNEXPECTED = "unexpected"
+    BLOCKED = "blocked"
+
+
 EVIDENCE_TYPE = "array<struct<broker:int,file:string,position:long,offset:long,what:string>>"
 
 FINDING = Table(

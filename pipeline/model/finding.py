@@ -8,6 +8,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple, NotRequired, TypedDict
 
 from pipeline.model.advice import Advice, are_plain
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.earlier_formats import recover_advice
 from schemas import gold
 
@@ -85,6 +86,7 @@ class Statement(TypedDict):
     refuted_by: NotRequired[str]
     severity: NotRequired[str]
     certainty: NotRequired[str]
+    ranges: NotRequired[Sequence[AffectedRange]]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -97,6 +99,7 @@ class Finding:
     Attributes:
         copy: The copy of the cluster. It is not stored.
         places: What proves it. These are stored as `evidence`.
+        ranges: The affected records. These are stored in `gold.affected_range`.
         instance_names: Only `gold.proof` has this column.
     """
 
@@ -129,6 +132,7 @@ class Finding:
     evidence: tuple[Evidence, ...] = ()
     copy: int = 0
     places: Sequence[Place] = ()
+    ranges: Sequence[AffectedRange] = ()
     instance_names: tuple[str, ...] = ()
 
     @property
