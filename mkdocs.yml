@@ -38,6 +38,7 @@ nav:
           - blocked.md
           - abort.md
           - my-data.md
+          - repair.md
           - faq.md
       - Get the logs:
           - connecting.md

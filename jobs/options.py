@@ -283,8 +283,8 @@ PAGE: Options = (
 PUBLISH = click.option(
     "--publish",
     metavar="TARGET",
-    help="Merge the run into the Delta tables finding, run and metric. TARGET is a schema of Spark's catalog, or "
-    "a folder if it contains a /.",
+    help="Merge the run into the Delta tables finding, affected_range, run and metric. TARGET is a schema of "
+    "Spark's catalog, or a folder if it contains a /.",
 )
 
 _NOW = click.option("--now", "now_ms", type=Time(), help="Use this time as the current time.")

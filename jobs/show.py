@@ -23,6 +23,7 @@ from pipeline.answers.texts.absent_names import is_whole
 from pipeline.answers.texts.mentions import find_mentions, parse_place
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.answers.texts.pasted_answers import answer_errors, answer_text
+from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.earlier_formats import may_have_selection
 from pipeline.model.errors import AuditError, LostTable, UsageError
 from pipeline.model.finding import Coordinates, Finding
@@ -399,6 +400,10 @@ def _show_finding(finding: Finding, findings: list[Finding], stored: StoredRun) 
     cause = next((other for other in findings if other.finding_id == cause_id), None)
     summary = stored.read_summary()
     pattern = summary.get("application_pattern") if summary else None
+    (finding,) = load_ranges(stored.tables.allow_lost(), [finding])
+    if folder := stored.tables.find_loss(gold.AFFECTED_RANGE):
+        text = f"The affected records are not shown: the output has lost {folder}."
+        screen.print_labelled(screen.make_console(), [("Note", text)])
     finding_text.print_details(
         screen.make_console(), finding, stored.root, cause, pattern, stored.named_id
     )

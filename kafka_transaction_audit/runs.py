@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import io
 import os
+import re
 import shutil
 import tempfile
 import warnings
@@ -29,13 +30,17 @@ from kafka_transaction_audit.results import (
     render,
     tabulate_applications,
 )
+from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.errors import UsageError
+from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.verdict import Verdict
 from pipeline.report import screen, terminal
 from pipeline.report.applications.read import Applications, read_applications
 from pipeline.report.assertion_text import describe_rules
+from pipeline.report.range_text import format_range
 from pipeline.report.timeline.build import Timeline
+from pipeline.report.words import join_some
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster
 from pipeline.settings.values import parse_target
@@ -52,10 +57,11 @@ if TYPE_CHECKING:
 Place = str | os.PathLike[str]
 RunT = TypeVar("RunT", bound="Run")
 MAX_ROWS = 1_000_000
+_ADDRESSES = re.compile(r"(\w+://)?[^/]+:\d+(,.*)?")
 
 
 class Run:
-    """A completed audit. Only `table`, `sql`, `publish` and `spark` need Spark.
+    """A completed audit. Only `table`, `sql`, `affected_records`, `publish` and `spark` need Spark.
 
     Attributes:
         output: The output that holds it.
@@ -172,8 +178,74 @@ class Run:
             show_job.run(str(what), self.output, replace(self._stored, timelines=timelines))
         return Answer(text.getvalue(), timelines)
 
+    def affected_records(
+        self,
+        finding_id: str,
+        *inputs: Place,
+        bootstrap_servers: str | list[str] | None = None,
+        command_config: Place | None = None,
+        settings: Mapping[str, object] | None = None,
+    ) -> DataFrame:
+        """Returns the records in a finding's ranges. A warning names the ranges that are gone or not exact.
+
+        The columns are `topic`, `partition`, `offset`, `timestamp`, `key`, `value`, `headers`, `effect` and `is_exact`.
+
+        Args:
+            finding_id: The id, or at least its first six characters.
+            inputs: A copy with payloads. By default, the records come from the copy or cluster that was audited.
+            bootstrap_servers: A running cluster, instead of inputs.
+            command_config: Its `client.properties`.
+            settings: Further settings for the connection, such as `cluster.map_address`.
+
+        Raises:
+            UsageError: The finding has no records that can be read, or the source is not that of the run.
+        """
+        from pipeline.repair import records
+
+        self._check_is_stored()
+        tables = RunTables(self.output, self.run_id)
+        (finding,) = load_ranges(tables, [self._get_finding(finding_id)])
+        finding = _keep_readable(finding)
+        if not inputs and not bootstrap_servers:
+            inputs, bootstrap_servers = self._find_source()
+        source = build_config(
+            *inputs,
+            bootstrap_servers=bootstrap_servers,
+            command_config=command_config,
+            output=self.output,
+            conf=None,
+            settings=settings,
+        )
+        is_audited = self._cluster and self._cluster.bootstrap_server == bootstrap_servers
+        if is_audited and not command_config and not settings:
+            source = source.model_copy(update={"cluster": self._cluster})
+        shares = records.plan_shares(tables, finding, source, self.summary["cluster_id"])
+        return records.to_record_frame(self._spark or sql_job.start_spark(), shares)
+
+    def _get_finding(self, prefix: str) -> Finding:
+        _, findings = self._stored.read_results()
+        matches = [finding for finding in findings if finding.finding_id.startswith(prefix.lower())]
+        if len(matches) != 1 or len(prefix) < show_job.MIN_ID_LENGTH:
+            raise UsageError(
+                f"{sanitise(prefix)!r} does not identify one finding of run {self.run_id}. Pass a finding_id of "
+                f"run.findings, or at least its first {show_job.MIN_ID_LENGTH} characters."
+            )
+        return matches[0]
+
+    def _find_source(self) -> tuple[tuple[str, ...], str | None]:
+        """Returns the inputs of the run, or the address of its cluster."""
+        if "redaction" in self.summary:
+            raise UsageError(
+                "a redacted run does not know its input. Pass bootstrap_servers, or the path of a copy with payloads."
+            )
+        if self._cluster and self._cluster.bootstrap_server:
+            return (), self._cluster.bootstrap_server
+        paths = tuple(self.summary["input"]["paths"])
+        is_address = "fetched" in self.summary["coverage"] and _ADDRESSES.fullmatch(paths[0])
+        return ((), paths[0]) if is_address and not os.path.exists(paths[0]) else (paths, None)
+
     def publish(self, target: Place) -> None:
-        """Merges this run into the Delta tables `finding`, `run` and `metric`.
+        """Merges this run into the Delta tables `finding`, `affected_range`, `run` and `metric`.
 
         Args:
             target: A schema of the session's catalog. A `Path`, or a text that contains `/`, is a folder.
@@ -320,6 +392,28 @@ def open_run(output: Place, run_id: str | None = None, *, spark: SparkSession | 
 def list_runs(output: Place) -> list[str]:
     """Returns the ids of the completed runs of an output, the oldest first."""
     return [row["run_id"] for row in stored.read_completed_runs(_resolve(output))]
+
+
+def _keep_readable(finding: Finding) -> Finding:
+    """An empty or incomplete result must not pass for the whole damage."""
+    name = f"finding {finding.finding_id[:12]}"
+    if not finding.ranges:
+        raise UsageError(
+            f"{name} names no records. Either the logs show no offsets for it, or release 1.2.0 or earlier found it."
+        )
+    kept = [span for span in finding.ranges if span.is_readable is not False]
+    limits = [
+        format_range(span) for span in finding.ranges if not (span.is_readable and span.is_exact)
+    ]
+    if not kept:
+        raise UsageError(f"the records of {name} cannot be read: {join_some(limits, '; ')}.")
+    if limits:
+        warnings.warn(
+            f"the result may lack records of {name}, or hold others too: {join_some(limits, '; ')}. "
+            "Read docs/repair.md before you send any of them again.",
+            stacklevel=3,
+        )
+    return replace(finding, ranges=kept)
 
 
 def _resolve(place: Place) -> str:

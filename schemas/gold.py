@@ -160,6 +160,47 @@ FINDING = Table(
     history=OneRun.INDEPENDENT,
 )
 
+AFFECTED_RANGE = Table(
+    "gold",
+    "affected_range",
+    "One row for each range of offsets whose records a finding affects. A range is only as certain as its finding. "
+    "[Repair after a loss or a duplicate](repair.md) explains the effects, and how to get the records.",
+    (
+        Column("run_id", "string", "The run that reports the finding."),
+        Column("finding_id", "string", "The finding, as in `gold.finding`."),
+        Column(
+            "topic", "string", "The topic of the records. It may differ from that of the finding."
+        ),
+        Column("partition", "int", "Their partition."),
+        Column("first_offset", "long", "The first offset of the range."),
+        Column("last_offset", "long", "Its last offset (inclusive)."),
+        Column(
+            "record_count",
+            "long",
+            "How many records of the range are affected. Null if that is not known.",
+            True,
+        ),
+        Column("effect", "string", f"What happened to them: {', '.join(Effect)}."),
+        Column(
+            "is_exact",
+            "boolean",
+            "Whether all records of the range are affected. Markers do not count, and neither do aborted records "
+            "between those that a group has lost or repeated.",
+        ),
+        Column(
+            "is_readable",
+            "boolean",
+            "Whether the log still had the records when this run read it. Null if the run has not read that part of "
+            "the log, or if compaction or damage may have removed some.",
+            True,
+        ),
+    ),
+    ("run_id", "finding_id", "topic", "partition", "effect", "first_offset"),
+    since=(1, 3),
+    history=OneRun.INDEPENDENT,
+    why_unchecked="No verdict rests on it.",
+)
+
 PROOF = Table(
     "gold",
     "proof",
@@ -204,6 +245,13 @@ PROOF = Table(
             "leader_epoch:int,crc:long>>",
             "The finding lasts as long as these offsets. `leader_epoch` is the highest one that the log had. `crc` is "
             "the checksum of the first batch, if a major or critical proof is about the batches of a producer.",
+        ),
+        Column(
+            "ranges",
+            "array<struct<topic:string,partition:int,first_offset:long,last_offset:long,effect:string,"
+            "record_count:long,is_exact:boolean,is_readable:boolean,topic_id:string,is_recalled:boolean>>",
+            "The affected records. Each run compares them with its logs to make `gold.affected_range`.",
+            True,
         ),
         Column(
             "instance_names",
@@ -341,4 +389,4 @@ FIGURE = Table(
     why_unchecked="No verdict rests on it, and missing figures are computed again.",
 )
 
-TABLES = (FINDING, PROOF, RUN, METRIC, FIGURE)
+TABLES = (FINDING, AFFECTED_RANGE, PROOF, RUN, METRIC, FIGURE)

@@ -54,4 +54,11 @@ METRIC = PublishedTable(
     "metric", (_CLUSTER_ID, *gold.METRIC.columns), key=gold.METRIC.key, tracked=("value",)
 )
 
-TABLES = (RUN, FINDING, METRIC)
+AFFECTED_RANGE = PublishedTable(
+    "affected_range",
+    (_CLUSTER_ID, *gold.AFFECTED_RANGE.columns),
+    key=gold.AFFECTED_RANGE.key[1:],
+    tracked=("last_offset", "record_count", "is_exact", "is_readable"),
+)
+
+TABLES = (RUN, AFFECTED_RANGE, FINDING, METRIC)

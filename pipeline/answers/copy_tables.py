@@ -81,6 +81,7 @@ class CopyTables:
         self.is_redacted = "redaction" in summary
         self._has_fetch = "coverage" in summary and "fetched" in summary["coverage"]
         self._copy = replicas[0]["copy"]
+        self.all_findings = findings
         self.findings = [
             finding
             for finding in findings

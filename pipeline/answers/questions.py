@@ -9,6 +9,7 @@ from pipeline.answers.answer import Answer, Fact, Part
 from pipeline.answers.consumers.groups import answer_group
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.partitions import answer_partition, answer_topic
+from pipeline.answers.logs.record_findings import name_findings
 from pipeline.answers.logs.records import answer_record, find_batch, find_partition_txn
 from pipeline.answers.producers.clients import answer_application, answer_epoch, answer_producer
 from pipeline.answers.producers.timeouts import total_timeouts
@@ -69,9 +70,14 @@ def _answer_from(copy: CopyTables, question: str) -> Iterator[Part]:
     place = parse_place(question)
     if place and (replica := copy.partitions.get((place.topic, place.partition))):
         if place.offset is not None:
-            yield from answer_record(copy, replica, place.offset)
+            outcome, *details = answer_record(copy, replica, place.offset)
+            yield outcome
+            yield from name_findings(copy, place.topic, place.partition, place.offset)
+            yield from details
             return
         yield from answer_partition(copy, replica)
+    elif place and place.offset is not None:
+        yield from name_findings(copy, place.topic, place.partition, place.offset)
     yield from answer_topic(copy, question)
     yield from answer_group(copy, question)
     yield from answer_application(copy, question)

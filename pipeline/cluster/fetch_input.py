@@ -69,7 +69,7 @@ def _choose_folder(config: Config) -> Iterator[str]:
 def _offer_payloads(plan: Plan, fetched: FetchResult, source: Source) -> Plan:
     segments = {
         (log.task.broker, *log.task.partition.key, segment.base_offset): partial(
-            _fetch_payloads,
+            fetch_payloads,
             source,
             log.task.partition,
             range(max(segment.base_offset, log.task.readable_offset), segment.end_offset),
@@ -95,7 +95,7 @@ def _offer_payloads(plan: Plan, fetched: FetchResult, source: Source) -> Plan:
     )
 
 
-def _fetch_payloads(source: Source, partition: Partition, offsets: range) -> Iterator[bytes]:
+def fetch_payloads(source: Source, partition: Partition, offsets: range) -> Iterator[bytes]:
     """Yields whole batches. What was deleted meanwhile is left out; a caller that needs every record counts them."""
     with Client(source.connection, source.brokers) as client:
         reader = BatchReader(client, source.bytes_per_second)

@@ -6,7 +6,6 @@ it held in memory.
 
 from __future__ import annotations
 
-import base64
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -70,9 +69,7 @@ class LogTask(NamedTuple):
 
     @property
     def topic_id(self) -> str | None:
-        """The topic id as Kafka prints it."""
-        uuid = self.partition.topic_id
-        return base64.urlsafe_b64encode(uuid.bytes).decode().rstrip("=") if uuid else None
+        return self.partition.format_topic_id()
 
     def locate(self, root: str) -> str:
         return store.join(root, f"broker-{self.broker}", str(self.partition.key))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Mapping
 from enum import Enum
 from typing import NamedTuple
@@ -92,6 +93,11 @@ class Partition(NamedTuple):
     @property
     def key(self) -> TopicPartition:
         return TopicPartition(self.topic, self.partition)
+
+    def format_topic_id(self) -> str | None:
+        """Returns the topic id as Kafka prints it."""
+        uuid = self.topic_id
+        return base64.urlsafe_b64encode(uuid.bytes).decode().rstrip("=") if uuid else None
 
 
 class Metadata(NamedTuple):

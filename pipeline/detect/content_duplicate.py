@@ -32,6 +32,7 @@ from typing import NamedTuple
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.producer_spans import ProducerSpan, read_spans
 from pipeline.model.advice import Advice, Step
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -49,6 +50,7 @@ from pipeline.replay.producer.repeats import REPEATED, RESENT, Repeat, Written, 
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import NO_PRODUCER_ID
 from schemas.codes import INTERNAL_TOPICS
+from schemas.gold import Effect
 
 CODE = "content_duplicate"
 CLASSES = (
@@ -214,6 +216,10 @@ def _describe_batch(
         last_offset=pairs[-1].later.offset,
         first_timestamp_ms=min(times, default=None),
         last_timestamp_ms=max(times, default=None),
+        ranges=[
+            AffectedRange.from_offsets(topic, partition, offset, offset, Effect.REPEATED)
+            for offset in (pair.later.offset for pair in pairs)
+        ],
         places=(
             Place(topic, partition, earlier.batch_offset, "batch with the first earlier record"),
             Place(topic, partition, batch_offset, "batch that repeats them"),

@@ -33,6 +33,7 @@ from pipeline.model.query import Query, Span
 from pipeline.model.text import format_offsets, is_one_offset, plural
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT
+from schemas.gold import Effect
 
 CODE = "duplicate_batch"
 CLASSES = (
@@ -119,6 +120,7 @@ def _describe_write(event: SequenceEvent) -> str:
 def _describe_exact(event: SequenceEvent) -> Finding:
     return event.describe(
         label="exact",
+        ranges=event.name_records(Effect.REPEATED),
         title=f"A batch was written twice to {event.name}: at offset {event.other_offset}, and again at "
         f"offset {event.offset}",
         explanation=f"{_describe_write(event)}. The batch at offset {event.other_offset} has the same sequence "
@@ -156,11 +158,14 @@ def _describe_overlap(event: SequenceEvent) -> Finding:
         f"{plural(len(earlier), 'batch', 'batches')}, at offset {named}. Consumers read these records twice."
     )
     advice = f"When you process the partition again, skip {again}"
+    ranges = event.name_records(Effect.REPEATED, *duplicates)
     if others and event.unknown_below is None:
         title += f", {rest} is new" if is_one_offset(others) else f", {rest} are new"
         explanation += f" The records at {rest} were not written before."
         advice += f", but not {rest}"
     elif others:
+        unchecked = event.name_records(Effect.REPEATED, *others)
+        ranges += (span._replace(record_count=None, is_exact=False) for span in unchecked)
         title += f", and {rest} could not be checked"
         explanation += f" No remaining batch holds the sequences of {rest}, "
         explanation += f"but the log is incomplete below offset {event.unknown_below}."
@@ -168,6 +173,7 @@ def _describe_overlap(event: SequenceEvent) -> Finding:
     first_times = [event.cite(offset, "first time") for offset in earlier[:EARLIER_NAMED]]
     return event.describe(
         label="overlap",
+        ranges=ranges,
         title=title,
         explanation=explanation,
         advice=Advice(Step(f"{advice}."), _PREVENT),

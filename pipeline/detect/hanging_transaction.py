@@ -80,6 +80,7 @@ from pipeline.replay.markers.outcome import Basis
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
+from schemas.gold import Effect
 
 CODE = "hanging_transaction"
 CLASSES = (
@@ -246,6 +247,7 @@ def describe_hanging(hang: Hang) -> Finding:
         refuted_by="a file that was not copied, or was copied too early, and that holds the marker or a "
         "__transaction_state record that lists the partition at that time",
         places=[txn.cite(txn.first_offset, "first batch of the open transaction")],
+        ranges=txn.name_records(Effect.BLOCKED),
         producer_epoch=txn.max_epoch,
         until_ms=txn.after_ms,
     )

@@ -32,11 +32,13 @@ from pipeline.detect.common.open_transactions import (
 )
 from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS, PartitionTxn
 from pipeline.model.advice import Advice, Step
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding, FindingClass
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count, format_span, plural
 from pipeline.silver.facts import Facts, group_rows
 from schemas.codes import OFFSETS_TOPIC
+from schemas.gold import Effect
 
 CODE = "lso_pinned"
 CLASSES = (
@@ -253,6 +255,17 @@ def _describe_pin(
         explanation=" ".join(sentences),
         advice=waiting if severity == INFO else Advice(END_IT),
         places=[txn.cite(txn.first_offset, "first batch of the open transaction")],
+        ranges=[
+            AffectedRange(
+                txn.topic,
+                txn.partition,
+                lso,
+                replica.log_end_offset - 1,
+                Effect.BLOCKED,
+                record_count=backlog.record_count if backlog.is_whole else None,
+                is_exact=txn.topic != OFFSETS_TOPIC,
+            )
+        ],
         topic=txn.topic,
         partition=txn.partition,
         producer_id=txn.producer_id,

@@ -20,6 +20,7 @@ from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, PROVEN, Finding, FindingClass
 from pipeline.model.text import format_value
 from pipeline.silver.facts import Facts
+from schemas.gold import Effect
 
 CODE = "manual_abort"
 CLASSES = (
@@ -46,6 +47,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each such marker."""
     for txn in facts.select(UNUSUAL_TXNS):
         if txn.alignment == "manual_abort":
+            may_be_committed = txn.basis is not None and txn.basis.points_to_commit
             yield txn.describe_marker(
                 label="manual_abort",
                 title=f"A transaction in {txn.name} was aborted at offset {txn.marker_offset} without its coordinator",
@@ -54,10 +56,9 @@ def find(facts: Facts) -> Iterator[Finding]:
                 "marker usually comes from an operator, through kafka-transactions.sh abort or "
                 "Admin.abortTransaction. It ended the transaction that began at offset "
                 f"{format_value(txn.first_offset)}.",
-                advice=Advice(
-                    _SEND_AGAIN if txn.basis and txn.basis.points_to_commit else _NOTHING
-                ),
+                advice=Advice(_SEND_AGAIN if may_be_committed else _NOTHING),
                 refuted_by="a PrepareAbort record of that time that is not in the copy",
+                ranges=txn.name_records(Effect.LOST, is_partial=True) if may_be_committed else (),
                 places=[txn.cite(txn.marker_offset, "ABORT marker")],
             )
 

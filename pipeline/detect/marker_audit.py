@@ -51,6 +51,7 @@ from pipeline.detect.common.rows import (
     TransactionPartition,
 )
 from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -69,6 +70,7 @@ from pipeline.silver.totals import PARTITION_TOTALS, UNJUDGED_ALIGNMENTS
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.gold import Effect
 
 CODE = "marker_audit"
 CLASSES = (
@@ -344,7 +346,19 @@ def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
         advice=Advice(_LEGAL if label == "duplicate" else advice),
         refuted_by="a record of __transaction_state that is not in the copy and decided otherwise",
         places=[txn.cite(txn.marker_offset, "marker"), txn.cite_transaction()],
+        ranges=_name_ended_records(txn, label),
     )
+
+
+def _name_ended_records(txn: PartitionTxn, label: str) -> list[AffectedRange]:
+    """After a skipped marker, the next one also ends the records of its own transaction, and rightly."""
+    if label not in ("torn", "wrong_outcome", "unexpected"):
+        return []
+    effect = Effect.LOST
+    if txn.marker_type == CONTROL_COMMIT:
+        effect = Effect.UNEXPECTED if label == "unexpected" else Effect.ABORTED
+    is_partial = txn.reason_code == Reason.SKIPPED and txn.batch_count != 1
+    return txn.name_records(effect, is_partial=is_partial)
 
 
 def _choose_foreign_advice(txn: PartitionTxn, label: str) -> Advice:
@@ -403,6 +417,10 @@ def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) 
             txn.cite(txn.marker_offset, "marker"),
             txn.cite(txn.first_offset, FIRST_ENDED),
         ],
+        # The counts of the marker's row may include later records.
+        ranges=txn._replace(record_count=None, batch_count=None).name_records(
+            Effect.ABORTED if is_commit else Effect.LOST, is_partial=is_partial
+        ),
     )
     return replace(finding, code=CODE, severity=CRITICAL)
 

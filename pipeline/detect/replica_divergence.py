@@ -32,6 +32,7 @@ from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.detect.common.detector import Detector, Lifetime
 from pipeline.detect.common.elections import UncleanElection, find_unclean_elections
 from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -48,6 +49,7 @@ from pipeline.replay.cluster_history import UNCLEAN
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.gold import Effect
 
 CODE = "replica_divergence"
 CLASSES = (
@@ -364,6 +366,20 @@ def _describe_difference(
         advice=advice,
         refuted_by="a copy in which the older replica had been truncated before",
         places=places,
+        # These offsets are those of the other replica, and nothing shows which of its records were committed.
+        ranges=[
+            AffectedRange(
+                other.topic,
+                other.partition,
+                loss.first_offset,
+                loss.last_offset,
+                Effect.LOST,
+                record_count=loss.record_count,
+                is_exact=False,
+                is_readable=False,
+            )
+            for loss in losses
+        ],
         topic=replayed.topic,
         partition=replayed.partition,
         first_offset=offset,

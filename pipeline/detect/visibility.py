@@ -46,12 +46,14 @@ from pipeline.detect.common.broker_files import (
 from pipeline.detect.common.detector import Detector, Lifetime, Need
 from pipeline.detect.common.txn_index_gaps import find_index_gaps
 from pipeline.model.advice import Advice, Step
+from pipeline.model.affected_range import AffectedRange, Writer
 from pipeline.model.finding import CRITICAL, INFO, MINOR, PROVEN, Finding, FindingClass, Place
 from pipeline.model.query import Query, Select, Span
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
+from schemas.gold import Effect
 
 CODE = "visibility"
 CLASSES = (
@@ -233,8 +235,13 @@ def _judge_marker(place: LogPlace, segments: Segments, abort: Abort) -> Iterator
         if begun and segments[begun - 1][1]:
             yield _describe_exposed(place, abort)
         return
-    if abort.data_offset not in (None, abort.listed_offset):
-        yield _describe_wrong(place, abort, f"the transaction begins at offset {abort.data_offset}")
+    if abort.data_offset is not None and abort.data_offset != abort.listed_offset:
+        wrong = _describe_wrong(
+            place, abort, f"the transaction begins at offset {abort.data_offset}"
+        )
+        start, end = sorted((abort.data_offset, abort.listed_offset))
+        effect = Effect.ABORTED if start == abort.data_offset else Effect.LOST
+        yield replace(wrong, ranges=[_name_records(place, start, end, effect)])
     if abort.marker_offset < (abort.segment_offset or 0):
         misplaced = _describe_entry(
             place,
@@ -248,6 +255,7 @@ def _judge_marker(place: LogPlace, segments: Segments, abort: Abort) -> Iterator
 
 def _describe_exposed(place: LogPlace, abort: Abort) -> Finding:
     first = abort.data_offset
+    span = _name_records(place, first or 0, abort.marker_offset, Effect.ABORTED)
     title = f"read_committed consumers get aborted records of {place.name} from offset {first}"
     return replace(
         _describe_entry(place, abort._replace(listed_offset=first), title, ""),
@@ -255,6 +263,13 @@ def _describe_exposed(place: LogPlace, abort: Abort) -> Finding:
         explanation=f"The ABORT marker at offset {abort.marker_offset} ends a transaction of producer "
         f"{abort.producer_id} that began at {first}, and no .txnindex lists it.",
         producer_epoch=abort.marker_epoch,
+        ranges=[span._replace(writer=Writer(abort.producer_id))],
+    )
+
+
+def _name_records(place: LogPlace, start: int, end: int, effect: Effect) -> AffectedRange:
+    return AffectedRange(
+        place.topic, place.partition, start, end - 1, effect, record_count=None, is_exact=False
     )
 
 
@@ -282,7 +297,9 @@ def _describe_unmatched(place: LogPlace, abort: Abort, covered: _Covered | None)
     hiding = _describe_entry(
         place, abort, title, f"the marker at {covered.commit_offset} is a COMMIT."
     )
-    return replace(hiding, label="committed_hidden")
+    # A consumer skips the producer's batches until it meets an ABORT marker, or its fetch response ends.
+    span = _name_records(place, covered.hidden_offset, place.log_end_offset, Effect.LOST)
+    return replace(hiding, label="committed_hidden", ranges=[span])
 
 
 def _describe_wrong(place: LogPlace, abort: Abort, contradiction: str) -> Finding:

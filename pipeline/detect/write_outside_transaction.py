@@ -32,6 +32,7 @@ from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, SUSPICION, Finding, 
 from pipeline.model.text import format_value
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
+from schemas.gold import Effect
 
 CODE = "write_outside_transaction"
 CLASSES = (
@@ -104,6 +105,10 @@ def find(facts: Facts) -> Iterator[Finding]:
                 txn.cite(txn.first_offset, "first batch outside a transaction"),
                 txn.cite(txn.marker_offset, "marker that ended it"),
             ],
+            # A marker may also have ended the proper records of the next transaction.
+            ranges=txn.name_records(
+                Effect.UNEXPECTED, is_partial=txn.outside == "swallowed" and txn.batch_count != 1
+            ),
             producer_epoch=txn.max_epoch,
             until_ms=txn.after_ms if txn.marker_ms is None else txn.marker_ms,
         )

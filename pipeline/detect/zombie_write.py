@@ -35,6 +35,7 @@ from pipeline.model.finding import CRITICAL, PROVEN, Finding, FindingClass
 from pipeline.model.text import format_value
 from pipeline.silver.facts import Facts
 from schemas.codes import ControlType
+from schemas.gold import Effect
 
 CODE = "zombie_write"
 CLASSES = (
@@ -157,6 +158,7 @@ def _describe_regressed(event: SequenceEvent) -> Finding:
         f"with epoch {event.producer_epoch}. The partition already held a batch or marker of its later epoch "
         f"{event.previous_epoch}, so the broker should have refused the write.",
         advice=_advise_on_batch(event),
+        ranges=event.name_records(Effect.UNEXPECTED),
         refuted_by="only a damaged batch header, because the order of the epochs is in the log",
         places=[
             event.cite(event.previous_offset, "the producer's batch before it"),
@@ -182,6 +184,7 @@ def _describe_fenced(txn: PartitionTxn, label: str) -> Finding:
         explanation=f"Producer {txn.producer_id} wrote with epoch {txn.min_epoch}, starting at offset "
         f"{txn.first_offset}. {how}. No transaction of epoch {txn.min_epoch} includes these records.",
         advice=_advise_on_txn(txn),
+        ranges=txn.name_records(Effect.UNEXPECTED, epoch=txn.min_epoch),
         refuted_by="a marker between the two epochs that is missing from the copy",
         places=[
             txn.cite(txn.first_offset, "write of the fenced epoch"),

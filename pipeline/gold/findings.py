@@ -15,7 +15,9 @@ from pipeline.detect import DETECTORS, get_detector, lso_pinned
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Ending
 from pipeline.detect.common.elections import Elections, find_unclean_elections
+from pipeline.gold.affected_ranges import complete_ranges
 from pipeline.model.advice import Advice
+from pipeline.model.affected_range import join_ranges
 from pipeline.model.finding import Coordinates, Evidence, Finding, Place
 from pipeline.model.query import Query, Span
 from pipeline.model.text import sanitise
@@ -112,7 +114,7 @@ def complete_findings(
     get_version = broker_versions.find_proven(facts)
     applications = select_applications(facts, findings)
     by_id: dict[str, list[Finding]] = defaultdict(list)
-    for finding in _sort_newest_first(facts, findings):
+    for finding in _sort_newest_first(facts, complete_ranges(facts, findings)):
         application = applications.get((finding.copy, finding.transactional_id))
         finding = replace(
             finding,
@@ -271,7 +273,9 @@ def _merge(finding: Finding, other: Finding) -> Finding:
     """Merges two findings of the same fault: keeps the more severe one, or else the first, with all evidence."""
     first, second = sorted((finding, other), key=_rank)
     more = tuple(item for item in second.evidence if item not in first.evidence)
-    return replace(first, evidence=first.evidence + more)
+    is_same_copy = first.copy == second.copy
+    ranges = join_ranges([*first.ranges, *second.ranges]) if is_same_copy else first.ranges
+    return replace(first, evidence=first.evidence + more, ranges=ranges)
 
 
 def _rank(finding: Finding) -> tuple[Any, ...]:

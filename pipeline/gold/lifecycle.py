@@ -14,6 +14,7 @@ from pipeline.detect import get_detector, hanging_transaction
 from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.common.open_transactions import ENDS_WITH_MARKER
 from pipeline.gold import findings as finding_rows
+from pipeline.gold.affected_ranges import update_ranges
 from pipeline.gold.proofs import renewal, repairs
 from pipeline.gold.proofs.advice import recall_advice
 from pipeline.gold.proofs.endings import find_endings, pair_with_hangs
@@ -22,6 +23,7 @@ from pipeline.gold.proofs.outcomes import OpenRecords
 from pipeline.gold.proofs.proof import Proof
 from pipeline.gold.proofs.records import OTHER_LOG, Presence, add_checksums, find_fates
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
+from pipeline.model.affected_range import AffectedRange, add_earlier_ranges
 from pipeline.model.finding import INFO, Finding
 from pipeline.silver.facts import Facts
 from schemas.gold import EndReason
@@ -154,7 +156,12 @@ class _Comparison:
             status = "resolved" if proof.finding.end_reason == EndReason.REPAIRED else "ended"
             result.findings.append(replace(self._recall(proof), status=status))
             result.proofs.append(proof)
-        return result._replace(findings=finding_rows.sort_by_severity(result.findings))
+        proven_ms = {proof.finding_id: proof.as_of_ms for proof in result.proofs}
+        findings = [
+            update_ranges(self._logs, finding, proven_ms[finding.finding_id])
+            for finding in result.findings
+        ]
+        return result._replace(findings=finding_rows.sort_by_severity(findings))
 
     def _add(self, findings: Iterable[Finding]) -> None:
         proofs = []
@@ -164,12 +171,21 @@ class _Comparison:
             if earlier and self._is_valid(earlier):
                 if renewal.knows_less(proof, earlier) and self._stays_open(earlier):
                     continue
-                proof = renewal.renew(proof, earlier)
+                ranges = add_earlier_ranges(proof.finding.ranges, self._recall_ranges(earlier))
+                proof = renewal.renew(proof, earlier).with_finding(ranges=ranges)
             # The records of a stale or incomplete copy must not take the place of the proven ones.
             if earlier and not (self._is_out_of_reach(earlier) and earlier.is_serious):
                 del self._absent[key]
             proofs.append(proof)
         self._current |= {proof.finding_id: proof for proof in add_checksums(self._logs, proofs)}
+
+    def _recall_ranges(self, earlier: Proof) -> Sequence[AffectedRange]:
+        """A group's damage adds up under one id. Its earlier ranges stay if the finding would have stayed alone."""
+        is_sum = earlier.finding.group_id is not None and earlier.lifetime is Lifetime.RECORDS
+        ranges = earlier.finding.ranges if is_sum else ()
+        if ranges and self._stays_open(earlier):
+            return [span._replace(is_recalled=True) for span in ranges]
+        return [span for span in ranges if span.is_recalled and self._facts.is_continued]
 
     def _is_out_of_reach(self, proof: Proof) -> bool:
         return (

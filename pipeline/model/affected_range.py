@@ -2,16 +2,33 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
+from typing import Any, NamedTuple
 
 from schemas.gold import Effect
 
+_get_start = attrgetter("topic", "partition", "effect", "first_offset")
+_get_end = attrgetter("topic", "partition", "effect", "last_offset")
+_get_subject = attrgetter("topic", "partition", "effect")
+
+
+class Writer(NamedTuple):
+    """A producer, with all of its epochs or with one."""
+
+    producer_id: int
+    producer_epoch: int | None = None
+
 
 class AffectedRange(NamedTuple):
-    """A row of `gold.affected_range`, which explains the fields. A detector leaves out the last two.
+    """A row of `gold.affected_range`, which explains the fields.
 
     Attributes:
+        is_readable: A detector sets it only to say that the log has lost the records, and may have others there.
         topic_id: Only `gold.proof` stores it, so that a later run can tell a new topic of the same name.
+        is_recalled: An earlier run found it in transactions that later ones cannot see. Only `gold.proof` stores it.
+        writer: Exactly its records in the range are affected. The audit then looks them up. It is not stored.
     """
 
     topic: str
@@ -23,3 +40,91 @@ class AffectedRange(NamedTuple):
     is_exact: bool
     is_readable: bool | None = None
     topic_id: str | None = None
+    is_recalled: bool = False
+    writer: Writer | None = None
+
+    @classmethod
+    def from_offsets(
+        cls, topic: str, partition: int, first: int, last: int, effect: Effect
+    ) -> AffectedRange:
+        """Makes a range in which each offset is an affected record."""
+        return cls(topic, partition, first, last, effect, last - first + 1, is_exact=True)
+
+    @classmethod
+    def from_row(cls, row: Mapping[str, Any]) -> AffectedRange:
+        values = {name: row[name] for name in cls._fields if name in row}
+        return cls(**values)._replace(effect=Effect(row["effect"]))
+
+    def to_row(self) -> dict[str, Any]:
+        """Returns an element of `gold.proof.ranges`."""
+        row = self._asdict() | {"effect": self.effect.value}
+        del row["writer"]
+        return row
+
+    @property
+    def offset_count(self) -> int:
+        return self.last_offset - self.first_offset + 1
+
+    @property
+    def is_dense(self) -> bool:
+        """Whether each offset is an affected record."""
+        return self.is_exact and self.record_count == self.offset_count
+
+    def cut(self, start: int, end: int) -> Iterator[AffectedRange]:
+        """Yields the part from `start` to before `end`, if there is one."""
+        part = self._replace(
+            first_offset=max(start, self.first_offset), last_offset=min(end - 1, self.last_offset)
+        )
+        if part == self:
+            yield self
+        elif part.offset_count > 0:
+            yield part._replace(record_count=part.offset_count if self.is_dense else None)
+
+
+def join_ranges(ranges: Iterable[AffectedRange]) -> tuple[AffectedRange, ...]:
+    """Sorts ranges. Those with one effect become one if they overlap, or if they are exact and adjacent."""
+    joined: list[AffectedRange] = []
+    for span in sorted(dict.fromkeys(ranges), key=_get_start):
+        if span.offset_count <= 0 or span.record_count == 0:
+            continue
+        if joined and (union := _unite(joined[-1], span)):
+            joined[-1] = union
+        else:
+            joined.append(span)
+    return tuple(joined)
+
+
+def _unite(left: AffectedRange, right: AffectedRange) -> AffectedRange | None:
+    if _get_subject(left) != _get_subject(right) or right.first_offset > left.last_offset + 1:
+        return None
+    union = left._replace(
+        last_offset=max(left.last_offset, right.last_offset),
+        is_exact=left.is_exact and right.is_exact,
+        is_recalled=left.is_recalled or right.is_recalled,
+    )
+    if right.first_offset <= left.last_offset:
+        is_dense = left.is_dense and right.is_dense
+        return union._replace(record_count=union.offset_count if is_dense else None)
+    is_same_log = (left.topic_id, left.is_readable) == (right.topic_id, right.is_readable)
+    if union.is_exact and is_same_log and left.record_count and right.record_count:
+        return union._replace(record_count=left.record_count + right.record_count)
+    return None
+
+
+def add_earlier_ranges(
+    ranges: Sequence[AffectedRange], earlier: Iterable[AffectedRange]
+) -> tuple[AffectedRange, ...]:
+    """Adds to the result of `join_ranges` what only an earlier run saw of the same fault."""
+    united = list(ranges)
+    for old in earlier:
+        low = bisect_left(ranges, _get_start(old), key=_get_end)
+        overlapping = ranges[low : bisect_right(ranges, _get_end(old), key=_get_start)]
+        located_count = sum(span.record_count or 0 for span in overlapping)
+        if not old.is_exact and old.record_count and located_count >= old.record_count:
+            continue
+        start = old.first_offset
+        for span in overlapping:
+            united += old.cut(start, span.first_offset)
+            start = span.last_offset + 1
+        united += old.cut(start, old.last_offset + 1)
+    return join_ranges(united)

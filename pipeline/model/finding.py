@@ -148,6 +148,16 @@ class Finding:
         """Whether neither a shell nor a reader could misread its topic, transactional id or group."""
         return are_plain(self.topic, self.transactional_id, self.group_id)
 
+    def depends_on_outcome(self, span: AffectedRange) -> bool:
+        """Whether one of its ranges means only the aborted records, or only the others."""
+        return self.group_id is not None and span.effect is not gold.Effect.BLOCKED
+
+    def affects(self, span: AffectedRange, producer_id: int | None, is_aborted: bool) -> bool:
+        """Whether a record in one of its ranges is affected, or can be if the range is not exact."""
+        if self.depends_on_outcome(span):
+            return is_aborted == (span.effect is gold.Effect.ABORTED)
+        return span.is_exact or self.group_id is not None or self.producer_id in (None, producer_id)
+
     def get_column(self, name: str) -> Any:
         """Returns the value that settings refer to by the name of its column."""
         return self.label if name == "class" else getattr(self, name)

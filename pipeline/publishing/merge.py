@@ -20,7 +20,7 @@ from pipeline.publishing.rows import PRESENT, Publication, Row
 from pipeline.publishing.target import format_ddl, open_tables
 from pipeline.spark_compat import create_frame
 from pipeline.storage.arrow import parse_ddl
-from schemas.published import FINDING, METRIC, RUN, PublishedTable
+from schemas.published import AFFECTED_RANGE, FINDING, METRIC, RUN, PublishedTable
 
 _PAUSES_S = (1, 2, 4, 8, 16)
 _CONFLICTS = (
@@ -51,9 +51,9 @@ def publish(spark: SparkSession, target: str, publication: Publication) -> str |
 def _merge_tables(
     tables: Mapping[PublishedTable, DeltaTable], publication: Publication
 ) -> str | None:
-    runs, findings, metrics = (
+    runs, ranges, findings, metrics = (
         _ClusterRows(tables[table], table, publication.cluster_id)
-        for table in (RUN, FINDING, METRIC)
+        for table in (RUN, AFFECTED_RANGE, FINDING, METRIC)
     )
     run_id = publication.run["run_id"]
     is_own, is_latest = F.col("run_id") == run_id, F.col("is_latest")
@@ -66,6 +66,9 @@ def _merge_tables(
         runs.merge([run], replaces=is_own)
     else:
         runs.merge([run], replaces=is_latest, if_absent={"is_latest": False})
+        # An alert on a finding must find its ranges, so these come first.
+        finding_ids = [row["finding_id"] for row in publication.findings]
+        ranges.merge(publication.ranges, replaces=F.col("finding_id").isin(finding_ids))
         findings.merge(
             publication.findings,
             replaces=F.col("status").isin(*PRESENT),

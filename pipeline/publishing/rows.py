@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import dropwhile
 from typing import Any, NamedTuple
 
@@ -27,6 +27,7 @@ class Publication(NamedTuple):
     cluster_id: str
     run: Row
     findings: list[Row]
+    ranges: list[Row]
     metrics: list[Row]
     kept_runs: list[Row]
 
@@ -58,6 +59,7 @@ def read_publication(output: str, run_id: str | None) -> Publication:
         cluster_id=series[0]["cluster_id"],
         run=series[-1],
         findings=_follow_findings(run.tables, series),
+        ranges=list(_read_last_ranges(run.tables, series)),
         metrics=[row | {"run_id": run.run_id} for row in run.tables.read(gold.METRIC).to_pylist()],
         kept_runs=kept_runs,
     )
@@ -72,6 +74,17 @@ def _describe_run(row: Row) -> Row:
         "summary": json.dumps(summary, sort_keys=True),
         "audited_ms": ("timing" in summary and summary["timing"].get("now_ms")) or row["as_of_ms"],
     }
+
+
+def _read_last_ranges(tables: RunTables, series: Sequence[Row]) -> Iterator[Row]:
+    """Yields the ranges of each finding from the last run that has the finding."""
+    later_ids: set[str] = set()
+    for run in reversed(series):
+        of_run = tables.open_other(run["run_id"])
+        ids = set(of_run.read(gold.FINDING, ["finding_id"])["finding_id"].to_pylist()) - later_ids
+        later_ids |= ids
+        for row in of_run.read(gold.AFFECTED_RANGE, only={"finding_id": ids}).to_pylist():
+            yield row | {"run_id": run["run_id"]}
 
 
 def _follow_findings(tables: RunTables, series: Sequence[Row]) -> list[Row]:

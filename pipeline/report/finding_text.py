@@ -18,6 +18,7 @@ from pipeline.report.examples import (
     list_affected,
     list_fields,
 )
+from pipeline.report.range_text import list_first_ranges
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.words import format_instant, format_utc, join_some, mention_rest, spell_out
@@ -81,6 +82,10 @@ def print_details(
         print_whole(
             target, f"         {format_show_command(cause, output, get_launcher(), run_id)}"
         )
+    if finding.ranges:
+        print_line(target, "affected records (docs/repair.md shows how to get them):", prefix="  ")
+    for line in list_first_ranges(finding.ranges):
+        print_line(target, line, prefix="    ")
     fields = {"explanation": finding.explanation, "would be disproved by": finding.refuted_by}
     fields |= list_fields(finding, pattern)
     for name in ("first_timestamp_ms", "last_timestamp_ms"):

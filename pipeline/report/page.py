@@ -10,6 +10,7 @@ from typing import Any
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup
 
+from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.finding import Finding
 from pipeline.model.installation import LAUNCHER
 from pipeline.model.summary import Policy, Summary, describe_loss
@@ -22,6 +23,7 @@ from pipeline.report.causes import find_effects
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
 from pipeline.report.figures.trend_chart import MAX_BARS, draw_trend
+from pipeline.report.range_text import list_first_ranges
 from pipeline.report.timeline.build import build_timelines
 from pipeline.report.timeline.plot import plot
 from pipeline.report.trend import build_trend
@@ -70,6 +72,10 @@ def render_page_files(
         left_out=left_out,
         ranks={finding.finding_id: rank for rank, finding in enumerate(shown)},
         timelines={finding.finding_id: timeline for finding, timeline in zip(current, timelines)},
+        ranges={
+            finding.finding_id: list_first_ranges(finding.ranges)
+            for finding in load_ranges(run_tables.allow_lost(), shown[:MAX_FULL])
+        },
         first_causes=_pick_first_causes(current, summary["gate"]),
         applications=read_applications(run_tables, summary, findings),
         pictures=draw_pictures(

@@ -12,6 +12,7 @@ from typing import Any
 
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect import get_detector, hanging_transaction
+from pipeline.gold.affected_ranges import load_ranges
 from pipeline.gold.findings import measure_extent
 from pipeline.gold.proofs.proof import RULE_VERSION, InputKind, Proof, ProvenOutcome
 from pipeline.gold.proofs.records import has_own_offsets, locate_records
@@ -66,7 +67,7 @@ def _is_other_topic(proof: Proof, earlier: Proof) -> bool:
 
 
 def _convert_findings(run: dict[str, Any], tables: RunTables) -> Iterator[Proof]:
-    summary, findings = parse_summary(run["summary"]), read_findings(tables)
+    summary, findings = parse_summary(run["summary"]), load_ranges(tables, read_findings(tables))
     is_trusted = tuple(map(int, summary["version"].split(".")[:2])) >= _FIRST_TRUSTED
     declared = Config.model_validate({"applications": summary.get("declared_applications", ())})
     logs: dict[str, dict[int, ReplicaFacts]] = defaultdict(dict)

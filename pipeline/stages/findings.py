@@ -15,6 +15,7 @@ from pipeline.detect.extents import find_unmet_needs
 from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
 from pipeline.gold import lifecycle, metrics
+from pipeline.gold.affected_ranges import to_range_rows
 from pipeline.gold.figure_queries import write_figures
 from pipeline.gold.transaction_figures import measure_transactions
 from pipeline.model.finding import Finding
@@ -81,6 +82,7 @@ def detect_findings(run: Run, origin: Origin, begin_stage: Callable[[str], None]
     )
     rows = finding_rows.to_stored_rows(findings, run.run_id)
     run.write_rows(rows, gold.FINDING)
+    run.write_rows(to_range_rows(findings, run.run_id), gold.AFFECTED_RANGE)
     lost_proofs = {
         finding.finding_id: f"{format_reference(finding)} was found in an earlier run. It cannot be checked again, "
         f"because {unchecked[finding.finding_id]}"

@@ -43,6 +43,21 @@ def decode_records(batch: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> list[
     return list(_decode_payload(header, payload))
 
 
+def decode_record_headers(batch: bytes) -> dict[int, list[tuple[str, bytes | None]]]:
+    """Returns the headers of each record by its offset. The message formats before 2 have none."""
+    if batch[MAGIC_AT] in (0, 1):
+        return {}
+    header, payload = open_batch(batch)
+    by_offset: dict[int, list[tuple[str, bytes | None]]] = {}
+    for offset, *_, at, end in walk_records(header, payload):
+        count, at = read_varint(payload, at)
+        for _number in range(count):
+            key, at = _read_nullable_bytes(payload, at, end)
+            value, at = _read_nullable_bytes(payload, at, end)
+            by_offset.setdefault(offset, []).append(((key or b"").decode(errors="replace"), value))
+    return by_offset
+
+
 def open_batch(batch: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> tuple[Header, bytes]:
     """Returns the header and the decompressed records of a batch of message format 2."""
     if len(batch) < HEADER.size:

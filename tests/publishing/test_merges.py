@@ -61,6 +61,7 @@ def test_a_series_of_nights(spark, tmp_path):
         ("c", "not_seen", "n3", 1, None),
     ]
     assert read(lake, "run", "run_id", "is_latest") == [("n1", False), ("n2", False), ("n3", True)]
+    assert read(lake, "affected_range", "topic", "first_offset") == [("a", 3), ("b", 2), ("c", 2)]
     assert read(lake, "metric", "run_id") == [("n1",), ("n2",), ("n3",)]
     commits = list_commits(lake)
     publish()

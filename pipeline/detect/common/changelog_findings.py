@@ -13,12 +13,14 @@ from pipeline.detect.common.store_findings import (
     UPGRADE,
 )
 from pipeline.model.advice import Advice, Step, format_option, make_command
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, Place
 from pipeline.model.text import format_count, format_utc
 from pipeline.silver.facts import group_rows
 from pipeline.silver.streams.changelog_settings import CLEANUP_POLICY, TIMESTAMP_TYPE
 from pipeline.silver.streams.changelogs import ChangelogRow
 from pipeline.wire.internal_topics.metadata_records import UNCLEAN_ELECTION
+from schemas.gold import Effect
 from schemas.streams import ChangelogStatus, Deletion, StoreKind
 
 _SAFE_VALUES = {CLEANUP_POLICY: "compact", UNCLEAN_ELECTION: "false", TIMESTAMP_TYPE: "CreateTime"}
@@ -117,6 +119,17 @@ def _describe_trimmed(row: ChangelogRow) -> Finding:
         refuted_by=f"a later write of every key, {_IS_INTENDED}",
         first_offset=0,
         last_offset=row.log_start_offset - 1,
+        ranges=[
+            AffectedRange(
+                row.topic,
+                row.partition,
+                0,
+                row.log_start_offset - 1,
+                Effect.LOST,
+                record_count=None,
+                is_exact=False,
+            )
+        ],
         places=[Place(row.topic, row.partition, row.log_start_offset, "start of the changelog")],
     )
 

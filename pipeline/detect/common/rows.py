@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, Unpack
 
+from pipeline.model.affected_range import AffectedRange, Writer
 from pipeline.model.finding import Finding, Place, Statement
 from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
@@ -14,6 +15,7 @@ from pipeline.replay.coordinator.transaction_state import ONGOING, PREPARE
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.gold import Effect
 
 NO_MARKER = "no_marker"
 """The kind of the open transactions in `UNUSUAL_TXNS`."""
@@ -89,6 +91,27 @@ class PartitionTxn(NamedTuple):
     def cite_transaction(self) -> Place:
         what = "first record of the transaction"
         return Place(TXN_TOPIC, self.coordinator_partition, self.transaction_offset, what)
+
+    def name_records(
+        self, effect: Effect, *, epoch: int | None = None, is_partial: bool = False
+    ) -> list[AffectedRange]:
+        """Returns the range of its records, or of those of one epoch. If `is_partial`, only some may be affected."""
+        last = self.last_offset
+        if self.first_offset is None or last is None or self.batch_count == 0:
+            return []
+        is_whole = not is_partial and (epoch is None or self.min_epoch == self.max_epoch)
+        count = (self.record_count or None) if is_whole else None
+        span = AffectedRange(
+            self.topic,
+            self.partition,
+            self.first_offset,
+            last,
+            effect,
+            record_count=count,
+            is_exact=count == last - self.first_offset + 1,
+            writer=None if is_partial else Writer(self.producer_id, epoch),
+        )
+        return [span]
 
     def describe_marker(self, **statement: Unpack[Statement]) -> Finding:
         return Finding(
@@ -241,6 +264,13 @@ class SequenceEvent(NamedTuple):
 
     def cite(self, offset: int | None, what: str) -> Place:
         return Place(self.topic, self.partition, offset, what)
+
+    def name_records(self, effect: Effect, *parts: tuple[int, int]) -> list[AffectedRange]:
+        """Returns the range of its batch, or those of some first and last offsets."""
+        return [
+            AffectedRange.from_offsets(self.topic, self.partition, first, last, effect)
+            for first, last in parts or [(self.offset, self.last_offset or self.offset)]
+        ]
 
     def describe(self, **statement: Unpack[Statement]) -> Finding:
         return Finding(

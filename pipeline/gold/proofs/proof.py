@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from pipeline.detect import get_detector
 from pipeline.detect.common.detector import AnyLifetime
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CRITICAL, MAJOR, Finding
 from pipeline.replay.markers.outcome import Basis
 from schemas import gold
@@ -128,6 +129,7 @@ class Proof:
             **self.finding.to_row(run_id),
             "sequence": sequence,
             "records": [item._asdict() for item in self.records],
+            "ranges": [span.to_row() for span in self.finding.ranges],
             "instance_names": self.finding.instance_names,
         }
         for prefix, part in (("outcome", self.outcome), ("counted", self.counted)):
@@ -140,7 +142,11 @@ class Proof:
         basis, *batches = (row[f"outcome_{name}"] for name in ProvenOutcome._fields)
         counted = LastCount._make(row[f"counted_{name}"] for name in LastCount._fields)
         return cls(
-            finding=replace(Finding.from_row(row), instance_names=tuple(row["instance_names"])),
+            finding=replace(
+                Finding.from_row(row),
+                instance_names=tuple(row["instance_names"]),
+                ranges=tuple(map(AffectedRange.from_row, row["ranges"] or ())),
+            ),
             is_proven=row["is_proven"],
             cluster_id=row["cluster_id"],
             as_of_ms=row["as_of_ms"],

@@ -1,0 +1,186 @@
+"""Makes a DataFrame of the records in the ranges of a finding. One task reads each partition, in order.
+
+Whether a record was aborted is taken from the markers in the log, because the rows of earlier nights may have expired.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as F
+
+from pipeline.ingest.shares import pack_shares, unpack_shares
+from pipeline.model.affected_range import AffectedRange
+from pipeline.model.errors import AuditError
+from pipeline.model.finding import Finding
+from pipeline.repair.sources import AuditedLog, ReadLog, open_cluster, open_copy
+from pipeline.report.range_text import format_place
+from pipeline.settings.config import Config
+from pipeline.silver.facts import group_rows
+from pipeline.tables.run_tables import RunTables
+from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT, Batch
+from pipeline.wire.record import decode_record_headers, decode_records
+from schemas import silver
+
+_COLUMNS = (
+    "topic string, partition int, offset bigint, timestamp bigint, key binary, value binary, "
+    "headers array<struct<key:string,value:binary>>, effect string, is_exact boolean"
+)
+_SCHEMA = pa.schema(
+    {
+        "topic": pa.string(),
+        "partition": pa.int32(),
+        "offset": pa.int64(),
+        "timestamp": pa.int64(),
+        "key": pa.binary(),
+        "value": pa.binary(),
+        "headers": pa.list_(pa.struct({"key": pa.string(), "value": pa.binary()})),
+        "effect": pa.string(),
+        "is_exact": pa.bool_(),
+    }
+)
+_SEEK_OFFSETS = 100_000
+"""Between ranges that are further apart, the reader seeks instead of reading on."""
+_PIECE_BYTES = 1 << 20
+
+
+class LogShare(NamedTuple):
+    """A finding with its sorted ranges of one partition."""
+
+    finding: Finding
+    read_log: ReadLog
+
+
+def plan_shares(
+    tables: RunTables, finding: Finding, source: Config, cluster_id: str
+) -> list[LogShare]:
+    """Finds the partitions of a finding's ranges in the inputs or the cluster of `source`."""
+    columns = (*AuditedLog._fields, "read_until_ms")
+    rows = tables.read(silver.REPLICA, columns, {"is_replayed": [True]}).to_pylist()
+    rows.sort(key=lambda row: row["read_until_ms"] or 0)
+    replayed = (AuditedLog._make(map(row.get, AuditedLog._fields)) for row in rows)
+    newest = {log[:2]: log for log in replayed}
+    ranges = group_rows(finding.ranges, attrgetter("topic", "partition"))
+    logs = [newest.get(key) or AuditedLog(*key) for key in ranges]
+    if source.cluster.bootstrap_server:
+        readers = open_cluster(source, cluster_id, logs)
+    else:
+        readers = open_copy(source.inputs, cluster_id, logs)
+    return [
+        LogShare(replace(finding, ranges=of_log), reader)
+        for of_log, reader in zip(ranges.values(), readers, strict=True)
+    ]
+
+
+def to_record_frame(spark: SparkSession, shares: Sequence[LogShare]) -> DataFrame:
+    """Each action on the result reads the logs again."""
+    records = pack_shares(spark, shares).mapInArrow(_read_shares, _COLUMNS)
+    timestamp = F.when(F.col("timestamp") >= 0, F.timestamp_millis("timestamp"))
+    return records.withColumn("timestamp", timestamp)
+
+
+def _read_shares(packed: Any) -> Iterator[pa.RecordBatch]:
+    for share in unpack_shares(packed):
+        yield from read_share(share)
+
+
+def read_share(share: LogShare) -> Iterator[pa.RecordBatch]:
+    """Raises `AuditError` before the first record if the log lacks a part of a readable range."""
+    for of_effect in group_rows(share.finding.ranges, attrgetter("effect")).values():
+        stretches = _group_nearby(of_effect)
+        aborted = {offset for ranges in stretches for offset in _survey(share, ranges)}
+        for ranges in stretches:
+            yield from _decode(share, ranges, aborted)
+
+
+def _group_nearby(ranges: Sequence[AffectedRange]) -> list[list[AffectedRange]]:
+    stretches: list[list[AffectedRange]] = []
+    for span in ranges:
+        if not stretches or span.first_offset - stretches[-1][-1].last_offset > _SEEK_OFFSETS:
+            stretches.append([])
+        stretches[-1].append(span)
+    return stretches
+
+
+def _walk(
+    read_log: ReadLog, ranges: Sequence[AffectedRange]
+) -> Iterator[tuple[Batch, bytes, Sequence[AffectedRange]]]:
+    """Yields each batch from the first range to the end of the log once, with the ranges that it touches."""
+    offset = ranges[0].first_offset
+    firsts, lasts = np.array([(span.first_offset, span.last_offset) for span in ranges]).T
+    for chunk in read_log(offset):
+        lows = np.searchsorted(lasts, chunk.arrays.base_offset)
+        highs = np.searchsorted(firsts, chunk.arrays.last_offset, side="right")
+        for index in np.flatnonzero(chunk.arrays.last_offset >= offset).tolist():
+            batch = Batch._make(column[index].item() for column in chunk.arrays)
+            offset = batch.last_offset + 1
+            yield batch, chunk.batch_bytes(index), ranges[lows[index] : highs[index]]
+
+
+def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
+    """Checks that the log has the ranges. If that matters, it yields the base offsets of their aborted batches."""
+    needs_outcome = share.finding.depends_on_outcome(ranges[0])
+    undecided: dict[int, list[int]] = {}
+    present: Counter[AffectedRange] = Counter()
+    for batch, _, touched in _walk(share.read_log, ranges):
+        if batch.is_control or batch.records_count > batch.last_offset - batch.base_offset:
+            for span in touched:
+                (part,) = span.cut(batch.base_offset, batch.last_offset + 1)
+                present[span] += part.offset_count
+        if batch.control_type == CONTROL_ABORT:
+            yield from undecided.pop(batch.producer_id, ())
+        elif batch.control_type == CONTROL_COMMIT:
+            undecided.pop(batch.producer_id, None)
+        elif touched and needs_outcome and batch.is_transactional and batch.records_count:
+            undecided.setdefault(batch.producer_id, []).append(batch.base_offset)
+        if batch.last_offset >= ranges[-1].last_offset and not undecided:
+            break
+    for span in ranges:
+        if span.is_readable and present[span] < span.offset_count:
+            raise AuditError(
+                f"the log lacks some of {format_place(span)}, which the audit has seen. Pass a copy that has "
+                "them, or audit again to get the records that are left."
+            )
+    if undecided:
+        raise AuditError(
+            f"the transaction at offset {min(map(min, undecided.values()))} of {ranges[0].topic}-"
+            f"{ranges[0].partition} has no marker, so its records may still be aborted. Try again when it has ended."
+        )
+
+
+def _decode(
+    share: LogShare, ranges: Sequence[AffectedRange], aborted: set[int]
+) -> Iterator[pa.RecordBatch]:
+    rows: list[dict[str, Any]] = []
+    size_bytes = 0
+    for batch, data, touched in _walk(share.read_log, ranges):
+        for span in () if batch.is_control else touched:
+            if share.finding.affects(span, batch.producer_id, batch.base_offset in aborted):
+                rows += _to_rows(data, span)
+                size_bytes += len(data)
+        if size_bytes > _PIECE_BYTES:
+            yield pa.RecordBatch.from_pylist(rows, _SCHEMA)
+            rows, size_bytes = [], 0
+        if batch.last_offset >= ranges[-1].last_offset:
+            break
+    yield pa.RecordBatch.from_pylist(rows, _SCHEMA)
+
+
+def _to_rows(batch: bytes, span: AffectedRange) -> Iterator[dict[str, Any]]:
+    headers, of_range = decode_record_headers(batch), span.to_row()
+    for offset, timestamp_ms, key, value in decode_records(batch):
+        if span.first_offset <= offset <= span.last_offset:
+            yield of_range | {
+                "offset": offset,
+                "timestamp": timestamp_ms,
+                "key": key,
+                "value": value,
+                "headers": headers.get(offset, []),
+            }

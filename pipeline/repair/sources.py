@@ -1,0 +1,127 @@
+"""Opens the logs of a stored run again, in a running cluster or in a copy with payloads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from operator import attrgetter
+from typing import NamedTuple
+
+from pipeline.cluster.client import Client
+from pipeline.cluster.fetch import Source, connect
+from pipeline.cluster.fetch_batches import explain_error
+from pipeline.cluster.fetch_input import fetch_payloads
+from pipeline.cluster.messages import LATEST, Partition, Refusal
+from pipeline.ingest.tasks import Task, list_tasks
+from pipeline.inputs.inventory import UNKNOWN_CLUSTER
+from pipeline.inputs.plan import build_plan
+from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.text import sanitise
+from pipeline.settings.config import Config
+from pipeline.silver.facts import group_rows
+from pipeline.silver.record_reader import read_chunks
+from pipeline.wire.arrays import Chunk
+from pipeline.wire.examine import read_from
+from pipeline.wire.scan import scan
+
+ReadLog = Callable[[int], Iterator[Chunk]]
+"""Yields the batches from an offset to the end of the log. The first ones may lie before that offset."""
+
+
+class AuditedLog(NamedTuple):
+    """A partition, with the replica that the run has replayed, if it has read the partition."""
+
+    topic: str
+    partition: int
+    topic_id: str | None = None
+    broker_id: int | None = None
+    copy: int = 0
+
+    def __str__(self) -> str:
+        return f"{self.topic}-{self.partition}"
+
+    def is_same(self, topic: str, partition: int, topic_id: str | None) -> bool:
+        """The id tells a new topic of the same name, and finds a topic whose name was redacted."""
+        has_ids = self.topic_id and topic_id
+        is_same_topic = self.topic_id == topic_id if has_ids else self.topic == topic
+        return is_same_topic and self.partition == partition
+
+
+def open_copy(inputs: Sequence[str], cluster_id: str, logs: Sequence[AuditedLog]) -> list[ReadLog]:
+    """Takes the replica that the run has replayed, or else the one with the newest leader epoch."""
+    plan = build_plan(inputs)
+    _check_cluster(cluster_id, plan.cluster_id)
+    tasks = group_rows(list_tasks(plan, ("log",)), attrgetter("replica_id"))
+
+    def open_log(log: AuditedLog) -> ReadLog:
+        replicas = [
+            row
+            for row in plan.replicas
+            if not row.suffix and log.is_same(row.topic, row.partition, row.topic_id)
+        ]
+        if not replicas:
+            raise UsageError(f"the copy lacks {log}, or has another topic of that name.")
+        replica = max(
+            replicas,
+            key=lambda row: (
+                row.has_payloads,
+                row.broker_id == log.broker_id,
+                row.copy == log.copy,
+                row.leader_epochs[-1:],
+            ),
+        )
+        if not replica.has_payloads:
+            raise UsageError(
+                f"the copy of {log} has no payloads. Pass bootstrap_servers, or the path of a copy with payloads."
+            )
+        parts = sorted(tasks[replica.replica_id], key=attrgetter("base_offset", "start"))
+        return partial(_read_files, parts)
+
+    return list(map(open_log, logs))
+
+
+def open_cluster(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[ReadLog]:
+    """The rate limit of the settings applies to all logs together."""
+    with connect(config) as client:
+        metadata = client.read_metadata()
+        _check_cluster(cluster_id, config.cluster_id or metadata.cluster_id or UNKNOWN_CLUSTER)
+        source = Source(client.connection, metadata.brokers, config.cluster.max_bytes_per_second)
+
+        def open_log(log: AuditedLog) -> ReadLog:
+            for partition in metadata.partitions.values():
+                if log.is_same(*partition.key, partition.format_topic_id()):
+                    end = _find_end(client, partition, log)
+                    return partial(_fetch, source.divide_rate(len(logs)), partition, end)
+            raise UsageError(
+                f"the cluster does not list the audited {log}. Either its topic was deleted and perhaps created "
+                "again, or this user lacks the permission Describe on it."
+            )
+
+        return list(map(open_log, logs))
+
+
+def _check_cluster(audited_id: str, cluster_id: str) -> None:
+    if len({audited_id, cluster_id} - {UNKNOWN_CLUSTER}) > 1:
+        problem = f"the run is about cluster {audited_id}, but these are the logs of {cluster_id}."
+        raise UsageError(sanitise(problem))
+
+
+def _find_end(client: Client, partition: Partition, log: AuditedLog) -> int:
+    if partition.leader is None:
+        raise AuditError(f"{log} cannot be read: the partition has no leader.")
+    end = client.list_offsets(partition.leader, [partition], LATEST)[partition.key]
+    if isinstance(end, Refusal):
+        raise AuditError(f"{log} cannot be read: {explain_error(end).cause}.")
+    return end.offset
+
+
+def _read_files(tasks: Sequence[Task], offset: int) -> Iterator[Chunk]:
+    first = max((task.base_offset for task in tasks if task.base_offset <= offset), default=0)
+    for task in tasks:
+        if task.base_offset >= first:
+            yield from read_chunks(task)
+
+
+def _fetch(source: Source, partition: Partition, end: int, offset: int) -> Iterator[Chunk]:
+    for data in fetch_payloads(source, partition, range(offset, end)):
+        yield from (part for part in scan(read_from(data), len(data)) if isinstance(part, Chunk))

@@ -1,0 +1,37 @@
+"""Puts the affected ranges of a finding into words."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pipeline.model.affected_range import AffectedRange
+from pipeline.model.text import format_count, format_offsets
+from pipeline.report.words import mention_rest
+from schemas.gold import Effect
+
+MAX_RANGES = 10
+EFFECTS = {effect: effect.value for effect in Effect} | {Effect.ABORTED: "aborted but delivered"}
+_READABILITY = {
+    True: "still in the log",
+    False: "no longer in the log",
+    None: "may have left the log",
+}
+
+
+def format_place(span: AffectedRange) -> str:
+    offsets = format_offsets([(span.first_offset, span.last_offset)])
+    return f"{span.topic}-{span.partition} {offsets}"
+
+
+def format_range(span: AffectedRange) -> str:
+    """Returns a text such as `orders-0 offsets 3..5: 3 records lost (exact, still in the log)`."""
+    records = "records" if span.record_count is None else format_count(span.record_count, "record")
+    return (
+        f"{format_place(span)}: {records} {EFFECTS[span.effect]} "
+        f"({'exact' if span.is_exact else 'not exact'}, {_READABILITY[span.is_readable]})"
+    )
+
+
+def list_first_ranges(ranges: Sequence[AffectedRange]) -> list[str]:
+    rest = mention_rest(len(ranges) - MAX_RANGES, "the table gold.affected_range")
+    return [*map(format_range, ranges[:MAX_RANGES]), *rest]
