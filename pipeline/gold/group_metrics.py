@@ -2,11 +2,36 @@
 
 from __future__ import annotations
 
-from pyspark.sql import DataFrame, Window
-from pyspark.sql import functions as F
+from pyspark.sql import DataFrame
 
+from pipeline.model.query import format_list
 from pipeline.silver.times import HOUR_MS
 from schemas.codes import GROUP_RECORDS
+
+_METRICS = f"""
+WITH generation AS (
+    SELECT replica_id, group_id, max_timestamp_ms, generation_or_epoch AS number,
+        lag(generation_or_epoch) OVER (PARTITION BY replica_id, group_id ORDER BY base_offset) AS previous
+    FROM {{group_records}} WHERE record_type IN {format_list(GROUP_RECORDS)}
+), position AS (
+    SELECT copy, topic, partition, group_id,
+        max_by(if(outcome = 'materialised', committed_offset, NULL), record_offset) AS committed_offset
+    FROM {{commits}} WHERE outcome IN ('materialised', 'deleted', 'no_group') GROUP BY ALL
+), amounts AS (
+    -- A rebalance changes the generation or group epoch. A static member that returns repeats it.
+    SELECT copy, group_id, 'group_rebalances' AS name, 'rebalances' AS unit, max_timestamp_ms AS time_ms, 1L AS amount
+    FROM generation JOIN {{replayed}} USING (replica_id) WHERE number > 0 AND NOT number <=> previous
+    UNION ALL
+    -- The lag in a partition that was not copied is null, so that its group gets no total.
+    SELECT copy, group_id, 'group_lag', 'offsets', time_ms, try_subtract(log_end_offset, committed_offset)
+    FROM position LEFT JOIN {{replayed}} USING (copy, topic, partition)
+        JOIN (SELECT copy, max(read_until_ms) AS time_ms FROM {{replayed}} GROUP BY copy) USING (copy)
+    WHERE committed_offset >= 0
+)
+SELECT copy, name, unit, group_id AS application, time_ms - time_ms % {HOUR_MS} AS bucket_start_ms,
+    sum(double(greatest(amount, 0))) AS value, int(NULL) AS quantile, {HOUR_MS}L AS bucket_ms
+FROM amounts WHERE time_ms IS NOT NULL GROUP BY 1, 2, 3, 4, 5 HAVING count(amount) = count(*)
+"""
 
 
 def compute_group_metrics(
@@ -16,70 +41,9 @@ def compute_group_metrics(
 
     The arguments are one run's rows of `silver.replica`, `silver.committed_offset` and `bronze.group_metadata`.
     """
-    replayed = replicas.where("is_replayed")
-    amounts = _list_rebalances(replayed, group_records).unionByName(_list_lags(replayed, commits))
-    hour = F.col("time_ms") - F.col("time_ms") % HOUR_MS
-    return (
-        amounts.where(F.col("time_ms").isNotNull())
-        .groupBy(
-            "copy",
-            "name",
-            "unit",
-            F.col("group_id").alias("application"),
-            hour.alias("bucket_start_ms"),
-        )
-        .agg(
-            F.sum(F.col("amount").cast("double")).alias("value"),
-            F.every(F.col("amount").isNotNull()).alias("is_whole"),
-        )
-        .where("is_whole")
-        .drop("is_whole")
-        .withColumns(
-            {"quantile": F.lit(None).cast("int"), "bucket_ms": F.lit(HOUR_MS).cast("long")}
-        )
-    )
-
-
-def _list_rebalances(replicas: DataFrame, group_records: DataFrame) -> DataFrame:
-    """A rebalance changes the generation or group epoch. A static member that returns repeats it."""
-    generation = F.col("generation_or_epoch")
-    previous = F.lag(generation).over(
-        Window.partitionBy("replica_id", "group_id").orderBy("base_offset")
-    )
-    return (
-        group_records.where(F.col("record_type").isin(*GROUP_RECORDS))
-        .withColumn("is_new", (generation > 0) & ~generation.eqNullSafe(previous))
-        .where("is_new")
-        .join(replicas.select("replica_id", "copy"), "replica_id")
-        .select(
-            "copy",
-            "group_id",
-            F.lit("group_rebalances").alias("name"),
-            F.lit("rebalances").alias("unit"),
-            F.col("max_timestamp_ms").alias("time_ms"),
-            F.lit(1).alias("amount"),
-        )
-    )
-
-
-def _list_lags(replicas: DataFrame, commits: DataFrame) -> DataFrame:
-    """The lag in a partition that was not copied is null, so that its group gets no total."""
-    place = ["copy", "topic", "partition"]
-    in_force = F.when(F.col("outcome") == "materialised", F.col("committed_offset"))
-    lag = F.try_subtract("log_end_offset", "offset")
-    return (
-        commits.where(F.col("outcome").isin("materialised", "deleted", "no_group"))
-        .groupBy(*place, "group_id")
-        .agg(F.max_by(in_force, "record_offset").alias("offset"))
-        .where(F.col("offset") >= 0)
-        .join(replicas.select(*place, "log_end_offset"), place, "left")
-        .join(replicas.groupBy("copy").agg(F.max("read_until_ms").alias("time_ms")), "copy")
-        .select(
-            "copy",
-            "group_id",
-            F.lit("group_lag").alias("name"),
-            F.lit("offsets").alias("unit"),
-            "time_ms",
-            F.when(lag < 0, 0).otherwise(lag).alias("amount"),
-        )
+    return replicas.sparkSession.sql(
+        _METRICS,
+        replayed=replicas.where("is_replayed"),
+        commits=commits,
+        group_records=group_records,
     )

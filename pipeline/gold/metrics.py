@@ -22,7 +22,16 @@ OTHER = "(other)"
 _MAX_BROADCAST_IDS = 200_000
 _STRETCH_MS = 4_000
 """Divides an hour. Spark sorts short stretches side by side, and keeps their windows in memory."""
-_APPLICATION = f"coalesce(application, '{OTHER}') AS application"
+_REPLICA_COLUMNS = (
+    "replica_id",
+    "copy",
+    "topic",
+    "partition",
+    "is_replayed",
+    "log_end_offset",
+    "read_until_ms",
+)
+_APPLICATION = f"coalesce(label, '{OTHER}') AS application"
 
 _METRICS = f"""
 WITH alike AS (
@@ -80,10 +89,12 @@ FROM bucket LATERAL VIEW OUTER posexplode(if(endswith(name, 'latency'), array{QU
 
 def write_metrics(run: Run) -> None:
     """Replaces the run's rows of `gold.metric`."""
-    replicas = run.read(silver.REPLICA)
+    replicas = run.read(silver.REPLICA, _REPLICA_COLUMNS)
     rows = compute_metrics(
         run.read(silver.TRANSACTION),
-        run.read(silver.TRANSACTION_PARTITION),
+        run.read(
+            silver.TRANSACTION_PARTITION, ("copy", "transactional_id", "prepare_ms", "marker_ms")
+        ),
         replicas,
         run.config.health.application_pattern,
         id_count=measure_ids(run.select).ids,
@@ -100,7 +111,7 @@ def compute_metrics(
     markers: DataFrame,
     replicas: DataFrame,
     pattern: str | None,
-    id_count: int = 0,
+    id_count: int = _MAX_BROADCAST_IDS,
 ) -> DataFrame:
     """Returns the figures of transactions, in the columns of `gold.metric` without `run_id`.
 
@@ -108,13 +119,13 @@ def compute_metrics(
     the setting `health.application_pattern`. With few transactional ids, their applications are sent to every task.
     """
     counts = transactions.groupBy("transactional_id").count()
-    ids = add_labels(
+    applications = add_labels(
         counts, "transactional_id", lambda name: identify_application(name, pattern).name
     )
-    ids = ids.withColumnRenamed("label", "application")
-    totals = ids.groupBy("application").agg(F.sum("count").alias("total"))
-    busiest = totals.orderBy(F.desc("total"), "application").limit(MAX_APPLICATIONS)
-    applications = ids.join(F.broadcast(busiest), "application", "left_semi").drop("count")
+    if id_count > MAX_APPLICATIONS:
+        totals = applications.groupBy("label").agg(F.sum("count").alias("total"))
+        busiest = totals.orderBy(F.desc("total"), "label").limit(MAX_APPLICATIONS)
+        applications = applications.join(F.broadcast(busiest), "label", "left_semi")
     return transactions.sparkSession.sql(
         _METRICS,
         applications=F.broadcast(applications) if id_count <= _MAX_BROADCAST_IDS else applications,

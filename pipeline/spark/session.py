@@ -46,6 +46,8 @@ FIRST_TIER_BYTES = 2 << 30
 
 _WHOLE_HEAP = ("-XX:InitialRAMPercentage=100",)
 """The JVM begins with the heap of `spark.driver.memory`. Unlike `-Xms`, this flag can never exceed that limit."""
+_HUGE_PAGES = ("-XX:+UseTransparentHugePages",) if sys.platform == "linux" else ()
+"""Such a heap then takes fewer page faults. A JVM on another system refuses this flag."""
 _DIRECTIVES = Path(__file__).with_name("compiler_directives.json")
 LIGHT_OPTIMISATION = (
     "-XX:MaxInlineLevel=7", "-XX:InlineSmallCode=800", "-XX:LoopOptsCount=5", "-XX:-DoEscapeAnalysis",
@@ -60,6 +62,7 @@ _SETTINGS = {
     "spark.ui.enabled": "false",
     "spark.sql.ui.explainMode": "simple",
     "spark.python.sql.dataFrameDebugging.enabled": "false",
+    "spark.sql.dataFrameQueryContext.enabled": "false",
     "spark.sql.lightweightPlanChangeValidation": "false",
     "spark.sql.session.timeZone": "UTC",
     "spark.sql.maxConcurrentOutputFileWriters": "16",
@@ -287,7 +290,7 @@ def _build_start_settings(
         )
     )
     # Growing the heap step by step takes two full collections, which is a second of a short audit.
-    heap = _WHOLE_HEAP if input_bytes <= PLANNED_ONCE_BYTES else ()
+    heap = _WHOLE_HEAP + _HUGE_PAGES if input_bytes <= PLANNED_ONCE_BYTES else ()
     sharing = (f"-XX:SharedArchiveFile={CLASS_ARCHIVE}",) if CLASS_ARCHIVE.exists() else ()
     logging = find_conf_folder() / "log4j2.properties"
     if not logging.is_file():

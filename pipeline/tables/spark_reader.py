@@ -221,7 +221,10 @@ def _read_files(spark: SparkSession, scan: Scan) -> DataFrame:
             )
             if sum(file.row_count or _FEW_ROWS for file in files) < _FEW_ROWS:
                 rows = rows.coalesce(1)
-            return _select(rows, search.columns)  # Spark appends the columns of the partitions.
+            # Spark appends the columns of the partitions. Naming all the others would take one call for each.
+            if {RUN, KIND}.isdisjoint(search.columns):
+                return rows.drop(RUN, KIND)
+            return _select(rows, search.columns)
     return _read_in_tasks(spark, scan)
 
 
