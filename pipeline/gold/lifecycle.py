@@ -16,7 +16,7 @@ from pipeline.detect.common.open_transactions import ENDS_WITH_MARKER
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.proofs import renewal, repairs
 from pipeline.gold.proofs.advice import recall_advice
-from pipeline.gold.proofs.endings import find_endings, pair_with_hangs
+from pipeline.gold.proofs.endings import find_endings, find_settled_markers, pair_with_hangs
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.outcomes import OpenRecords
 from pipeline.gold.proofs.proof import Proof
@@ -59,6 +59,7 @@ def follow_findings(
     comparison = _Comparison(facts, unmet_needs, memory, run_id)
     comparison.detect(map_detectors)
     comparison.end_absent()
+    comparison.end_missing_markers()
     comparison.prefer_exact_classes()
     return comparison.conclude()
 
@@ -77,9 +78,13 @@ class _Comparison:
         )
         self._logs = PresentLogs(facts)
         self._fates = find_fates(self._logs, memory.proofs)
-        self._open = OpenRecords(
-            self._logs, filter(self._is_valid, memory.proofs), memory.other_keys
+        # The proof of a hang that has ended can prevent an abort, but never allows one.
+        usable = (
+            proof
+            for proof in memory.proofs
+            if proof.points_to_commit or not proof.finding.end_reason
         )
+        self._open = OpenRecords(self._logs, filter(self._is_valid, usable), memory.other_keys)
         self._absent = {
             proof.finding_id: proof for proof in memory.proofs if not proof.finding.end_reason
         }
@@ -106,6 +111,16 @@ class _Comparison:
                 self._end(proof, reason)
         if torn:
             self._add(finding_rows.complete_findings(self._facts, torn))
+
+    def end_missing_markers(self) -> None:
+        """A lost marker never arrives, so each full read finds it again. It still ends with the hang that it caused."""
+        earlier = [*filter(self._is_valid, self._memory.proofs), *self._ended]
+        for proof, reason in find_settled_markers(list(self._current.values()), earlier):
+            if (
+                self._current.pop(proof.finding_id, None)
+                and proof.finding_id in self._memory.previous_statuses
+            ):
+                self._end(proof, reason)
 
     def prefer_exact_classes(self) -> None:
         """Applies `Detector.more_exact`."""
@@ -143,13 +158,11 @@ class _Comparison:
             if proof.finding_id in handled_ids:
                 continue
             if proof.finding_id in self._memory.previous_statuses:
-                self._ended.append(
-                    proof
-                )  # The run that saw its end was killed, or is being repeated.
-            elif proof.points_to_commit and isinstance(self._fates[proof.finding_id], Presence):
-                result.proofs.append(
-                    proof
-                )  # An older copy or a stale replica may show the hang again.
+                # The run that saw its end was killed, or is being repeated.
+                self._ended.append(proof)
+            elif proof.outcome and isinstance(self._fates[proof.finding_id], Presence):
+                # An older copy may show the hang again, and a full read its missing marker.
+                result.proofs.append(proof)
         for proof in self._ended:
             status = "resolved" if proof.finding.end_reason == EndReason.REPAIRED else "ended"
             result.findings.append(replace(self._recall(proof), status=status))

@@ -109,6 +109,34 @@ def test_only_the_right_marker_resolves_a_hang(after_hang, is_torn):
     assert all(covers(row, TOPIC, 0, FAULT_OFFSET) for row in select(third, "torn"))
 
 
+@shared_fixture
+def without_compaction(root, fault, event):
+    logs = begin(fault)
+    first = read(logs, root / "1")
+    logs.transaction(250_000, kind=event)
+    later = read(logs.commit_regularly(300_000, 400_000, OTHER, 20_000), root / "2")
+    logs.transaction(450_000, has_marker=False)
+    logs.transaction(460_000)
+    lost_again = read(logs.commit_regularly(500_000, 600_000, OTHER, 20_000), root / "3")
+    return follow(first, later, later, lost_again, codes=CODES)
+
+
+@pytest.mark.parametrize(
+    ("fault", "event", "status"),
+    [
+        (lost_commit, COMMIT, "resolved"),
+        (lost_commit, ABORT, "ended"),
+        (lost_abort, ABORT, "resolved"),
+    ],
+)
+def test_a_missing_marker_ends_with_its_hang_although_the_logs_still_show_it(
+    without_compaction, status
+):
+    statuses = [[row.status for row in select(run, "missing")] for run in without_compaction]
+    assert statuses == [["new"], [status], [], ["new"]]
+    assert bool(select(without_compaction[2], "torn")) == (status == "ended")
+
+
 def write_mishap(root, mishap):
     logs = begin(zombie)
     if mishap in ("older", "older topic", "truncated"):

@@ -92,6 +92,24 @@ def pair_with_hangs(
                     yield proof, hang
 
 
+def find_settled_markers(
+    current: Sequence[Proof], earlier: Sequence[Proof]
+) -> Iterator[tuple[Proof, EndReason]]:
+    """Yields the missing markers whose records a later marker has ended, with the reason of their hang's end."""
+    missing = [proof for proof in current if proof.finding.code == marker_audit.CODE]
+    still_hanging = {proof.finding_id for proof, _ in pair_with_hangs(missing, current)}
+    for proof, hang in pair_with_hangs(missing, earlier):
+        reason, completed_ms = hang.finding.end_reason, proof.finding.last_timestamp_ms
+        if (
+            reason in (EndReason.REPAIRED, EndReason.WRONG_MARKER)
+            and hang.outcome
+            and completed_ms is not None
+            and completed_ms <= hang.as_of_ms
+            and proof.finding_id not in still_hanging
+        ):
+            yield proof, EndReason(reason)
+
+
 def _find_own_marker(
     logs: PresentLogs, proof: Proof, markers: Sequence[PartitionTxn]
 ) -> PartitionTxn | None:
