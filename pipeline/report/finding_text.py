@@ -22,7 +22,7 @@ from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.words import format_instant, format_utc, join_some, mention_rest, spell_out
 from pipeline.settings.suppressions import format_entry
-from schemas.gold import CURRENT
+from schemas.gold import CURRENT, ENDED
 
 MAX_LISTED = 40
 _INDENT = " " * 10
@@ -37,9 +37,10 @@ def print_list_entry(
     """Prints what a finding is, what to do, and what else has the same cause. `advice_above` is not repeated."""
     state = ", ".join([format_state(finding), *list_affected(finding)])
     head = f"{finding.code}/{finding.label}  {format_location(finding)}  {state}"
-    print_labelled(
-        target, [(finding.severity.upper(), head), ("", f"{finding.title.rstrip('.')}.")]
-    )
+    label, title = finding.severity, f"{finding.title.rstrip('.')}."
+    if finding.status in ENDED:
+        label, title = finding.status, f"An earlier run reported this, as {label}: {title}"
+    print_labelled(target, [(label.upper(), head), ("", title)])
     if finding.advice and finding.advice == advice_above:
         print_labelled(target, [("", "The advice is the same as for the finding above.")])
     elif finding.advice:
@@ -97,7 +98,7 @@ def print_details(
         print_line(
             target,
             "To accept this finding after you have dealt with it, complete this entry and add it "
-            f"to your suppressions.{limit}",
+            f"under `suppressions:` in your file of suppressions.{limit}",
             prefix="  ",
         )
         for line in format_entry(finding):
