@@ -31,7 +31,9 @@ def last_night(root, seed, can_lack_internal_topics):
 
 
 @pytest.mark.parametrize("can_lack_internal_topics", [False, True])
-@pytest.mark.parametrize("seed", [2, 4, 7])
+@pytest.mark.parametrize(
+    "seed", [2, *(pytest.param(seed, marks=pytest.mark.full) for seed in (4, 7))]
+)
 def test_they_give_the_alarms_and_the_rows_of_a_full_audit(last_night):
     mistakes, tonight, full = last_night
     assert mistakes == ([], [])

@@ -64,9 +64,14 @@ def get_spark():
             "-XX:ReservedCodeCacheSize=400m",
             *session.LIGHT_OPTIMISATION,
         ]
-    return session.build(
+    spark = session.build(
         options=options, input_bytes=0, log=_make_folder() / "spark.log", java_flags=flags
     )
+    # Each scan compresses and broadcasts all of Hadoop's defaults, one by one. Most are for services that no test has.
+    hadoop = spark.sparkContext._jsc.hadoopConfiguration()
+    for name in hadoop.getValByRegex(r"^(yarn|mapreduce|ipc|ha|ftp|fs\.(azure|adl|viewfs))\."):
+        hadoop.unset(name)
+    return spark
 
 
 @cache
