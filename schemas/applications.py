@@ -266,6 +266,13 @@ TRANSACTION_INPUT = Table(
         Column("group_member_count", "int", "As in `silver.committed_offset`.", True),
         IS_PROVISIONAL,
         IS_CARRIED,
+        Column(
+            "aborted_count",
+            "long",
+            "The number of records of aborted transactions in the part of the range that `retained_count` covers. "
+            "Null if they cannot be counted.",
+            True,
+        ),
     ),
     ("copy", "offsets_partition", "record_offset"),
     since=(1, 2),

@@ -5,22 +5,32 @@ The consumer that owns a partition must commit the offset of the next record to 
 output (KIP-98, KIP-447).
 
 Rule: The audit counts the records that each transaction consumed and the records that it wrote. It reads no payloads.
-It calls an application one-to-one if the two counts are equal in at least five transactions, and in 60% of all its
-transactions. A plain commit is an offset commit outside a transaction.
+It takes the application's usual ratio from its undisturbed transactions, and looks for deviations that are never made
+up. What happened at their places gives the class. [The balance](../balance.md) explains these steps, and when a finding
+is only info. A plain commit is an offset commit outside a transaction. An application is one-to-one if the two counts
+are equal in at least five transactions, and in 60% of all.
+* `skipped_after_abort`: Output is missing in the first commit of a partition after an abort.
+* `beside_transaction`: A member's plain commit moves over input of an application that otherwise commits in
+  transactions. This is major if output is missing or extra there.
+* `read_aborted_input`: The extra output matches the aborted records in the input.
+* `short_at_restart`: Output is missing just before or after a restart or a rebalance.
+* `repeated_output`: There is extra output at a restart, a rebalance, an abort or a rewind, and no other class fits.
 * `stale_owner`: A producer that worked for one group member commits a partition that now belongs to another member,
   which has its own producer. In addition, output was repeated at that time, or a long history shows that the two
   members do not share producers. The class also covers a member that gets its own partition back in a rebalance, and
   then repeats exactly the output of its first commit.
 * `outside_transaction`: A group makes only plain commits, and its output seems to be written in transactions without
   offsets. For example, the group commits after 3, 7 and 2 records, and a topic grows by 3, 7 and 2 records at the same
-  times. The counts must match for 60% of the last 300 commits, and too often to be chance. The finding is info if the
-  group has no members, or if a second group matches the same topic.
+  times. The counts must match for 60% of the last 300 commits, and too often to be chance. If they never vary,
+  at least 20 commits must alternate with transactions at irregular times. An alarm also needs commits that follow
+  their transactions within 50 ms, or a lasting difference at a restart of the group. Otherwise the finding is info, as
+  it is if the group has no members, or if a second group fits the same topic.
 * `ahead_of_output`: Offsets are committed before their output is written. For example, one transaction consumes 10
   records and writes 6, and the next consumes none and writes the other 4. Later transactions must make up the
   difference exactly, and the output must never get ahead of the input.
 * `without_plus_one`: The application commits the offset of the last record that it processed, instead of the next one.
-  Either a one-to-one application writes one extra record for each partition at each start, or all commits of a group
-  point at the last record of a batch.
+  Either the application repeats the output of one record of each partition at each start, or all commits of a
+  group point at the last record of a batch.
 * `overtaken`: A group's latest commit is below the log start offset. This is major if the application is declared, or
   if the group still commits other partitions of the topic. It is info if the copy may lack a later commit, or
   if the group may have left the topic.
@@ -47,12 +57,11 @@ from collections.abc import Iterator
 
 from pipeline.detect.common.declarations import format_declaration
 from pipeline.detect.common.detector import Detector, Lifetime, Need
-from pipeline.detect.services.balances import find_missing_plus_one, find_offsets_ahead
+from pipeline.detect.services.damage_findings import find_damage
 from pipeline.detect.services.deleted_input import find_deleted_input
 from pipeline.detect.services.plain_commits import find_offsets_outside
 from pipeline.detect.services.profiles import read_profiles
 from pipeline.detect.services.rewinds import find_repeated_rewinds
-from pipeline.detect.services.stale_owner import find_stale_owners
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -69,8 +78,38 @@ from pipeline.silver.facts import Facts
 CODE = "application_offsets"
 CLASSES = (
     FindingClass(
+        "skipped_after_abort",
+        (MAJOR, INFO),
+        CONSISTENT_WITH,
+        "After an abort, input was committed without its output.",
+    ),
+    FindingClass(
+        "beside_transaction",
+        (MAJOR, MINOR, INFO),
+        CONSISTENT_WITH,
+        "A member also commits outside its transactions. This is minor if the counts show no harm.",
+    ),
+    FindingClass(
+        "read_aborted_input",
+        (MAJOR, INFO),
+        CONSISTENT_WITH,
+        "The application seems to process records of aborted transactions.",
+    ),
+    FindingClass(
+        "short_at_restart",
+        (INFO, MAJOR),
+        SUSPICION,
+        "Output is missing at a restart or a rebalance.",
+    ),
+    FindingClass(
+        "repeated_output",
+        (MAJOR, INFO),
+        SUSPICION,
+        "There is extra output at a restart, a rebalance, an abort or a rewind.",
+    ),
+    FindingClass(
         "stale_owner",
-        (MAJOR,),
+        (MAJOR, INFO),
         CONSISTENT_WITH,
         "An instance seems to have committed offsets of a partition that it no longer owned.",
     ),
@@ -118,13 +157,7 @@ CLASSES = (
     ),
 )
 FIXED_IN = "This is not a defect of Kafka."
-_RULES = (
-    find_stale_owners,
-    find_offsets_outside,
-    find_offsets_ahead,
-    find_missing_plus_one,
-    find_deleted_input,
-)
+_RULES = (find_damage, find_offsets_outside, find_deleted_input)
 
 
 def find(facts: Facts) -> Iterator[Finding]:

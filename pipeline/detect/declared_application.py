@@ -31,23 +31,29 @@ from enum import Enum, auto
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.declarations import format_declaration
 from pipeline.detect.common.detector import Detector, Lifetime, Need
-from pipeline.detect.services.count_proofs import Behaviour, check_counts
+from pipeline.detect.services.accounts import SEVERAL_GROUPS
+from pipeline.detect.services.consumed_ranges import ConsumedInput, Period
+from pipeline.detect.services.count_proofs import Behaviour, Deviation, check_counts
+from pipeline.detect.services.damage import Damage, Occasion
+from pipeline.detect.services.damage_findings import list_damages, list_initial_losses
+from pipeline.detect.services.damage_ranges import DamageRanges
 from pipeline.detect.services.declared_counts import (
-    SEVERAL_GROUPS,
     DeclaredCount,
     Tally,
     UncountedReason,
     count_applications,
 )
 from pipeline.detect.services.deleted_input import find_deleted_input
+from pipeline.detect.services.late_output import find_offsets_ahead
+from pipeline.detect.services.occasions import FENCE_FORMER_OWNERS, get_diagnosis
 from pipeline.detect.services.profiles import Profile, read_profiles
-from pipeline.detect.services.stale_owner import FENCE_FORMER_OWNERS
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, FindingClass
 from pipeline.model.text import format_count, sanitise, suggest_nearest
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, group_rows
 from schemas.applications import INPUT_REASONS, OUTPUT_REASONS, InputReason, OutputReason
 from schemas.codes import OFFSETS_TOPIC
+from schemas.gold import Effect
 
 CODE = "declared_application"
 CLASSES = (
@@ -64,9 +70,11 @@ CLASSES = (
 FIXED_IN = "This is not a defect of Kafka."
 _LASTING = {InputReason.NOT_COPIED, OutputReason.MARKER_DISPUTED, SEVERAL_GROUPS}
 """These reasons come neither from the age of a transaction nor from the moment of the copy."""
-_FIND_RECORDS = Step("To find the affected records, use the rule `same_keys` of `gate.records`.")
-_ADVICE = {
-    "missing_output": Advice(
+_FIND_RECORDS = Step(
+    "To find the affected records in a range that is not exact, use the rule `same_keys` of `gate.records`."
+)
+_STEPS: dict[str, tuple[Step, Step | Advice, Step | Advice]] = {
+    "missing_output": (
         Step(
             "If the application drops records on purpose, lower `outputs_per_input.min`. If it writes some of them to "
             "a dead-letter topic, add that topic to `outputs`. In both cases, skip the other steps."
@@ -76,21 +84,28 @@ _ADVICE = {
             "transaction. Common examples are an error handler that gives up on a record, an abort without a seek "
             "back, automatic commits (enable.auto.commit), a buffer, and offsets taken from consumer.position()."
         ),
-        _FIND_RECORDS,
-        Step(
-            "After the fix, send exactly these input records again. Other groups will read them a second time."
+        Advice(
+            _FIND_RECORDS,
+            Step(
+                "After the fix, send exactly the lost input records again. Other groups will read them a second time."
+            ),
         ),
     ),
-    "extra_output": Advice(
+    "extra_output": (
         Step(
             "If the application writes more records on purpose, raise or remove `outputs_per_input.max` and skip "
             "the other steps."
         ),
-        Step("Check that the application commits the offset of its last record plus one."),
-        Step("Check that it reads with isolation.level=read_committed."),
-        FENCE_FORMER_OWNERS,
+        Advice(
+            Step("Check that the application commits the offset of its last record plus one."),
+            Step("Check that it reads with isolation.level=read_committed."),
+            FENCE_FORMER_OWNERS,
+        ),
         _FIND_RECORDS,
     ),
+}
+"""What to do if the count is intended, if the logs show no cause, and about the records."""
+_ADVICE = {
     "counted": Advice(
         "A right count can still hide a loss and a duplicate that cancel out.",
         Step(
@@ -111,10 +126,15 @@ class Obstacle(Enum):
     PARTLY_COUNTED = auto()
     SOME_PLAIN_COMMITS = auto()
     DELETED_INPUT = auto()
+    INITIAL_LOSS = auto()
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields the wrong counts of each declaration, or else a note on what was counted."""
+    damages = list_damages(facts) if facts.config.applications else []
+    ranges = DamageRanges(facts, damages)
+    by_account = group_rows(damages, lambda damage: (damage.balance.copy, damage.balance.number))
+    initial = {damage.balance.key for damage in list_initial_losses(facts)}
     for count, deviations in check_counts(facts):
         profile, tally = count.profile, count.counted
         if profile is None or tally is None or _list_absent_outputs(facts, count):
@@ -122,9 +142,43 @@ def find(facts: Facts) -> Iterator[Finding]:
         for deviation in deviations:
             if deviation.behaviour is None:
                 label = "missing_output" if deviation.is_missing else "extra_output"
-                yield _describe(count, profile, tally, label, deviation.record_count)
-        if not (deviations or _explain_unchecked(facts, count)):
+                finding = _describe(count, profile, tally, label, deviation.record_count)
+                yield _add_damage(facts, finding, deviation, by_account[tally[:2]], ranges)
+        if not (deviations or profile.key in initial or _explain_unchecked(facts, count)):
             yield _describe(count, profile, tally, "counted", 0)
+
+
+def _add_damage(
+    facts: Facts,
+    finding: Finding,
+    deviation: Deviation,
+    damages: list[Damage],
+    ranges: DamageRanges,
+) -> Finding:
+    """Adds the records of a wrong count, and what happened at their places."""
+    damages = [damage for damage in damages if damage.is_loss == deviation.is_missing]
+    parts = [part for damage in damages for part in ranges.list_ranges(damage)]
+    if sum(damage.output_records for damage in damages) < deviation.record_count:
+        # The balance lets the two sides of a reset make up for each other, and it may be cut.
+        period = Period(finding.copy, finding.group_id or "", None, None)
+        effect = Effect.LOST if deviation.is_missing else Effect.REPEATED
+        parts, damages = ConsumedInput(facts, [period]).list_ranges(period, effect), []
+    for late in find_offsets_ahead(facts, read_profiles(facts)) if deviation.is_missing else ():
+        is_same = (late.copy, late.group_id) == (finding.copy, finding.group_id)
+        if is_same and late.record_count == finding.record_count:
+            parts = list(late.ranges)
+    if deviation.others.plain_records or deviation.others.transactional_records:
+        parts = [part._replace(record_count=None, is_exact=False) for part in parts]
+    signs = {}
+    if all(damage.occasion is not Occasion.NOTHING and damage.is_alarming for damage in damages):
+        signs = {row.sign: row.advice for row in map(get_diagnosis, damages)}
+    on_purpose, any_cause, repair = _STEPS[finding.label]
+    return replace(
+        finding,
+        explanation=" ".join([finding.explanation, *signs]),
+        advice=Advice(on_purpose, *(signs.values() or [any_cause]), repair),
+        ranges=parts,
+    )
 
 
 def _describe(
@@ -263,6 +317,9 @@ def list_obstacles(facts: Facts) -> Iterator[tuple[str, Obstacle | Behaviour, st
                     f"its transactions hold {difference} than declared, but that proves no "
                     f"{'loss' if is_missing else 'duplicate'}. {cause}",
                 )
+    for damage in list_initial_losses(facts):
+        reason = "it seems to have skipped input after an abort before its first commit"
+        yield damage.balance.group_id, Obstacle.INITIAL_LOSS, reason
     if groups := {count.application.group for count, _ in counts}:
         for finding in find_deleted_input(facts, read_profiles(facts)):
             if finding.group_id in groups and finding.certainty == CONSISTENT_WITH:

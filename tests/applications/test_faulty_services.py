@@ -10,13 +10,14 @@ from schemas.applications import INPUT_REASONS, InputReason
 from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
 from tests.support import harness
+from tests.support.builders import ABORT
 from tests.support.group_records import consumer_assignment
 from tests.support.shared_spark import map_together
 from tests.support.texts import find_numbers
 
 pytestmark = pytest.mark.spark
 
-CASES = {}
+CASES, RANGES = {}, {}
 DECLARATION = {"group": "app", "outputs": "app-out", "outputs_per_input": 1}
 
 
@@ -51,7 +52,7 @@ def commit_as_former_owner(app, rounds=5):
     app.run(rounds)
 
 
-@case(("stale_owner", "consistent_with", None), service={"count_outputs": lambda: 3})
+@case(("stale_owner", "consistent_with", 12), service={"count_outputs": lambda: 3})
 def stale_owner_of_a_fan_out(app):
     commit_as_former_owner(app)
 
@@ -486,6 +487,154 @@ def one_of_two_members_is_overtaken(app):
     app.broker.append(OFFSETS, [consumer_assignment("app", "b", {"new-in": [0]})])
 
 
+def names(*ranges):
+    """Registers the ranges of a case's only alarm: topic, partition, offsets, effect, count and exactness."""
+
+    def register(function):
+        RANGES[function.__name__] = sorted(ranges)
+        return function
+
+    return register
+
+
+def run_evenly(app, rounds=8):
+    """Each transaction consumes two records of each partition."""
+    for _ in range(rounds):
+        app.feed(2)
+        app.work("a")
+    return app
+
+
+def abort_and_read_on(app, *, with_offsets=True):
+    app.feed(2)
+    count, positions = app.poll("a")
+    app.process("a", count, positions if with_offsets else {}, ABORT)
+    app.positions |= positions
+
+
+def lost_in_both(first, last, count, is_exact):
+    return names(*(("app-in", number, first, last, "lost", count, is_exact) for number in (0, 1)))
+
+
+SKIPPED = ("skipped_after_abort", "consistent_with", 4)
+
+
+@lost_in_both(16, 17, 2, True)
+@case(SKIPPED, service={"count_outputs": lambda: 3})
+def fan_out_does_not_seek_back(app):
+    abort_and_read_on(run_evenly(app))
+    run_evenly(app)
+
+
+@lost_in_both(16, 19, None, False)
+@case(("missing_output", "proven", 4), exit_code=1, declared={})
+def abort_before_the_offsets_were_sent(app):
+    abort_and_read_on(run_evenly(app), with_offsets=False)
+    run_evenly(app)
+
+
+@lost_in_both(0, 1, 2, True)
+@unproven(Obstacle.INITIAL_LOSS, SKIPPED)
+def first_transaction_is_skipped(app):
+    abort_and_read_on(app)
+    run_evenly(app)
+
+
+@case()
+def group_begins_at_the_end_and_retries(app):
+    app.feed(30)
+    app.positions = dict.fromkeys(app.inputs, 30)
+    app.feed(2)
+    app.work("a", ABORT)
+    run_evenly(app)
+
+
+@case()
+def aborted_records_become_plain_dead_letters(app):
+    abort_and_read_on(run_evenly(app))
+    app.broker.produce(("dead-letters", 0), 4)
+    run_evenly(app)
+
+
+@case(
+    exit_code=3, doubt=Behaviour.REMOVED_OUTPUT, declared={"outputs": ["app-out", "dead-letters"]}
+)
+def plain_dead_letters_that_retention_has_removed(app):
+    aborted_records_become_plain_dead_letters(app)
+    app.broker.log_starts["dead-letters", 0] = 4
+
+
+@case(service={"count_outputs": lambda: 2})
+def dead_letters_of_a_fan_out(app):
+    run_evenly(app).feed(2)
+    app.work("a", ABORT)
+    work_with(app, {("dead-letters", 0): 4})
+
+
+@case()
+def filter_that_also_drops_after_an_abort(app):
+    lose_records(run_evenly(app), 1)
+    fan_out_does_not_seek_back(app)
+
+
+@case()
+def rare_filter_in_a_transaction_that_is_retried(app):
+    run_evenly(app, 20).feed(4)
+    app.process("a", 5, app.poll("a")[1], ABORT)
+    work_with(app, {app.output: 5})
+
+
+@case(("short_at_restart", "suspicion", 20))
+def each_start_seeks_to_the_end(app):
+    for _ in range(2):
+        run_evenly(app).feed(5)
+        app.start("a")
+        app.positions |= app.poll("a")[1]
+    run_evenly(app)
+
+
+@names(("app-out", 0, 45, 52, "repeated", 4, False))
+@case(("repeated_output", "suspicion", 4))
+def buffer_survives_an_abort(app):
+    run_evenly(app).feed(2)
+    app.work("a", ABORT)
+    work_with(app, {app.output: 8})
+    run_evenly(app)
+
+
+@case()
+def each_start_writes_a_record_of_its_own(app):
+    for _ in range(4):
+        app.start("a")
+        app.feed(2)
+        work_with(app, {app.output: 5})
+        run_evenly(app, 5)
+
+
+@names(*(("app-in", 0, 6 * turn, 6 * turn + 2, "aborted", 3, True) for turn in range(6)))
+@case(("read_aborted_input", "consistent_with", 18))
+def every_poll_holds_aborted_records(app):
+    loader = Producer(app.broker, "loader")
+    for _ in range(6):
+        loader.transact({app.inputs[0]: 3}, outcome=ABORT)
+        app.feed(2)
+        work_with(app, {app.output: 7})
+
+
+@case(("beside_transaction", "consistent_with", None))
+def automatic_commits_without_a_crash(app):
+    automatic_commits_run_ahead_of_the_transactions(run_evenly(app))
+
+
+@case()
+def release_that_begins_to_use_transactions(app):
+    app.reset(0)
+    for _ in range(4):
+        app.feed()
+        commit_outside(app, "a", "app")
+    run_evenly(app)
+
+
 @pytest.fixture(scope="module")
 def results(tmp_path_factory):
     def audit(name):
@@ -510,6 +659,13 @@ def test_alarms_and_doubts(results, name):
     assert judged.decide_exit_code("app") == exit_code
     if doubt in (Obstacle.PARTLY_COUNTED, Obstacle.SOME_PLAIN_COMMITS, *Behaviour):
         assert judged.findings == judged.list_alarms(), "no note may say that the count is right"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", RANGES)
+def test_an_alarm_names_its_records(results, name):
+    (alarm,) = results[name].list_alarms()
+    assert sorted(part[:7] for part in alarm.ranges) == RANGES[name]
 
 
 @pytest.mark.slow

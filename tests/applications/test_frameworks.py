@@ -15,6 +15,7 @@ from pipeline.detect.slow_transaction import FIND_STOP
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
 from tests.applications.service_findings import judge
+from tests.applications.true_records import check_ranges
 from tests.support import harness
 from tests.support.texts import find_numbers
 
@@ -86,6 +87,32 @@ def test_each_proof_equals_what_was_measured(result):
         if count
     }
     assert proofs == measured
+
+
+def test_a_wrong_count_names_its_records_and_its_cause(result, root):
+    for finding in result.findings:
+        if finding.label in ("missing_output", "extra_output"):
+            check_ranges(root / "logs", finding)
+    advice = str(get_finding(result, "payroll", "extra_output").advice)
+    assert "read_committed" in advice
+    assert "groupMetadata" not in advice
+
+
+def test_exactly_the_faulty_applications_are_found_without_a_declaration(result, root):
+    alarms = judge(harness.read(root / "logs")).list_alarms()
+    assert sorted((row.group_id, row.label, row.record_count) for row in alarms) == [
+        ("bookings", "beside_transaction", 4),
+        ("dunning", "skipped_after_abort", 3),
+        ("exports", "stale_owner", 2),
+        ("loyalty", "outside_transaction", 4),
+        ("parcels", "skipped_after_abort", 7),
+        ("payroll", "read_aborted_input", 15),
+        ("reviews", "without_plus_one", 6),
+        ("thumbnails", "stale_owner", 2),
+        ("vouchers", "outside_transaction", 3),
+    ]
+    for finding in alarms:
+        check_ranges(root / "logs", finding)
 
 
 def test_plain_output_is_named_and_does_not_pass(result):

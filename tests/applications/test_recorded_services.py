@@ -9,6 +9,7 @@ import pytest
 from pipeline.detect.declared_application import RESTARTED_AT_RESET
 from schemas.applications import INPUT_REASONS
 from tests.applications.service_findings import DETECTORS, judge
+from tests.applications.true_records import check_ranges
 from tests.support import harness
 from tests.support.shared_spark import map_together
 from tests.support.texts import find_numbers
@@ -59,9 +60,14 @@ def declare(service):
 
 
 @pytest.fixture(scope="module")
-def audits(tmp_path_factory):
+def roots(tmp_path_factory):
+    return tmp_path_factory.mktemp("services")
+
+
+@pytest.fixture(scope="module")
+def audits(roots):
     def read(folder):
-        root = tmp_path_factory.mktemp("services")
+        root = roots / folder.name
         shutil.unpack_archive(next(folder.glob("logs.tar.*")), root, filter="data")
         return folder.name, harness.read(root / "logs")
 
@@ -85,7 +91,9 @@ def declared(audits):
 def test_no_legal_service_is_named(undeclared):
     for folder in FOLDERS:
         own = [service for service in SERVICES if service["recording"] == folder.name]
-        named = {finding.group_id for finding in undeclared[folder.name].findings}
+        named = {finding.group_id for finding in undeclared[folder.name].list_alarms()}
+        noted = {finding.group_id for finding in undeclared[folder.name].findings} - named
+        assert noted == {service["group"] for service in own if service["kind"] == "filter_rare"}
         assert named == {service["group"] for service in own if service["verdict"] != "legal"}
 
 
@@ -129,6 +137,15 @@ def test_a_declared_service_with_plain_commits_is_not_checked(declared, service)
     assert declared[service["recording"]].decide_exit_code(service["group"]) == 3
 
 
+@for_each(lambda service: service["verdict"] != "legal")
+def test_the_ranges_hold_the_damaged_records(roots, declared, service):
+    for finding in declared[service["recording"]].list_alarms(service["group"]):
+        if service["kind"].startswith("overtaken") or service["verdict"] == "risk":
+            assert sum(part.record_count for part in finding.ranges) == count_harm(service)
+        else:
+            check_ranges(roots / service["recording"] / "logs", finding)
+
+
 def test_a_leftover_member_that_rewinds_is_one_finding(undeclared):
     (finding,) = undeclared[REWINDS.name].list_alarms("connect-lake-sink-coord")
     assert (finding.label, finding.severity, finding.certainty) == (
@@ -144,7 +161,14 @@ def test_a_leftover_member_that_rewinds_is_one_finding(undeclared):
 def test_the_recordings_show_each_class(undeclared, declared):
     results = [*undeclared.values(), *declared.values()]
     shown = {(row.code, row.label) for judged in results for row in judged.findings}
-    # `test_frameworks.py` has a group that left its input.
-    assert shown | {("application_offsets", "former_input")} == {
+    # `test_frameworks.py` and `test_faulty_services.py` have these.
+    others = (
+        "former_input",
+        "skipped_after_abort",
+        "beside_transaction",
+        "read_aborted_input",
+        "repeated_output",
+    )
+    assert shown | {("application_offsets", label) for label in others} == {
         (detector.code, entry.name) for detector in DETECTORS for entry in detector.classes
     }

@@ -86,11 +86,15 @@ _OTHER_OUTPUT = Query(
             -- The commits of a producer that sends offsets may just be compacted.
             AND (sends_offsets IS NULL OR (transaction_key IS NOT NULL AND input_reason IS NULL))
             AND coalesce(marker_ms BETWEEN since_ms AND until_ms, outcome = 'committed' AND input_reason IS NULL)
+        UNION ALL
+        -- No transaction writes to this topic, so no marker dates the records that it has lost.
+        SELECT copy, number, 0, 0, true FROM {logs} LEFT ANTI JOIN output USING (copy, number, topic) WHERE lacks_start
     )
     GROUP BY copy, number""",
     needs=("logs",),
     inputs={
-        "logs": "copy int, number int, topic string, partition int, replica_id bigint, since_ms bigint, until_ms bigint"
+        "logs": "copy int, number int, topic string, partition int, replica_id bigint, since_ms bigint, "
+        "until_ms bigint, lacks_start boolean"
     },
     span=Span.LEDGER,
 )
@@ -138,6 +142,7 @@ def _list_logs(
                     log.replica_id,
                     since_ms,
                     until_ms,
+                    _lacks_start(log),
                 )
 
 
@@ -148,11 +153,15 @@ def _list_outputs(facts: Facts, count: DeclaredCount, tally: Tally) -> list[Repl
     ]
 
 
+def _lacks_start(log: ReplicaFacts) -> bool:
+    return bool(log.history_start_offset or log.log_start_offset)
+
+
 def _check_missing(
     facts: Facts, count: DeclaredCount, tally: Tally, others: OtherOutput
 ) -> Deviation:
     logs = _list_outputs(facts, count, tally)
-    is_cut = any(log.history_start_offset or log.log_start_offset for log in logs)
+    is_cut = any(map(_lacks_start, logs))
     # Nothing shows how many plain records were removed, or were written after a log was copied.
     may_lack_plain = is_cut or facts.is_continued or not all(log.is_one_instant for log in logs)
     missing = count.missing_records - others.plain_records - others.transactional_records

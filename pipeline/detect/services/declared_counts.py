@@ -5,16 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import NamedTuple
 
-from pipeline.detect.services.profiles import GROUPS, Profile, read_profiles
-from pipeline.detect.services.steps import STEPS
+from pipeline.detect.services.accounts import ACCOUNTS, COUNTED_STEPS, list_accounts
+from pipeline.detect.services.profiles import Profile, read_profiles
 from pipeline.model.query import Query, Span
 from pipeline.settings.applications import Application
 from pipeline.silver.facts import Facts, group_rows
 from schemas.applications import InputReason, OutputReason
-from schemas.codes import OFFSETS_TOPIC
 
-SEVERAL_GROUPS = "several_groups"
-"""The reason for not counting a transaction that also holds offsets of another group."""
 _AT_THE_ENDS = (
     InputReason.FIRST_COMMIT,
     InputReason.UNDECIDED,
@@ -92,13 +89,8 @@ class Tally(NamedTuple):
 _TALLIES = Query(
     Tally,
     f"""
-    WITH {STEPS}, written AS (
-        SELECT copy, number, producer_id, transaction_key, sum(record_count) AS records, max(marker_ms) AS written_ms,
-            max(if(is_exact, NULL, count_reason)) AS written_reason
-        FROM {{transaction_output}} JOIN {{outputs}} USING (copy, topic)
-        WHERE outcome <> 'aborted' GROUP BY copy, number, producer_id, transaction_key
-    ), source AS (
-        SELECT * FROM {{group_topic}} JOIN {{declared}} USING (copy, group_id) WHERE role = 'input'
+    WITH {COUNTED_STEPS}, source AS (
+        SELECT * FROM {{group_topic}} JOIN {{accounts}} USING (copy, group_id) WHERE role = 'input'
     ), looped AS (
         SELECT copy, number, producer_id, transaction_key, sum(output.record_count) AS looped_records
         FROM source LEFT ANTI JOIN {{outputs}} USING (copy, number, topic)
@@ -106,23 +98,14 @@ _TALLIES = Query(
         GROUP BY ALL
     ), judged AS (
         SELECT copy, number, group_id, producer_id, record_offset, append_ms, marker_ms, reset_count, input_records,
-            coalesce(records, 0) AS output_records, input_records * min_outputs AS least_records,
+            output_records, input_records * min_outputs AS least_records,
             input_records * max_outputs AS most_records, input_reason IS NOT NULL AS is_of_input,
             since_ms, lacks_start, is_first_move, follows_skip, is_passed,
             coalesce(looped_records, 0) AS looped_records,
-            coalesce(found_output_records, 0) - coalesce(records, 0) AS side_records,
-            coalesce(records, 0) - retained_input_records * min_outputs AS retained_surplus,
-            CASE
-                WHEN input_reason IS NOT NULL THEN input_reason
-                WHEN group_count IS NULL THEN 'not_linked'
-                WHEN group_count > 1 THEN '{SEVERAL_GROUPS}'
-                WHEN written_reason IS NOT NULL THEN written_reason
-                -- With the coordinator's list of partitions, what is unknown about other topics does not matter.
-                WHEN link <> 'coordinator' OR output_reason IN ('undecided', 'not_linked', 'partitions_unknown')
-                    THEN output_reason
-            END AS reason
-        FROM step JOIN {{declared}} USING (copy, group_id)
-            LEFT JOIN written USING (copy, number, producer_id, transaction_key)
+            coalesce(found_output_records, 0) - output_records AS side_records,
+            output_records - retained_input_records * min_outputs AS retained_surplus,
+            coalesce(input_reason, output_reason) AS reason
+        FROM counted_step
             LEFT JOIN looped USING (copy, number, producer_id, transaction_key)
     ), compared AS (
         SELECT *, greatest(least_records - output_records, 0) AS shortfall,
@@ -186,11 +169,7 @@ _TALLIES = Query(
     FROM tally LEFT JOIN loose USING (copy, number) LEFT JOIN unclaimed USING (copy, number)
         LEFT JOIN plain USING (copy, group_id) LEFT JOIN waiting USING (copy, number)""",
     needs=("groups", "transaction_ledger"),
-    inputs={
-        **GROUPS,
-        "declared": "copy int, group_id string, number int, min_outputs bigint, max_outputs bigint",
-        "outputs": "copy int, number int, topic string",
-    },
+    inputs=ACCOUNTS,
     span=Span.LEDGER,
 )
 
@@ -241,25 +220,12 @@ def count_applications(facts: Facts) -> list[DeclaredCount]:
         return []
     profiles = group_rows(read_profiles(facts).values(), lambda profile: profile.group_id)
     present = [
-        (profile.copy, number, application)
+        (*profile.key, number)
         for number, application in enumerate(applications)
         for profile in profiles[application.group]
         if profile.transactional_count
     ]
-    rows = facts.select(
-        _TALLIES,
-        groups=sorted({(copy, entry.group) for copy, _, entry in present}),
-        declared=[
-            (copy, entry.group, number, entry.outputs_per_input.min, entry.outputs_per_input.max)
-            for copy, number, entry in present
-        ],
-        # A row of the offsets topic stands for commits that were not read, which may be those of another group.
-        outputs=[
-            (copy, number, topic)
-            for copy, number, entry in present
-            for topic in (*entry.outputs, OFFSETS_TOPIC)
-        ],
-    )
+    rows = facts.select(_TALLIES, **list_accounts(applications, present))
     tallies = group_rows(rows, lambda row: (row.copy, row.number))
     counts = []
     for number, application in enumerate(applications):

@@ -17,11 +17,13 @@ from pipeline.detect.services.count_proofs import may_hold_records
 from pipeline.detect.services.declared_counts import count_applications
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
 from pipeline.model.advice import Advice, Step
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, PROVEN, SUSPICION, Finding
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts, group_rows
 from schemas.codes import OFFSETS_TOPIC
+from schemas.gold import Effect
 
 _ACTIVE_MS = 300_000
 """The default of `max.poll.interval.ms`. A running consumer commits at least this often if it has records."""
@@ -77,6 +79,23 @@ _BEHIND = Query(
 )
 
 
+class _Gap(NamedTuple):
+    """A commit of such a transaction, and whether that wrote the output of all remaining records."""
+
+    topic: str
+    partition: int
+    first_offset: int
+    deleted_offset_count: int
+    committed_offset: int
+    is_rest_written: bool
+
+    @property
+    def end_offset(self) -> int:
+        """The input from here on got its output."""
+        deleted_end = self.first_offset + self.deleted_offset_count
+        return deleted_end if self.is_rest_written else self.committed_offset
+
+
 class _Jump(NamedTuple):
     """The transactions of a group that moved over deleted offsets of a topic, and wrote no output for them.
 
@@ -96,6 +115,7 @@ class _Jump(NamedTuple):
     retained_count: int
     output_count: int
     unwritten_count: int
+    gaps: list[_Gap]
 
 
 _JUMPS = Query(
@@ -106,17 +126,25 @@ _JUMPS = Query(
         WHERE outcome = 'committed' AND input_reason = 'below_log_start' AND first_commit_count = 0
             AND retained_input_records > 0 AND output_records <= retained_input_records * outputs_per_input
     ), gap AS (
-        SELECT copy, group_id, producer_id, transaction_key, min(topic) AS topic, max(deleted_offset_count) AS size
+        SELECT copy, group_id, producer_id, transaction_key, max(deleted_offset_count) AS size,
+            min(if(deleted_offset_count > 0, topic, NULL)) AS topic,
+            max(if(deleted_offset_count > 0, topic, NULL)) AS last_topic,
+            collect_list(struct(topic, partition, first_offset, deleted_offset_count, committed_offset)) AS commits
         FROM {transaction_input} LEFT SEMI JOIN jump USING (copy, group_id, producer_id, transaction_key)
-        WHERE deleted_offset_count > 0
-        GROUP BY copy, group_id, producer_id, transaction_key HAVING min(topic) = max(topic)
+        WHERE deleted_offset_count IS NOT NULL AND is_carried IS NOT TRUE
+        GROUP BY copy, group_id, producer_id, transaction_key
     )
     SELECT copy, group_id, topic, max(record_offset) AS record_offset, min(append_ms) AS first_ms,
         max(append_ms) AS last_ms, sum(deleted_offset_count) AS deleted_count, max(size) AS largest_gap,
         sum(retained_input_records) AS retained_count, sum(output_records) AS output_count,
-        sum(retained_input_records - output_records DIV outputs_per_input) AS unwritten_count
+        sum(retained_input_records - output_records DIV outputs_per_input) AS unwritten_count,
+        flatten(collect_list(transform(commits, part -> struct(
+            part.topic AS topic, part.partition AS partition, part.first_offset AS first_offset,
+            part.deleted_offset_count AS deleted_offset_count, part.committed_offset AS committed_offset,
+            output_records = retained_input_records * outputs_per_input AS is_rest_written
+        )))) AS gaps
     FROM jump JOIN gap USING (copy, group_id, producer_id, transaction_key)
-    GROUP BY copy, group_id, topic""",
+    WHERE topic = last_topic GROUP BY copy, group_id, topic""",
     needs=("groups", "transaction_ledger"),
     inputs={"groups": GROUPS["groups"] + ", outputs_per_input bigint"},
     span=Span.LEDGER,
@@ -308,6 +336,8 @@ def _describe_overtaken(
         remarks += (
             " Some of these offsets may have been markers, aborted records or gaps from compaction."
         )
+    # A plain consumer may have processed records that it had not committed yet.
+    is_exact = certainty == PROVEN and profile.transactional_count > 0
     deleted = format_count(gap, "record" if offsets.are_records else "offset")
     finding = profile.describe(
         gap if offsets.are_records else None,
@@ -331,9 +361,20 @@ def _describe_overtaken(
         places=[
             profile.cite(row.record_offset, "latest commit") for row in commits[:_PLACES_CITED]
         ],
+        ranges=[
+            _cover_lost(row, row.committed_offset, row.log_start_offset, offsets, is_exact=is_exact)
+            for row in commits
+        ],
     )
     # The state lasts until the copy was taken, so a selection by time must not hide it.
     return replace(finding, topic=topic, first_timestamp_ms=None, last_timestamp_ms=None)
+
+
+def _cover_lost(
+    row: _Behind | _Gap, first: int, end: int, offsets: _Offsets, *, is_exact: bool
+) -> AffectedRange:
+    count = end - first if is_exact and offsets.are_records else None
+    return AffectedRange(row.topic, row.partition, first, end - 1, Effect.LOST, count, is_exact)
 
 
 def _describe_former(commit: _Behind, profile: Profile) -> Finding:
@@ -379,6 +420,11 @@ def _describe_jump(
         refuted_by="proof that the deleted offsets held only markers, aborted records, or records that the "
         "application drops",
         places=[profile.cite(jump.record_offset, "commit past the deleted offsets")],
+        ranges=[
+            _cover_lost(gap, gap.first_offset, end, offsets, is_exact=gap.is_rest_written)
+            for gap in jump.gaps
+            if (end := gap.end_offset) > gap.first_offset
+        ],
     )
     return replace(
         finding, topic=jump.topic, first_timestamp_ms=jump.first_ms, last_timestamp_ms=jump.last_ms

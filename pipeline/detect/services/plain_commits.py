@@ -1,7 +1,9 @@
 """Finds groups that commit their offsets outside the transactions that hold their output.
 
 Nothing in the logs links such a group to a producer. The rule infers the link: from one commit to the next, a topic
-grows by as many records as the group consumes, more often than chance explains.
+grows by as many records as the group consumes, more often than chance explains. Equal counts show only that two
+programs see the same traffic. So an alarm also needs commits that wait for the transactions, or a difference at a
+restart.
 """
 
 from __future__ import annotations
@@ -9,9 +11,13 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import pairwise
 from operator import attrgetter
+from statistics import median
 from typing import NamedTuple
 
+from pipeline.detect.services.consumed_ranges import ConsumedInput, Period
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import INFO, MAJOR, MINOR, Finding
@@ -19,8 +25,15 @@ from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts, group_rows
 from schemas.codes import OFFSETS_TOPIC
+from schemas.gold import Effect
 
 _MIN_STEPS, _MATCHING_SHARE, _MAX_CHANCE = 5, 0.6, 1e-4
+_PROMPT_MS, _PROMPT_SHARE = 50, 0.8
+"""A commit that waits for a transaction follows it within this time, in at least this share of the cases."""
+_MIN_TURNS, _LONG_PAUSE = 20, 5
+"""Equal counts that never vary need so many turns, and a pause of so many times the usual one."""
+_NEAR_STEPS = 2
+"""Other members can put so many commits between a commit and its output."""
 _NEWEST_STEPS, _NEAREST_WRITERS = 300, 20
 """To bound the work, a group's newest commits are compared with the writers whose rate is closest to its own."""
 _ADVICE = Advice(
@@ -45,12 +58,23 @@ _OWN_OFFSETS = (
 
 
 class _Step(NamedTuple):
-    """A commit, and the records that were written since the commit before it and until the one after it."""
+    """A commit, and the records that were written since the commit before it and until the one after it.
+
+    Attributes:
+        delay_ms: The time since the last of those transactions.
+        pause_ms: The time until the next one.
+        transaction_count: The transactions since the commit before it.
+        is_start: It is the first commit of its member.
+    """
 
     at_ms: int
     consumed: int | None
     written_before: int | None
     written_after: int | None
+    delay_ms: int | None
+    pause_ms: int | None
+    transaction_count: int | None
+    is_start: bool
 
 
 class _Pair(NamedTuple):
@@ -74,12 +98,14 @@ _PAIRS = Query(
             AND is_carried IS NOT TRUE
         GROUP BY copy, group_id, owner_member_id, append_ms
     ), step AS (
-        SELECT copy, group_id, is_whole_group, if(is_whole_group, '', member_id) AS member_id, at_ms, consumed
+        SELECT copy, group_id, is_whole_group, if(is_whole_group, '', member_id) AS member_id, at_ms,
+            if(count(consumed) = count(*), sum(consumed), NULL) AS consumed, bool_or(is_start) AS is_start
         FROM (
-            SELECT *, row_number() OVER (PARTITION BY copy, group_id ORDER BY at_ms DESC, member_id) AS age
+            SELECT *, row_number() OVER (PARTITION BY copy, group_id ORDER BY at_ms DESC, member_id) AS age,
+                at_ms = min(at_ms) OVER (PARTITION BY copy, group_id, member_id) AS is_start
             FROM plain WHERE NOT consumed <=> 0
         ) LATERAL VIEW explode(array(true, false)) scope AS is_whole_group
-        WHERE age <= {_NEWEST_STEPS}
+        WHERE age <= {_NEWEST_STEPS} GROUP BY ALL
     ), reader AS (
         SELECT copy, group_id, is_whole_group, member_id, min(at_ms) AS first_ms, max(at_ms) AS last_ms,
             sum(consumed) / (double(max(at_ms)) - min(at_ms) + 1) AS rate
@@ -105,14 +131,10 @@ _PAIRS = Query(
     ), producer_topic AS (
         SELECT DISTINCT copy, producer_id, topic FROM without_offsets
     ), upstream AS (
-        -- These topics grow with the group's input, because its input is written with them or made from them.
+        -- These topics grow with the group's input, because its input is written with them.
         SELECT input.copy, input.group_id, source FROM {{group_topic}} AS input JOIN (
             SELECT copy, one.topic, other.topic AS source
             FROM producer_topic AS one JOIN producer_topic AS other USING (copy, producer_id)
-            UNION ALL
-            SELECT copy, one.topic, other.topic
-            FROM {{group_topic}} AS one JOIN {{group_topic}} AS other USING (copy, group_id)
-            WHERE one.role = 'output' AND other.role = 'input'
         ) USING (copy, topic)
         WHERE role = 'input'
     ), pair AS (
@@ -129,21 +151,30 @@ _PAIRS = Query(
         )
         WHERE nearness <= {_NEAREST_WRITERS}
     ), timeline AS (
-        SELECT *, sum(record_count) OVER (PARTITION BY copy, topic, producer_id ORDER BY at_ms) AS total
+        SELECT *, sum(record_count) OVER by_time AS total, count(written_ms) OVER by_time AS transactions,
+            at_ms - max(written_ms) OVER by_time AS delay_ms,
+            min(written_ms) OVER (
+                PARTITION BY copy, topic, producer_id ORDER BY at_ms DESC
+                RANGE BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
+            ) - at_ms AS pause_ms
         FROM (
-            SELECT copy, topic, producer_id, at_ms, group_id, member_id, consumed, 0 AS record_count
+            SELECT copy, topic, producer_id, at_ms, group_id, member_id, consumed, is_start, 0 AS record_count,
+                NULL AS written_ms
             FROM pair JOIN step USING (copy, group_id, is_whole_group, member_id)
             UNION ALL
-            SELECT copy, topic, producer_id, at_ms, NULL, NULL, NULL, record_count FROM written
+            SELECT copy, topic, producer_id, at_ms, NULL, NULL, NULL, NULL, sum(record_count), at_ms
+            FROM written GROUP BY copy, topic, producer_id, at_ms
         )
+        WINDOW by_time AS (PARTITION BY copy, topic, producer_id ORDER BY at_ms)
     ), compared AS (
         SELECT *, total - lag(total) OVER in_order AS written_before,
+            transactions - lag(transactions) OVER in_order AS transaction_count,
             (lead(total) OVER in_order) - total AS written_after
         FROM timeline WHERE group_id IS NOT NULL
         WINDOW in_order AS (PARTITION BY copy, topic, producer_id, group_id, member_id ORDER BY at_ms)
     )
     SELECT copy, group_id, topic, producer_id = -1 AS is_whole_group,
-        array_sort(collect_list(struct(at_ms, consumed, written_before, written_after))) AS steps
+        array_sort(collect_list(struct({", ".join(_Step._fields)}))) AS steps
     FROM compared GROUP BY copy, group_id, topic, member_id, producer_id
     HAVING greatest(count_if(consumed = written_before), count_if(consumed = written_after))
         >= {_MATCHING_SHARE} * (count(consumed) - 1)""",
@@ -151,6 +182,16 @@ _PAIRS = Query(
     inputs=GROUPS,
     span=Span.LEDGER,
 )
+
+
+class _Flow(NamedTuple):
+    copy: int
+    group_id: str
+    role: str
+    topic: str
+
+
+_FLOWS = Query(_Flow, "SELECT * FROM {group_topic}", needs=("group_topic",))
 
 
 class _Link(NamedTuple):
@@ -161,6 +202,8 @@ class _Link(NamedTuple):
         chance: The probability of so many matches if the same numbers came in any order.
         surplus: Output minus input from the first match to the last. A mismatch beyond those may come from the ends of
             the copied logs, so it turns 0 into None.
+        is_confirmed: More than equal counts tie the group to the writer.
+        period: When the input was committed that may be lost or repeated; None if all counts match.
     """
 
     pair: _Pair
@@ -169,6 +212,8 @@ class _Link(NamedTuple):
     match_count: int
     chance: float
     surplus: int | None
+    is_confirmed: bool
+    period: Period | None
 
 
 def find_offsets_outside(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
@@ -182,40 +227,112 @@ def find_offsets_outside(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
         link
         for pair in facts.select(_PAIRS, groups=groups)
         for is_commit_first in (False, True)
-        if (link := _measure(pair, is_commit_first)) and link.chance <= _MAX_CHANCE
+        if (link := _measure(pair, is_commit_first))
     ]
-    readers = group_rows(links, lambda link: (link.pair.copy, link.pair.topic))
+    flows = list(facts.select(_FLOWS)) if links else []
+    best = {}
     for key, own in group_rows(links, attrgetter("pair.copy", "pair.group_id")).items():
-        best = min(own, key=_rank)
-        rivals = {link.pair.group_id for link in readers[best.pair.copy, best.pair.topic]}
-        yield _describe(best, profiles[key], sorted(rivals - {best.pair.group_id}))
+        upstream = _find_upstream(flows, *key)
+        own = [link for link in own if link.pair.topic not in upstream]
+        topics = {link.pair.topic for link in own if link.is_confirmed}
+        confirmed = [link._replace(is_confirmed=True) for link in own if link.pair.topic in topics]
+        if own := confirmed or [link for link in own if link.chance <= _MAX_CHANCE]:
+            best[key] = min(own, key=_rank)
+    findings = []
+    for key, link in best.items():
+        rivals = sorted(
+            other.pair.group_id
+            for other in best.values()
+            if other is not link
+            and other.is_confirmed
+            and (other.pair.copy, other.pair.topic) == (key[0], link.pair.topic)
+        )
+        findings.append((_describe(link, profiles[key], rivals), link))
+    consumed = ConsumedInput(
+        facts, (link.period for finding, link in findings if finding.record_count and link.period)
+    )
+    for finding, link in findings:
+        effect = Effect.REPEATED if (link.surplus or 0) > 0 else Effect.LOST
+        yield replace(
+            finding, ranges=consumed.list_ranges(link.period, effect) if link.period else ()
+        )
 
 
-def _rank(link: _Link) -> tuple[bool, float, str, int]:
+def _find_upstream(flows: Sequence[_Flow], copy: int, group_id: str) -> set[str]:
+    """Returns the topics from which the group's input is made, over any number of services."""
+    by_role = group_rows((flow for flow in flows if flow.copy == copy), attrgetter("role"))
+    groups, topics = {group_id}, set[str]()
+    while new := {flow.topic for flow in by_role["input"] if flow.group_id in groups} - topics:
+        topics |= new
+        groups = {flow.group_id for flow in by_role["output"] if flow.topic in new}
+    return topics
+
+
+def _rank(link: _Link) -> tuple[bool, float, float, str]:
     """Only the whole group's link gives a number of records, so it comes first."""
-    return not link.pair.is_whole_group, link.chance, link.pair.topic, link.step_count
+    return (
+        not link.pair.is_whole_group,
+        -link.match_count / link.step_count,
+        link.chance,
+        link.pair.topic,
+    )
 
 
 def _measure(pair: _Pair, is_commit_first: bool) -> _Link | None:
-    counts = [
-        (step.consumed, written)
-        for step in pair.steps
-        if step.consumed is not None
-        and (written := step.written_after if is_commit_first else step.written_before) is not None
-    ]
+    steps, counts = [], []
+    for step in pair.steps:
+        written = step.written_after if is_commit_first else step.written_before
+        if step.consumed is not None and written is not None:
+            steps.append(step)
+            counts.append((step.consumed, written))
     matches = [index for index, (consumed, written) in enumerate(counts) if consumed == written]
     if len(matches) < max(_MIN_STEPS, _MATCHING_SHARE * len(counts)):
         return None
+    chance = _compute_chance(counts, len(matches))
+    is_waiting = not is_commit_first and _waits_for_transactions([steps[at] for at in matches])
+    is_unlikely = chance <= _MAX_CHANCE or (is_waiting and _takes_turns(steps))
     between = counts[matches[0] : matches[-1] + 1]
     surplus = sum(written - consumed for consumed, written in between)
+    wrong = sorted(set(range(len(counts))) - set(matches))
+    starts = [index for index, step in enumerate(steps) if step.is_start]
+    at_starts = sum(
+        counts[index][1] - counts[index][0]
+        for index in wrong
+        if any(abs(index - start) <= _NEAR_STEPS for start in starts)
+    )
+    period = None
+    if wrong:
+        # A repeated record is committed only after its partition has an owner again.
+        first, last = wrong[0] - _NEAR_STEPS, max(wrong + starts) + _NEAR_STEPS + max(surplus, 0)
+        since_ms = steps[first].at_ms if first > 0 else None
+        period = Period(*pair[:2], since_ms, steps[last].at_ms if last < len(steps) else None)
     return _Link(
         pair=pair,
         is_commit_first=is_commit_first,
         step_count=len(counts),
         match_count=len(matches),
-        chance=_compute_chance(counts, len(matches)),
+        chance=chance,
         surplus=surplus if surplus or len(between) == len(counts) else None,
+        is_confirmed=is_unlikely and (is_waiting or at_starts * surplus > 0),
+        period=period,
     )
+
+
+def _waits_for_transactions(steps: Sequence[_Step]) -> bool:
+    """A commit on a timer is as often nearer to the next transaction as to the last one."""
+    prompt_count = sum(
+        step.delay_ms is not None and step.delay_ms <= min(_PROMPT_MS, step.pause_ms or _PROMPT_MS)
+        for step in steps
+    )
+    return prompt_count >= _PROMPT_SHARE * len(steps)
+
+
+def _takes_turns(steps: Sequence[_Step]) -> bool:
+    """Whether commits and transactions alternate at irregular times. Two timers would alternate too."""
+    pauses = [later.at_ms - step.at_ms for step, later in pairwise(steps)]
+    turn_count = sum(step.transaction_count == 1 for step in steps)
+    is_irregular = max(pauses) >= _LONG_PAUSE * median(pauses)
+    return is_irregular and turn_count >= max(_MIN_TURNS, _PROMPT_SHARE * len(steps))
 
 
 def _compute_chance(counts: Sequence[tuple[int, int]], match_count: int) -> float:
@@ -238,10 +355,15 @@ def _compute_chance(counts: Sequence[tuple[int, int]], match_count: int) -> floa
 
 def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
     group, topic = profile.group_id, link.pair.topic
-    is_doubtful = bool(rivals) or not profile.has_members
+    is_doubtful = bool(rivals) or not profile.has_members or not link.is_confirmed
     surplus = link.surplus if link.pair.is_whole_group and not is_doubtful else None
     title = f"Group {group} seems to commit its offsets outside the transactions that write {topic}"
-    if rivals:
+    if not link.is_confirmed:
+        title = (
+            f"Group {group} reads as many records as transactions without offsets write to {topic}"
+        )
+        harm = "A consumer that only reads the same traffic would give these counts too."
+    elif rivals:
         harm = (
             f"The counts of group {rivals[0]} match that topic too, so one of the two groups may only read the "
             "same input."
@@ -260,6 +382,8 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
     else:
         effect = "lose" if link.is_commit_first else "duplicate"
         harm = f"A crash between the commit and the transaction would {effect} records."
+        if surplus is None:
+            harm += " The counts cannot show whether that has happened."
     return profile.describe(
         surplus and abs(surplus),
         label="outside_transaction",

@@ -15,6 +15,7 @@ from schemas.codes import OFFSETS_TOPIC
 GROUPS = {"groups": "copy int, group_id string"}
 """The input of a query that is about some groups only."""
 _MIN_TRANSACTIONS, _ONE_TO_ONE_SHARE = 5, 0.6
+_WHOLE_RATIO_SHARE = 0.25
 
 
 class Profile(NamedTuple):
@@ -38,6 +39,8 @@ class Profile(NamedTuple):
         balanced_count: Those that wrote as many records as they consumed.
         idle_count: Counted transactions that wrote records and consumed none.
         jump_count: Transactions that moved over deleted input, and wrote no more than its remaining records.
+        whole_ratio_count: Transactions whose output is a multiple of their input.
+        has_varied: Its transactions differ in their ratio of output to input, or one of them went back.
     """
 
     copy: int
@@ -70,6 +73,9 @@ class Profile(NamedTuple):
     idle_count: int
     largest_shortfall: int
     jump_count: int
+    whole_ratio_count: int
+    has_varied: bool
+    has_aborted_input: bool
 
     @property
     def key(self) -> tuple[int, str]:
@@ -90,6 +96,14 @@ class Profile(NamedTuple):
         """Whether the service usually writes one record for each that it consumes."""
         needed = max(_MIN_TRANSACTIONS, _ONE_TO_ONE_SHARE * self.consuming_count)
         return not self.is_streams and self.balanced_count >= needed
+
+    @property
+    def may_deviate(self) -> bool:
+        """Whether it may have a usual ratio of output to input, and transactions that do not keep it."""
+        has_ratio = self.whole_ratio_count > _WHOLE_RATIO_SHARE * self.consuming_count
+        may_relay_aborted = self.has_aborted_input and self.surplus_count > 0
+        is_uneven = self.has_varied or self.idle_count > 0 or self.plain_step_count > 0
+        return (may_relay_aborted or (has_ratio and is_uneven)) and not self.is_streams
 
     def cite(self, record_offset: int | None, what: str) -> Place:
         return Place(OFFSETS_TOPIC, self.offsets_partition, record_offset, what)
@@ -127,7 +141,7 @@ PROFILES = Query(
             count(batch_size) AS located_count, count_if(batch_size > 0) AS batch_end_count,
             count_if(batch_size > 1) AS long_batch_end_count,
             min(if(batch_size > 1, batch_size, NULL)) AS min_batch_size, max(batch_size) AS max_batch_size,
-            min(lag_count) AS min_lag, max(lag_count) AS max_lag
+            min(lag_count) AS min_lag, max(lag_count) AS max_lag, max(aborted_count) AS max_aborted
         FROM (
             SELECT *, if(committed_offset <=> first_offset OR is_carried, NULL, ending_batch_size) AS batch_size
             FROM {{transaction_input}} WHERE outcome IN ('committed', 'superseded')
@@ -146,7 +160,7 @@ PROFILES = Query(
             count_if(is_overtaken) > 0 AS is_overtaken, sum(located_count) AS located_count,
             sum(batch_end_count) AS batch_end_count, sum(long_batch_end_count) AS long_batch_end_count,
             coalesce(min(min_batch_size) < max(max_batch_size), false) AS have_batch_sizes_varied,
-            min(min_lag) AS min_lag, max(max_lag) AS max_lag
+            min(min_lag) AS min_lag, max(max_lag) AS max_lag, count_if(max_aborted > 0) > 0 AS has_aborted_input
         FROM member GROUP BY copy, group_id
     ), transactions AS (
         SELECT copy, group_id,
@@ -154,9 +168,13 @@ PROFILES = Query(
             count_if(surplus IS NOT NULL AND input_records > 0) AS consuming,
             count_if(surplus = 0 AND input_records > 0) AS balanced, count_if(surplus > 0) AS in_surplus,
             count_if(surplus > 0 AND input_records = 0) AS idle, min(surplus) AS min_surplus,
-            count_if(deleted_offset_count > 0 AND output_records <= retained_input_records) AS jumps
+            count_if(deleted_offset_count > 0 AND output_records <= retained_input_records) AS jumps,
+            count_if(ratio >= 1 AND ratio = floor(ratio)) AS whole_ratios,
+            min(ratio) < max(ratio) OR bool_or(input_reason = 'rewind') AS has_varied
         FROM (
-            SELECT *, if(group_count = 1, output_records - input_records, NULL) AS surplus
+            SELECT *, if(group_count = 1, output_records - input_records, NULL) AS surplus,
+                try_divide(output_records, if(input_reason = 'first_commit', retained_input_records, input_records))
+                    AS ratio
             FROM {{transaction_ledger}} WHERE outcome = 'committed' AND group_id IS NOT NULL
         )
         GROUP BY copy, group_id
@@ -164,7 +182,8 @@ PROFILES = Query(
     SELECT commits.*, coalesce(uncounted, 0) AS uncounted_count, coalesce(consuming, 0) AS consuming_count,
         coalesce(balanced, 0) AS balanced_count, coalesce(in_surplus, 0) AS surplus_count,
         coalesce(idle, 0) AS idle_count, greatest(-min_surplus, 0) AS largest_shortfall,
-        coalesce(jumps, 0) AS jump_count
+        coalesce(jumps, 0) AS jump_count, coalesce(whole_ratios, 0) AS whole_ratio_count,
+        has_varied IS TRUE AS has_varied
     FROM commits LEFT JOIN transactions USING (copy, group_id)""",
     needs=("transaction_input",),
     span=Span.LEDGER,

@@ -9,10 +9,12 @@ from typing import NamedTuple
 from pipeline.detect.common.rows import UNUSUAL_COMMITS, CommittedOffset
 from pipeline.detect.services.steps import GROUP_CHANGES
 from pipeline.model.advice import Advice, Step
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding
 from pipeline.model.group_tool import GroupTool
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts, group_rows
+from schemas.gold import Effect
 
 _MIN_REWINDS, _PLACES_CITED = 3, 5
 
@@ -106,6 +108,14 @@ def _describe(commits: list[CommittedOffset], log_start: int, *, is_cut: bool) -
         ),
         refuted_by="an application that goes back on purpose, for example to retry records",
         places=[last.cite(row.record_offset, "lower commit") for row in commits[-_PLACES_CITED:]],
+        ranges=[
+            AffectedRange(
+                last.topic, last.partition, max(low, 0), high - 1, Effect.REPEATED, None, False
+            )
+            for low, high in {
+                (row.committed_offset or 0, row.previous_committed_offset or 0) for row in commits
+            }
+        ],
         topic=last.topic,
         partition=last.partition,
         group_id=last.group_id,

@@ -6,32 +6,26 @@ for several members. Therefore it takes a long history without such sharing, or 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
+from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.detect.services.consumed_ranges import ConsumedInput, Period
+from pipeline.detect.services.damage import Damage, Occasion
+from pipeline.detect.services.damage_ranges import DamageRanges
+from pipeline.detect.services.occasions import FENCE_FORMER_OWNERS
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
-from pipeline.detect.services.steps import GROUP_CHANGES, STEPS
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.detect.services.steps import STEPS
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts, group_rows
+from schemas.gold import Effect
 
 _MIN_OWN, _LONG_HISTORY, _MAX_BRIEF = 3, 20, 3
 """Numbers of transactions: those that tie a producer to a member, those that rule out a pool, and a short visit."""
-FENCE_FORMER_OWNERS = Advice(
-    Step("Make sure that an instance cannot commit after it has lost a partition."),
-    Case(
-        "If the client can send the consumer's group metadata with the offsets, do so. In Java, pass "
-        "consumer.groupMetadata() to sendOffsetsToTransaction. The broker then refuses a former owner (KIP-447)."
-    ),
-    Case(
-        "If the client accepts only a group id, as KafkaJS and aiokafka do, use one transactional id for each input "
-        "partition. Start that producer when the partition is assigned, before you read its committed offset. "
-        "That fences the former owner."
-    ),
-)
 _ADVICE = Advice(
     FENCE_FORMER_OWNERS,
     Step("To find duplicates in the output, use the rule `unique` of `gate.records`."),
@@ -54,7 +48,9 @@ class _Visit(NamedTuple):
     partition: int
     committed_offset: int
     first_record_offset: int
+    closing_record_offset: int
     former_record_offset: int
+    former_ms: int | None
     first_ms: int | None
     last_ms: int | None
     transaction_count: int
@@ -65,6 +61,11 @@ class _Visit(NamedTuple):
     idle_count: int
     surplus_count: int
     surplus: int | None
+
+    @property
+    def period(self) -> Period:
+        """The time in which both instances may have consumed the same records."""
+        return Period(self.copy, self.group_id, self.former_ms, self.last_ms and self.last_ms + 1)
 
 
 _VISITS = Query(
@@ -93,7 +94,7 @@ _VISITS = Query(
             guest.member_transaction_count - guest.transaction_count AS owner_transaction_count,
             guest.member_record_offset > guest.last_record_offset AS has_owner_continued,
             former.member_id AS former_member_id, former.transaction_count AS former_transaction_count,
-            guest.previous.record_offset AS former_record_offset
+            guest.previous.record_offset AS former_record_offset, guest.previous.append_ms AS former_ms
         FROM of_member AS guest JOIN of_member AS former USING (copy, group_id, producer_id)
         WHERE former.member_id = guest.previous.member_id AND former.member_id <> guest.member_id
             AND coalesce(guest.restart_offset <= guest.previous.record_offset, true)
@@ -115,89 +116,68 @@ _VISITS = Query(
 )
 
 
-class _Rereads(NamedTuple):
-    """A group's transactions whose surplus is exactly what their member had first committed after a rebalance.
-
-    The member gave a partition up with records in hand, got it back, and read from the committed offset again.
-    """
-
-    copy: int
-    group_id: str
-    surplus_count: int
-    surplus: int
-    record_offset: int
-
-
-_REREADS = Query(
-    _Rereads,
-    f"""
-    WITH {STEPS}, repeated AS (
-        SELECT copy, group_id, producer_id, transaction_key, sum(held.new_records) AS held_records
-        FROM (
-            SELECT *, lag(struct(previous_record_offset, new_records, owner_member_id, is_new_owner))
-                OVER (PARTITION BY copy, group_id, topic, partition ORDER BY record_offset) AS held
-            FROM offset_commit
-        ) AS own LEFT SEMI JOIN {GROUP_CHANGES} AS change ON change.copy = own.copy AND change.group_id = own.group_id
-            AND base_offset BETWEEN held.previous_record_offset AND previous_record_offset
-        WHERE held.owner_member_id = owner_member_id AND NOT held.is_new_owner
-        GROUP BY ALL
-    )
-    SELECT copy, group_id, count(*) AS surplus_count, sum(surplus) AS surplus, max(record_offset) AS record_offset
-    FROM repeated JOIN step USING (copy, group_id, producer_id, transaction_key)
-    WHERE surplus > 0 AND surplus = held_records GROUP BY copy, group_id""",
-    needs=("groups", "transaction_ledger"),
-    inputs=GROUPS,
-    span=Span.LEDGER,
-)
-
-
-def find_stale_owners(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
-    """Yields one finding for each time that an instance committed after losing a partition."""
+def find_stale_owners(
+    facts: Facts, profiles: Profiles, damages: Sequence[Damage], ranges: DamageRanges
+) -> tuple[list[Finding], list[Damage]]:
+    """Returns a finding for each time that an instance committed after losing a partition, and the other damage."""
     groups = index_profiles(
         profile
         for profile in profiles.values()
         if profile.has_shared_member and not profile.is_streams
     )
-    by_group = group_rows(facts.select(_VISITS, groups=groups), lambda row: row[:2])
-    for visits in by_group.values():
-        for visit in visits:
-            profile = profiles[visit.copy, visit.group_id]
-            if _has_repeated_output(visit, visits, profile) or _rules_out_pool(visit):
-                yield _describe(visit, profile)
-    groups = index_profiles(
-        profile
-        for profile in profiles.values()
-        if profile.is_one_to_one and profile.surplus_count and not profile.largest_shortfall
-    )
-    for rereads in facts.select(_REREADS, groups=groups):
-        profile = profiles[rereads[:2]]
-        explained = rereads.surplus_count + sum(
-            visit.surplus_count for visit in by_group[profile.key]
-        )
-        # A timer can write a single record at that place by chance.
-        if explained == profile.surplus_count and rereads.surplus > 1:
-            yield _describe_rereads(rereads, profile)
+    visits = sorted(facts.select(_VISITS, groups=groups), key=attrgetter("first_record_offset"))
+    by_group = group_rows(visits, lambda row: row[:2])
+    stale, others = {}, list(damages)
+    for visit in visits:
+        own, rest = _split_damage(visit, others)
+        profile = profiles[visit[:2]]
+        if (
+            any(damage.is_alarming for damage in own)
+            or _has_repeated_output(visit, by_group[profile.key], profile)
+            or _rules_out_pool(visit)
+        ):
+            stale[visit], others = own, rest
+    consumed = ConsumedInput(facts, (visit.period for visit, own in stale.items() if not own))
+    findings = []
+    for visit, own in stale.items():
+        profile = profiles[visit[:2]]
+        duplicates = visit.surplus if profile.is_one_to_one else None
+        parts = [] if duplicates == 0 else consumed.list_ranges(visit.period, Effect.REPEATED)
+        if own:
+            duplicates = sum(damage.record_count for damage in own)
+            parts = [part for damage in own for part in ranges.list_ranges(damage)]
+        findings.append(replace(_describe(visit, profile, duplicates), ranges=parts))
+    return findings, others
 
 
-def _describe_rereads(rereads: _Rereads, profile: Profile) -> Finding:
-    records = format_count(rereads.surplus, "record")
-    return profile.describe(
-        rereads.surplus,
-        label="stale_owner",
-        title=f"Group {profile.group_id} seems to have processed {records} twice at a rebalance",
-        explanation=f"Just after a rebalance, a member of group {profile.group_id} committed {records}, and then wrote "
-        "exactly that many more than its input explains. That happens if it gives up a partition while it is "
-        "processing records, gets the partition back, and reads them again.",
-        advice=Advice(
-            Step(
-                "Before a partition is revoked, commit or abort the open transaction, and drop the records that still "
-                "wait. Use a rebalance listener for that."
-            ),
-            _ADVICE,
-        ),
-        refuted_by="an application that writes records of its own after a rebalance",
-        places=[profile.cite(rereads.record_offset, "commit with the repeated output")],
-    )
+def _split_damage(visit: _Visit, damages: Sequence[Damage]) -> tuple[list[Damage], list[Damage]]:
+    """Returns the extra output of a visit and of the replay that follows it, and all other damage."""
+    own: list[Damage] = []
+    others: list[Damage] = []
+    for damage in damages:
+        if (
+            damage.balance.key != visit[:2]
+            or damage.is_loss
+            or damage.occasion is Occasion.ABORTED_INPUT
+        ):
+            others.append(damage)
+            continue
+        offsets, until_ms = set(), -1
+        for entry in damage.balance.entries:
+            if (
+                visit.first_record_offset <= entry.record_offset <= visit.closing_record_offset
+                or entry.append_ms == visit.first_ms
+                or (entry.is_replay and entry.since_ms <= until_ms)
+            ):
+                offsets.add(entry.record_offset)
+                until_ms = entry.append_ms
+        remaining = damage.output_records
+        for is_own, parts in ((True, own), (False, others)):
+            entries = [row for row in damage.entries if (row.record_offset in offsets) == is_own]
+            if amount := min(sum(entry.deviation for entry in entries), remaining):
+                parts.append(damage._replace(entries=entries, output_records=amount))
+                remaining -= amount
+    return own, others
 
 
 def _has_repeated_output(visit: _Visit, visits: Sequence[_Visit], profile: Profile) -> bool:
@@ -218,10 +198,9 @@ def _rules_out_pool(visit: _Visit) -> bool:
     )
 
 
-def _describe(visit: _Visit, profile: Profile) -> Finding:
+def _describe(visit: _Visit, profile: Profile, duplicates: int | None) -> Finding:
     name = f"{visit.topic}-{visit.partition}"
     producer = visit.transactional_id or f"Producer {visit.producer_id}"
-    duplicates = visit.surplus if profile.is_one_to_one else None
     if duplicates is None:
         harm = "If both instances processed the same records, their output is duplicated."
     elif duplicates:

@@ -172,10 +172,12 @@ class InputReplay:
         )
         is_range = is_comparable & (to_longs(self._commits["count_reason"].is_null(), 0) > 0)
 
-        def count(low: Longs, high: Longs, is_wanted: Mask) -> pa.Array:
+        def count(
+            low: Longs, high: Longs, is_wanted: Mask, totals: Longs = counter.readable
+        ) -> pa.Array:
             is_known = (low == high) | ((low >= whole_from) & (high <= end))
             is_known &= self._subtract(counter.undecided, low, high) == 0
-            return to_nullable(self._subtract(counter.readable, low, high), is_wanted & is_known)
+            return to_nullable(self._subtract(totals, low, high), is_wanted & is_known)
 
         is_forward = is_range & (committed >= first)
         retained_to = np.maximum(committed, start)
@@ -184,6 +186,9 @@ class InputReplay:
         return {
             "record_count": count(first, committed, is_forward & (first != LOW)),
             "retained_count": count(np.maximum(first, start), retained_to, is_forward),
+            "aborted_count": count(
+                np.maximum(first, start), retained_to, is_forward, counter.aborted
+            ),
             "deleted_offset_count": to_nullable(
                 (np.minimum(committed, start) - first).clip(0), is_forward & (first != LOW)
             ),

@@ -44,6 +44,7 @@ class ReadableCounter:
     Attributes:
         offsets: The offsets at which it counts, ascending.
         readable: The readable records below each of them.
+        aborted: The records of aborted transactions below each.
         undecided: The records below each whose transaction has no readable marker.
         ending_sizes: The size of the readable batch that ends with each, or 0.
         uncountable_below: Below this offset, the header of some batch does not tell which offsets hold records.
@@ -51,8 +52,8 @@ class ReadableCounter:
 
     def __init__(self, offsets: Longs) -> None:
         self.offsets = np.unique(offsets)
-        self.readable, self.undecided, self.ending_sizes = np.zeros(
-            (3, len(self.offsets)), np.int64
+        self.readable, self.aborted, self.undecided, self.ending_sizes = np.zeros(
+            (4, len(self.offsets)), np.int64
         )
         self.uncountable_below = 0
         self._open = _Batches._make(np.empty(0, np.int64) for _ in BATCH_COLUMNS)
@@ -72,6 +73,7 @@ class ReadableCounter:
         is_open = is_data & (outcomes == _OPEN)
         is_undecided = is_data & ~is_readable & ~is_open & (outcomes != ControlType.ABORT)
         self._count(self.readable, batches, is_readable)
+        self._count(self.aborted, batches, is_data & (outcomes == ControlType.ABORT))
         self._count(self.undecided, batches, is_undecided)
         self._open = batches.select(is_open)
 

@@ -1,10 +1,13 @@
-"""Finds the two mistakes that leave a pattern in the difference between a service's input and its output."""
+"""Finds services whose output follows in a later transaction than the offsets of its input."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
+from itertools import chain
 from typing import NamedTuple
 
+from pipeline.detect.services.consumed_ranges import ConsumedInput, Period
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
 from pipeline.detect.services.steps import STEPS
 from pipeline.model.advice import Advice, Step
@@ -12,11 +15,8 @@ from pipeline.model.finding import MAJOR, MINOR, Finding
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
+from schemas.gold import Effect
 
-_MIN_COMMITS, _MIN_LONG_BATCHES = 10, 5
-"""So many commits have to point at the last record of a batch, and so many of those batches have to hold several."""
-_MIN_STARTS = 3
-"""With so many starts that fit, a few other repeated records are put down to rebalances within one member."""
 _MIN_SINGLE_DELAY = 3
 """Output that is late only once has to have so many records. A timer could make up for fewer by chance."""
 _COMMIT_PROCESSED = Advice(
@@ -30,13 +30,13 @@ _COMMIT_PROCESSED = Advice(
         "`gate.records`."
     ),
 )
-_ADD_ONE = Advice(
-    "If the offsets are one too low, every start and every rebalance processes one record of each partition again.",
-    Step(
-        "Check which offset the application commits. It must be the offset of the next record to read, which is "
-        "record.offset() + 1."
-    ),
-)
+
+
+class _Backlog(NamedTuple):
+    """The time in which an instance owed output that it never wrote."""
+
+    since_ms: int | None
+    until_ms: int | None
 
 
 class _Delays(NamedTuple):
@@ -57,6 +57,7 @@ class _Delays(NamedTuple):
     lost_records: int
     repaid_record_offset: int | None
     lost_record_offset: int | None
+    backlogs: list[_Backlog]
 
 
 _DELAYS = Query(
@@ -82,51 +83,21 @@ _DELAYS = Query(
     ), compared AS (
         SELECT *, coalesce(lag(owed) OVER in_stretch, 0) AS owed_before FROM owing WHERE surplus IS NOT NULL
         WINDOW in_stretch AS (PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset)
+    ), dated AS (
+        SELECT *, max(if(owed_before = 0, append_ms, NULL)) OVER (
+            PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset
+        ) AS owing_ms
+        FROM compared
     )
     SELECT copy, group_id, count_if(owed_before > 0 AND surplus = owed_before) AS repaid_count,
         sum(if(input_records = 0 AND surplus <= owed_before, surplus, 0)) AS late_records,
         count_if(is_settled AND surplus > owed_before) AS overpaid_count,
         sum(if(is_replaced, owed, 0)) AS lost_records,
         max(if(owed_before > 0 AND surplus = owed_before, record_offset, NULL)) AS repaid_record_offset,
-        max(if(is_replaced AND owed > 0, record_offset, NULL)) AS lost_record_offset
-    FROM compared GROUP BY copy, group_id""",
-    needs=("groups", "transaction_ledger"),
-    inputs=GROUPS,
-    span=Span.LEDGER,
-)
-
-
-class _Starts(NamedTuple):
-    """The transactions in which an instance first committed partitions that another one had committed before.
-
-    Attributes:
-        misfit_count: Transactions that contradict one repeated record for each partition at a start.
-        other_count: Transactions with a surplus of that size at other times.
-    """
-
-    copy: int
-    group_id: str
-    start_count: int
-    misfit_count: int
-    other_count: int
-    repeated_records: int | None
-    record_offset: int | None
-
-
-_STARTS = Query(
-    _Starts,
-    f"""
-    WITH {STEPS}
-    SELECT copy, group_id, count_if(started > 0) AS start_count,
-        count_if(if(started > 0, surplus <> started, surplus NOT BETWEEN 0 AND size(commits))) AS misfit_count,
-        count_if(started = 0 AND surplus > 0) AS other_count, sum(surplus) AS repeated_records,
-        max(if(started > 0, record_offset, NULL)) AS record_offset
-    FROM (
-        SELECT *, size(filter(commits, one -> one.previous_record_offset IS NOT NULL
-            AND (one.is_new_owner OR one.previous_record_offset < restart_offset))) AS started
-        FROM step WHERE surplus IS NOT NULL
-    )
-    GROUP BY copy, group_id""",
+        max(if(is_replaced AND owed > 0, record_offset, NULL)) AS lost_record_offset,
+        collect_list(if(is_replaced AND owed > 0, struct(owing_ms AS since_ms, append_ms AS until_ms), NULL))
+            AS backlogs
+    FROM dated GROUP BY copy, group_id""",
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
     span=Span.LEDGER,
@@ -140,11 +111,21 @@ def find_offsets_ahead(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
         for profile in profiles.values()
         if profile.idle_count and profile.largest_shortfall and not profile.is_streams
     )
+    late = []
     for delays in facts.select(_DELAYS, groups=groups):
         least_records = 1 if delays.repaid_count > 1 else _MIN_SINGLE_DELAY
         is_pattern = delays.repaid_count > 0 and delays.late_records >= least_records
         if is_pattern and not delays.overpaid_count:
-            yield _describe_ahead(delays, profiles[delays.copy, delays.group_id])
+            late.append(delays)
+    periods = {row[:2]: [Period(*row[:2], *times) for times in row.backlogs] for row in late}
+    consumed = ConsumedInput(facts, chain.from_iterable(periods.values()))
+    for delays in late:
+        ranges = [
+            part
+            for period in periods[delays[:2]]
+            for part in consumed.list_ranges(period, Effect.LOST)
+        ]
+        yield replace(_describe_ahead(delays, profiles[delays[:2]]), ranges=ranges)
 
 
 def _describe_ahead(delays: _Delays, profile: Profile) -> Finding:
@@ -166,69 +147,5 @@ def _describe_ahead(delays: _Delays, profile: Profile) -> Finding:
         places=[
             profile.cite(delays.repaid_record_offset, "commit with late output"),
             profile.cite(delays.lost_record_offset, "last commit before a restart"),
-        ],
-    )
-
-
-def find_missing_plus_one(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
-    """Yields a finding for each group that commits its last record. Such a group never reaches the end of a log."""
-    behind = [profile for profile in profiles.values() if profile.min_lag != 0]
-    groups = index_profiles(
-        profile
-        for profile in behind
-        if profile.is_one_to_one and profile.surplus_count and not profile.largest_shortfall
-    )
-    starts = {
-        (row.copy, row.group_id): row
-        for row in facts.select(_STARTS, groups=groups)
-        if _repeats_at_each_start(row, groups[row.copy, row.group_id])
-    }
-    for profile in behind:
-        if profile.key in starts or _points_at_batch_ends(profile):
-            yield _describe_plus_one(profile, starts.get(profile.key))
-
-
-def _repeats_at_each_start(starts: _Starts, profile: Profile) -> bool:
-    tolerated = starts.start_count if starts.start_count >= _MIN_STARTS else 0
-    return (
-        starts.start_count >= (1 if profile.max_lag == 1 else 2)
-        and starts.misfit_count == 0
-        and starts.other_count <= tolerated
-    )
-
-
-def _points_at_batch_ends(profile: Profile) -> bool:
-    """A correct commit points there if the batch has one record, or if polls and batches have one fixed size."""
-    return (
-        profile.batch_end_count == profile.located_count >= _MIN_COMMITS
-        and profile.long_batch_end_count >= _MIN_LONG_BATCHES
-        and profile.have_batch_sizes_varied
-    )
-
-
-def _describe_plus_one(profile: Profile, starts: _Starts | None) -> Finding:
-    signs = []
-    if starts:
-        signs.append(
-            f"At each start, group {profile.group_id} wrote one extra record for each partition that it took over: "
-            f"{format_count(starts.repeated_records or 0, 'duplicate')} in all."
-        )
-    if _points_at_batch_ends(profile):
-        signs.append(
-            f"All {profile.located_count:,} commits of the group point at the last record of a batch, and not past it."
-        )
-    if profile.max_lag == 1:
-        signs.append("The committed offset is one record before the end of the input.")
-    return profile.describe(
-        starts.repeated_records if starts else None,
-        label="without_plus_one",
-        severity=MAJOR if starts else MINOR,
-        title=f"Group {profile.group_id} seems to commit the offset of its last record without adding one",
-        explanation=" ".join(signs),
-        advice=_ADD_ONE,
-        refuted_by="an application that skips the first record after each start, or writes one of its own then",
-        places=[
-            profile.cite(starts.record_offset if starts else None, "first commit after a start"),
-            profile.cite(profile.last_record_offset, "last commit"),
         ],
     )

@@ -1,0 +1,147 @@
+"""The class, the words and the advice for damage at each occasion."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from pipeline.detect.services.damage import Damage, Occasion
+from pipeline.model.advice import Advice, Case, Step
+
+FENCE_FORMER_OWNERS = Advice(
+    Step("Make sure that an instance cannot commit after it has lost a partition."),
+    Case(
+        "If the client can send the consumer's group metadata with the offsets, do so. In Java, pass "
+        "consumer.groupMetadata() to sendOffsetsToTransaction. The broker then refuses a former owner (KIP-447)."
+    ),
+    Case(
+        "If the client accepts only a group id, as KafkaJS and aiokafka do, use one transactional id for each input "
+        "partition. Start that producer when the partition is assigned, before you read its committed offset. "
+        "That fences the former owner."
+    ),
+)
+_ADD_ONE = Advice(
+    "If the offsets are one too low, every start and every rebalance processes one record of each partition again.",
+    Step(
+        "Check which offset the application commits. It must be the offset of the next record to read, which is "
+        "record.offset() + 1."
+    ),
+)
+STOP_PLAIN_COMMITS = Advice(
+    Step(
+        "Turn automatic commits off (enable.auto.commit=false), and remove other commits of the consumer, such as "
+        "commitSync. Send all offsets to the transaction that holds their output."
+    )
+)
+_FINISH_BEFORE_REVOKE = Advice(
+    Step(
+        "Before a partition is revoked, commit or abort the open transaction, and drop the records that still "
+        "wait. Use a rebalance listener for that."
+    ),
+    FENCE_FORMER_OWNERS,
+)
+_DROPS = "an application that drops these records on purpose, or stores them somewhere else"
+_ADDS = "an application that writes records of its own at such times"
+
+
+class Diagnosis(NamedTuple):
+    """`deed` follows "seems to have", and has a place for the records. `sign` says what the logs show."""
+
+    label: str
+    deed: str
+    sign: str
+    advice: Advice
+    refuted_by: str
+
+
+_REPEATED = Diagnosis(
+    "repeated_output",
+    "written {} twice",
+    "Extra output came at a restart or a rebalance, after an abort, or with input that was committed before.",
+    Advice(
+        Step(
+            "Check where the consumer continues after a start, a rebalance and an abort. It must be the committed "
+            "offset, and it must not keep output from before."
+        ),
+        _FINISH_BEFORE_REVOKE,
+    ),
+    f"{_ADDS}, or that processes input again on purpose",
+)
+WITHOUT_PLUS_ONE = Diagnosis(
+    "without_plus_one",
+    "written {} twice",
+    "At each start, it repeated one record of each partition that it took over.",
+    _ADD_ONE,
+    "an application that skips the first record after each start, or writes one of its own then",
+)
+_LOSSES = {
+    Occasion.ABORT: Diagnosis(
+        "skipped_after_abort",
+        "lost {} after aborting",
+        "Output is missing where a partition was first committed after an aborted transaction.",
+        Advice(
+            Step("Check what the application does after it has aborted a transaction."),
+            Case(
+                "In your own loop, seek back to the committed offsets of all assigned partitions. An abort does not "
+                "move the consumer back. If a partition has no commit yet, seek to the first record that you polled."
+            ),
+            Case(
+                "If an error handler gives up on a record, as Spring's DefaultAfterRollbackProcessor does, let it "
+                "write that record to a dead-letter topic."
+            ),
+        ),
+        _DROPS,
+    ),
+    Occasion.PLAIN_COMMIT: Diagnosis(
+        "beside_transaction",
+        "lost {} that it committed outside its transactions",
+        "A member committed input outside a transaction, and no later transaction wrote all of its output.",
+        STOP_PLAIN_COMMITS,
+        _DROPS,
+    ),
+    Occasion.RESTART: Diagnosis(
+        "short_at_restart",
+        "lost {} at a restart or a rebalance",
+        "Output is missing just before or after a restart or a rebalance.",
+        Advice(
+            Step(
+                "Check that the application commits only the offsets of records whose output it has written, and "
+                "that it continues at the committed offset when it gets a partition."
+            )
+        ),
+        _DROPS,
+    ),
+}
+_SURPLUSES = {
+    Occasion.ABORTED_INPUT: Diagnosis(
+        "read_aborted_input",
+        "processed {} of aborted transactions",
+        "Extra output matches the aborted records in the input exactly, as with isolation.level=read_uncommitted.",
+        Advice(
+            Step(
+                "Set isolation.level=read_committed for its consumer. The default of the Java client is "
+                "read_uncommitted."
+            )
+        ),
+        "an application that is meant to process aborted records",
+    ),
+    Occasion.EVERY_START: WITHOUT_PLUS_ONE,
+    Occasion.REREAD: Diagnosis(
+        "stale_owner",
+        "processed {} twice at a rebalance",
+        "Just after a rebalance, a member committed some records, and then wrote exactly their output once more. That "
+        "happens if it gives up a partition while it is processing records, gets it back, and reads them again.",
+        _FINISH_BEFORE_REVOKE,
+        _ADDS,
+    ),
+    Occasion.PLAIN_COMMIT: _REPEATED._replace(
+        label="beside_transaction",
+        sign="Extra output followed a member's commit outside a transaction.",
+        advice=STOP_PLAIN_COMMITS,
+    ),
+    **dict.fromkeys((Occasion.ABORT, Occasion.RESTART, Occasion.REPLAY), _REPEATED),
+}
+
+
+def get_diagnosis(damage: Damage) -> Diagnosis:
+    """The occasion must not be `NOTHING`."""
+    return (_LOSSES if damage.is_loss else _SURPLUSES)[damage.occasion]
