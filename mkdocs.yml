@@ -47,6 +47,7 @@ nav:
       - Check an application:
           - applications.md
           - declared-applications.md
+          - balance.md
           - records.md
           - streams-state.md
       - Automate:
