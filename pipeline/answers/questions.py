@@ -72,12 +72,10 @@ def _answer_from(copy: CopyTables, question: str) -> Iterator[Part]:
         if place.offset is not None:
             outcome, *details = answer_record(copy, replica, place.offset)
             yield outcome
-            yield from name_findings(copy, place.topic, place.partition, place.offset)
+            yield from name_findings(copy, replica, place.offset)
             yield from details
             return
         yield from answer_partition(copy, replica)
-    elif place and place.offset is not None:
-        yield from name_findings(copy, place.topic, place.partition, place.offset)
     yield from answer_topic(copy, question)
     yield from answer_group(copy, question)
     yield from answer_application(copy, question)

@@ -13,13 +13,14 @@ from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import LostTable
 from pipeline.report.examples import format_state, sort_findings
 from pipeline.report.range_text import format_range
-from pipeline.report.words import spell_out
+from pipeline.report.words import Row, spell_out
 from schemas import gold
 from schemas.codes import ControlType
 
 
-def name_findings(copy: CopyTables, topic: str, partition: int, offset: int) -> Iterator[Fact]:
+def name_findings(copy: CopyTables, replica: Row, offset: int) -> Iterator[Fact]:
     """Yields a fact for each finding that affects the record, or may affect it. Its kind is the effect."""
+    topic, partition = replica["topic"], replica["partition"]
     includes = (pc.field("first_offset") <= offset) & (pc.field("last_offset") >= offset)
     try:
         rows = list(copy.read(gold.AFFECTED_RANGE, includes, topic=[topic], partition=[partition]))
@@ -27,8 +28,7 @@ def name_findings(copy: CopyTables, topic: str, partition: int, offset: int) -> 
         text = "It is not known which findings affect this record: the output has lost gold/affected_range."
         yield Fact("Affected", text, "lost_table")
         return
-    replica = copy.partitions.get((topic, partition))
-    batch = find_batch(copy, replica, offset) if rows and replica else None
+    batch = find_batch(copy, replica, offset) if rows else None
     txn = find_partition_txn(copy, batch) if batch and batch["is_transactional"] else None
     is_aborted = txn is not None and txn["marker_type"] == ControlType.ABORT
     ids = {row["finding_id"] for row in rows}
