@@ -22,6 +22,7 @@ _READ_AS = {
     values.Time: "time",
     values.Milliseconds: "length of time",
     values.Patterns: "patterns",
+    values.TopicPatterns: "patterns",
     values.Version: "version",
     values.FilePath: "path",
 }

@@ -23,10 +23,10 @@ from pipeline.settings.values import (
     FilePath,
     Inputs,
     Milliseconds,
-    Patterns,
     Target,
     Text,
     Time,
+    TopicPatterns,
     Version,
     Whole,
     require_format,
@@ -144,7 +144,9 @@ class Config(Strict):
     publish: Target | None = None
     max_examples: Whole = Field(default=32, ge=1)
     incremental: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
-    accept_gaps: Patterns | None = Field(default=None, exclude_if=lambda topics: topics is None)
+    accept_gaps: TopicPatterns | None = Field(
+        default=None, exclude_if=lambda topics: topics is None
+    )
     read_all: bool = False
     deep: bool = False
     redact: bool = False

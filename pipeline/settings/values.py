@@ -191,6 +191,12 @@ def _join_patterns(value: Any) -> Any:
     return value
 
 
+def _refuse_switch(patterns: str) -> str:
+    if patterns.lower() in ("true", "false", "yes", "no", "on", "off"):
+        raise ValueError('names or patterns of topics are expected, such as [clicks, "metrics-*"]')
+    return patterns
+
+
 def _wrap_in_list(value: Any) -> Any:
     """Accepts a single entry without brackets, and texts with commas between them."""
     if isinstance(value, str):
@@ -238,6 +244,7 @@ Inputs = Annotated[
 ]
 Version = Annotated[str, AfterValidator(_parse_version)]
 Patterns = Annotated[str, BeforeValidator(_join_patterns)]
+TopicPatterns = Annotated[Patterns, AfterValidator(_refuse_switch)]
 DetectorCode = Annotated[Text, AfterValidator(_check_code)]
 DetectorPatterns = Annotated[Patterns, AfterValidator(_check_code_patterns)]
 WebAddress = Annotated[

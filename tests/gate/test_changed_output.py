@@ -63,6 +63,14 @@ def test_an_unfinished_audit_is_unknown_unless_another_run_is_named(output):
     assert output.run("gate", "--run-id", RUN_ID) == 3
 
 
+def test_a_finding_says_that_a_later_audit_has_not_finished(output):
+    output.write(finding())
+    assert output.run("gate") == 1
+    unfinished.mark(str(output.root), "later")
+    assert output.run("show", finding()["finding_id"]) == 0
+    assert "A later audit has not finished" in output.text
+
+
 def test_an_earlier_run_does_not_stand_in_for_a_deleted_one(output):
     output.write()
     output.write(finding(), sequence=2, run_id="later")

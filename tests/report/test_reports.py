@@ -164,7 +164,9 @@ def test_only_a_current_finding_has_a_command_to_copy(
     assert (f"<h3>{heading}</h3>" in page) == (status == "resolved")
     assert ('<pre class="command"><code>kafka' in page) == (status == "open")
     finding_text.print_list_entry(screen.make_console(), make_finding(status=status))
-    assert (f"{heading}:" in " ".join(capsys.readouterr().out.split())) == (status == "resolved")
+    words = capsys.readouterr().out.split()
+    assert (f"{heading}:" in " ".join(words)) == (status == "resolved")
+    assert words[0] == ("RESOLVED" if status == "resolved" else "CRITICAL")
 
 
 @pytest.mark.parametrize("redacted", [{}, {"redaction": {"text": "ids are pseudonyms"}}])

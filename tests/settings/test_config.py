@@ -35,6 +35,7 @@ def test_the_command_line_overrides_the_file():
         ),
         ("clock_skew_ms: lots\n", ":1: clock_skew_ms: "),
         ("keep_runs: true\n", ":1: keep_runs: "),
+        ("accept_gaps: true\n", ":1: accept_gaps: ... topics"),
         ("keep_runs: 0\n", ":1: keep_runs: "),
         ("keep_runs: 1\nkeep_runs: 2\n", ":2: keep_runs "),
         ("as_of_ms: 2026-11-26 02:10:00\n", "2026-11-26T02:10:00Z"),
