@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from pipeline.replay.group_history import GroupHistory
 from pipeline.replay.ownership import UNKNOWN_OWNER, Key, PartitionOwner, SavedOwners
 from pipeline.wire.batch import CONTROL_ABORT as ABORT
 from pipeline.wire.batch import CONTROL_COMMIT as COMMIT
@@ -83,13 +84,14 @@ class _MarkersSinceCommit(NamedTuple):
 
 
 class Saved(NamedTuple):
-    """One item of the state of an `OffsetsReplay`, or of the owners. Exactly one field is set."""
+    """One item of the state of an `OffsetsReplay`, of the owners or of the history. Exactly one field is set."""
 
     materialised: CommitRecord | None = None
     pending: tuple[CommitRecord, int | None, bool] | None = None
     markers: _MarkersSinceCommit | None = None
     deleted_group: tuple[str, list[CommitOutcome]] | None = None
     owners: SavedOwners | None = None
+    history: GroupHistory | None = None
 
 
 def _get_key(record: CommitRecord) -> Key:
@@ -119,7 +121,7 @@ class OffsetsReplay:
 
     def restore(self, state: Iterable[Saved]) -> None:
         """Takes what `save` has yielded, in any order."""
-        for materialised, pending, markers, deleted_group, _ in state:
+        for materialised, pending, markers, deleted_group, *_ in state:
             if materialised:
                 self.materialised[_get_key(materialised)] = materialised
             elif pending:

@@ -70,11 +70,15 @@ class OffsetsLog(NamedTuple):
         cleaned_offset: Gaps up to this offset were made by the cleaner. It is 0 if records may be missing otherwise.
         has_group_records: False for a text or an export, from which they may have been left out without a gap.
         topic_ids: The ids that each topic has had.
+        bounds: The offsets that each copied partition holds.
+        whole_offset: No record is missing from this offset on.
     """
 
     cleaned_offset: int = 0
     has_group_records: bool = True
     topic_ids: Mapping[str, Collection[str]] = {}
+    bounds: Mapping[tuple[str, int], range] = {}
+    whole_offset: int = 0
 
 
 class _SavedGroup(NamedTuple):
@@ -151,11 +155,12 @@ class OwnerReplay:
 
     Attributes:
         next_offset: The caller keeps it behind the last record or marker, and calls `skip_to` if another one follows.
+        loss_count: How often it has had to forget everything.
     """
 
     def __init__(self, log: OffsetsLog) -> None:
-        self._log, self.next_offset = log, 0
-        self._known_topic_ids = {topic_id for ids in log.topic_ids.values() for topic_id in ids}
+        self._log, self.next_offset, self.loss_count = log, 0, 0
+        self._topics = {id_: topic for topic, ids in log.topic_ids.items() for id_ in ids}
         self._groups: dict[str, _Group] = {}
         self._trusted_offset = _BEFORE_LOG  # Earlier records do not count.
         # The `listed_offset` of a group that has had no record.
@@ -194,7 +199,44 @@ class OwnerReplay:
             self._keys_since_gap.clear()
             self._answers.clear()
 
+    @property
+    def has_last_records(self) -> bool:
+        """Whether the last record of each key was read, so that a key without one has no value."""
+        return self._unseen_offset != _NEVER
+
+    def list_assignments(
+        self, change: GroupChange, earlier_members: Collection[str]
+    ) -> dict[str, list[tuple[str, int]] | None]:
+        """Returns the partitions of the members that an applied change can affect, and None for those that left."""
+        group = self._groups.get(change.group_id or "") or _Group(None, _NEVER)
+        if change.record_type in _ASSIGNMENTS:
+            members = [change.member_id or ""]
+        elif change.record_type in (GroupRecordType.CLASSIC_GROUP, GroupRecordType.STREAMS_TOPOLOGY):
+            members = sorted({*earlier_members, *group.assignments})
+        else:
+            return {}
+        return {
+            member_id: [
+                (topic, partition)
+                for name, partition in _list_places(group.assignments[member_id][1])
+                if name
+                for topic in self._list_topics(group, name)
+            ]
+            if member_id in group.assignments
+            else None
+            for member_id in members
+        }
+
+    def _list_topics(self, group: _Group, name: str) -> Collection[str]:
+        """The reverse of `_list_names`."""
+        if group.protocol is GroupProtocol.CONSUMER:
+            return [self._topics[name]] if name in self._topics else ()
+        if group.protocol is GroupProtocol.STREAMS:
+            return next((sources for id_, sources in group.topology[1] if id_ == name), ())
+        return (name,)
+
     def _forget(self) -> None:
+        self.loss_count += 1
         self._groups.clear()
         self._answers.clear()
         self._keys_since_gap.clear()
@@ -286,7 +328,7 @@ class OwnerReplay:
         """Whether all assignments are known. An unknown topic id could be an earlier one of any topic."""
         names = (+group.name_counts).keys()
         if group.protocol is GroupProtocol.CONSUMER:
-            return names <= self._known_topic_ids
+            return names <= self._topics.keys()
         return not group.unnamed_count and None not in names
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, TypeVar
@@ -13,6 +13,7 @@ from pipeline.coverage.night import FullRead, Night, NightLog
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import Plan
+from pipeline.model.finding import Finding
 from pipeline.model.query import Query, Select
 from pipeline.model.row_limit import RowCount
 from pipeline.replay.coordinator_activity import CoordinatorActivity
@@ -42,6 +43,7 @@ class Facts:
         cuts: The counts of the queries that `select` has cut so far.
         recalled_outcomes: By copy, topic, partition and producer id, the outcome of open records after the proofs of
             earlier runs were applied.
+        earlier_findings: What earlier runs of the output have found in the same logs, unless it has ended.
     """
 
     plan: Plan
@@ -58,6 +60,7 @@ class Facts:
     recalled_outcomes: Mapping[tuple[int, str, int, int], Basis] = field(
         default_factory=dict, kw_only=True
     )
+    earlier_findings: Sequence[Finding] = field(default=(), kw_only=True)
 
     def count_omitted(self, query: Query[Any], kind: str) -> Counter[tuple[int, str, int]]:
         """Returns how many rows of a kind the limit of a query leaves out, by copy, topic and partition.

@@ -12,13 +12,13 @@ from pipeline.silver.offsets.offset_rows import (
 )
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
-from schemas import silver
+from schemas import groups, silver
 from schemas.nights import GROUP_STATE
 
 
 def replay_offsets(run: Run) -> None:
     """Replays `bronze.offset_commit` with the markers and group records, for each partition of `__consumer_offsets`."""
-    logs = describe_offsets_logs(run.plan, run.replicas)
+    logs = describe_offsets_logs(run.to_facts())
     replicas = {
         replica.replica_id: replica for replica in run.replicas if replica.replica_id in logs
     }
@@ -35,4 +35,4 @@ def replay_offsets(run: Run) -> None:
         initial_state=run.read_previous(GROUP_STATE),
         state_table=GROUP_STATE if night else None,
     )
-    run.write_all(replayed, silver.COMMITTED_OFFSET, *run.list_state_tables(GROUP_STATE))
+    run.write_all(replayed, silver.COMMITTED_OFFSET, *groups.TABLES, *run.list_state_tables(GROUP_STATE))

@@ -196,7 +196,7 @@ def test_compaction_never_gives_a_wrong_answer(seed, tmp_path):
 def test_a_replay_continues_from_its_state_after_any_record(end, tmp_path):
     records = compact(generate_history(random.Random(1)), end) + THREE_PROTOCOLS
     tables = harness.read(write_history(tmp_path, records)).tables
-    ((replica_id, log),) = describe_offsets_logs(tables.run.plan, tables.run.replicas).items()
+    ((replica_id, log),) = describe_offsets_logs(tables.run.to_facts()).items()
     (replica,) = (row for row in tables.run.replicas if row.replica_id == replica_id)
     sources = [tables.stored.plan(search).read() for search in SOURCES]
     rows = pa.concat_tables(sources, promote_options="default").sort_by("base_offset")
@@ -205,7 +205,8 @@ def test_a_replay_continues_from_its_state_after_any_record(end, tmp_path):
     for at in range(len(rows)):
         replay = CommittedOffsetReplay(replica, log)
         replay.restore(map(adapter.validate_json, state))
-        outcomes += [batch for _, batch in (*replay.apply(rows.slice(at, 1)), *replay.finish())]
+        made = (*replay.apply(rows.slice(at, 1)), *replay.finish())
+        outcomes += [batch for table, batch in made if table.name == "committed_offset"]
         state = list(map(adapter.dump_json, replay.save()))[::-1]
     assert pa.Table.from_batches(outcomes).to_pylist() == tables["committed_offset"].to_pylist()
 

@@ -85,7 +85,8 @@ class NightlyOffsetsReplay(CommittedOffsetReplay):
     def finish(self) -> Iterator[TableRows]:
         yield from self._write_restored()
         for table, made in super().finish():
-            yield table, _flag(made, is_provisional=True, is_carried=False)
+            is_commit = table is silver.COMMITTED_OFFSET
+            yield table, _flag(made, is_provisional=True, is_carried=False) if is_commit else made
 
     def save(self) -> Iterator[Any]:
         pending = self._replay.pending

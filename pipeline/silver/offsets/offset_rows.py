@@ -1,9 +1,10 @@
-"""Replays one partition of `__consumer_offsets` into `silver.committed_offset`."""
+"""Replays one partition of `__consumer_offsets` into `silver.committed_offset` and the history of its groups."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import astuple
 from operator import attrgetter
 from typing import Any
 
@@ -12,15 +13,20 @@ import pyarrow.compute as pc
 from pydantic import TypeAdapter
 
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.inputs.inventory import LOG, Plan
+from pipeline.inputs.inventory import LOG
+from pipeline.replay.group_history import HistoryReplay
 from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay, Saved
 from pipeline.replay.ownership import GroupChange, OffsetsLog, OwnerReplay, PartitionOwner
+from pipeline.silver.facts import Facts
+from pipeline.silver.ledger.logs import describe_logs
+from pipeline.silver.record_reader import batch_rows
 from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_batch, to_list
 from pipeline.storage.parquet import TableRows
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
+from schemas.groups import GROUP_INCIDENT, GROUP_PERIOD
 
 _COMMIT = (
     "base_offset",
@@ -53,13 +59,17 @@ _OBJECT_ROWS = 10_000
 SOURCES = [
     select_columns(bronze.OFFSET_COMMIT, _COMMIT),
     select_columns(bronze.BATCH, _MARKER, pc.field("is_control") & (pc.field("producer_id") >= 0)),
-    select_columns(bronze.GROUP_METADATA, GroupChange._fields),
+    select_columns(bronze.GROUP_METADATA, (*GroupChange._fields, "max_timestamp_ms")),
 ]
 """The commits, the markers and the group records, which together fill every offset of a log."""
 
 
-def describe_offsets_logs(plan: Plan, replicas: Iterable[ReplicaFacts]) -> dict[int, OffsetsLog]:
+def describe_offsets_logs(facts: Facts) -> dict[int, OffsetsLog]:
     """Describes the replayed replicas of `__consumer_offsets`, by replica id."""
+    plan = facts.plan
+    bounds: dict[int, dict[tuple[str, int], range]] = defaultdict(dict)
+    for (copy, topic, partition), log in describe_logs(facts).items():
+        bounds[copy][topic, partition] = range(log.start_offset, log.end_offset)
     topic_ids: dict[int, dict[str, set[str]]] = defaultdict(dict)
     topics = [(replica.copy, replica.topic, replica.topic_id) for replica in plan.replicas]
     for copy, history in plan.histories.items():
@@ -75,8 +85,10 @@ def describe_offsets_logs(plan: Plan, replicas: Iterable[ReplicaFacts]) -> dict[
             else 0,
             replica.replica_id in logs,
             topic_ids[replica.copy],
+            bounds[replica.copy],
+            replica.history_start_offset,
         )
-        for replica in replicas
+        for replica in facts.replicas
         if replica.is_replayed and replica.topic == OFFSETS_TOPIC
     }
 
@@ -94,15 +106,19 @@ class CommittedOffsetReplay:
 
     def __init__(self, replica: ReplicaFacts, log: OffsetsLog = _UNKNOWN_LOG) -> None:
         self._replica, self._replay, self._owners = replica, OffsetsReplay(), OwnerReplay(log)
+        self._history, self._loss_count = HistoryReplay(log.bounds, log.whole_offset), 0
 
     def restore(self, state: Iterable[Saved]) -> None:
         state = list(state)
         self._replay.restore(state)
         self._owners.restore(saved.owners for saved in state if saved.owners)
+        groups = (saved.history for saved in state if saved.history)
+        self._history.restore(groups, self._owners.next_offset)
 
     def save(self) -> Iterable[Saved]:
         yield from self._replay.save()
         yield from (Saved(owners=owners) for owners in self._owners.save())
+        yield from (Saved(history=group) for group in self._history.groups.values())
 
     def apply(self, rows: pa.Table) -> Iterator[TableRows]:
         for start in range(0, len(rows), _OBJECT_ROWS):
@@ -110,6 +126,18 @@ class CommittedOffsetReplay:
 
     def finish(self) -> Iterator[TableRows]:
         yield self._build_rows(self._replay.list_unsettled())
+        log, groups = (self._replica.copy, self._replica.partition), self._history.groups
+        is_whole = self._owners.has_last_records
+        periods = (
+            (*log, name, *astuple(period)) for name in groups for period in groups[name].periods
+        )
+        incidents = (
+            (*log, name, *incident)
+            for name, group in groups.items()
+            for incident in self._history.list_incidents(group, has_last_commits=is_whole)
+        )
+        for table, rows in ((GROUP_PERIOD, periods), (GROUP_INCIDENT, incidents)):
+            yield from ((table, batch) for batch in batch_rows(rows, build_arrow_schema(table)))
 
     def _apply_rows(self, rows: pa.RecordBatch) -> list[CommitOutcome]:
         def get_values(name: str) -> list[Any]:
@@ -121,19 +149,48 @@ class CommittedOffsetReplay:
         records = map(CommitRecord._make, zip(*columns, owners, strict=True))
         others = map(get_values, ("is_control", "control_type"))
         for record, is_control, control_type in zip(records, *others, strict=True):
+            if self._loss_count != self._owners.loss_count:
+                self._loss_count = self._owners.loss_count
+                self._history.groups.clear()
+            decided: Sequence[CommitOutcome] = ()
             if is_control:
                 offset, producer_id = record.record_offset, record.producer_id
-                outcomes += replay.apply_marker(
+                decided = replay.apply_marker(
                     MarkerRecord(
                         offset, producer_id, control_type, record.append_ms, record.leader_epoch
                     )
                 )
             elif record.topic is not None:
-                outcomes += replay.apply_commit(record)
-            elif (change := changes[record.record_offset]).record_type in GROUP_RECORDS:
-                is_tombstone = change.value_version is None
-                outcomes += replay.apply_group(record.group_id, is_tombstone=is_tombstone)
+                decided = replay.apply_commit(record)
+            elif record.group_id is not None:
+                decided = self._apply_change(record, changes[record.record_offset])
+            for commit in decided:
+                outcomes.append(commit)
+                self._follow_commit(commit.record, commit.outcome)
         return outcomes
+
+    def _apply_change(self, record: CommitRecord, change: GroupChange) -> list[CommitOutcome]:
+        group = self._history.groups.get(record.group_id)
+        assignments = self._owners.list_assignments(change, group.members if group else ())
+        self._history.assign(record.group_id, assignments, change.base_offset, _get_time(record))
+        if change.record_type not in GROUP_RECORDS:
+            return []
+        if is_tombstone := change.value_version is None:
+            self._history.delete_group(record.group_id)
+        return self._replay.apply_group(record.group_id, is_tombstone=is_tombstone)
+
+    def _follow_commit(self, record: CommitRecord, outcome: str) -> None:
+        if record.committed_offset is None:
+            self._history.delete_offset(*record[1:4])
+        elif outcome == "materialised":
+            self._history.commit(
+                record[1:4],
+                record.committed_offset,
+                record.owner,
+                record_offset=record.record_offset,
+                time_ms=_get_time(record),
+                is_transactional=bool(record.is_transactional),
+            )
 
     def _find_owners(
         self, rows: Iterable[tuple[Any, ...]], changes: Mapping[int, GroupChange]
@@ -165,6 +222,11 @@ class CommittedOffsetReplay:
         for name in ("producer_id", "producer_epoch"):
             arrays[name] = pc.if_else(arrays["is_transactional"], arrays[name], None)
         return silver.COMMITTED_OFFSET, pa.record_batch(list(arrays.values()), schema=_OUTPUT)
+
+
+def _get_time(record: CommitRecord) -> int:
+    """An export has only the time in the value."""
+    return max(record.append_ms or record.commit_timestamp_ms or 0, 0)
 
 
 def _transpose(rows: Sequence[Sequence[Any]], names: Sequence[str]) -> dict[str, Sequence[Any]]:

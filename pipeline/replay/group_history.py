@@ -1,0 +1,375 @@
+"""Follows the commits of each group against its members, along one partition of `__consumer_offsets`.
+
+It notes where a group did not simply read on. Whether records were waiting there is not in this log, so
+`pipeline.detect.consumer_history` decides that. The state grows with groups and partitions, but not with time.
+
+The cleaner keeps the last commit and the last assignment. So compaction can hide an incident or make it look shorter,
+but a partition that looks unmoved since some time has not moved. After any other gap, everything is forgotten.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from pipeline.replay.ownership import PartitionOwner
+from schemas.groups import KEPT_INCIDENTS, KEPT_PERIODS, IncidentKind
+
+TopicPartition = tuple[str, int]
+
+STANDSTILL_MS = 60_000
+"""Twice the longest usual interval between commits, which is that of Kafka Streams."""
+MIN_LOST_OWNERS = 3
+_KEPT_TURNS, _KEPT_ADVANCES, _ADVANCE_SPACING_MS = 100, 8, 1_000
+
+
+class Turn(NamedTuple):
+    """The time for which one member owned a partition. `advance_ms` is when it last moved any offset."""
+
+    member_id: str
+    start_ms: int
+    end_ms: int | None = None
+    advance_ms: int | None = None
+
+
+class Advance(NamedTuple):
+    """A commit that went on from `offset`."""
+
+    topic: str
+    partition: int
+    offset: int
+    time_ms: int
+
+
+class Incident(NamedTuple):
+    """The last columns of `silver.group_incident`."""
+
+    topic: str
+    partition: int
+    kind: str
+    record_offset: int
+    since_ms: int
+    offset: int | None
+    next_offset: int | None = None
+    next_ms: int | None = None
+    reset_offset: int | None = None
+    is_by_member: bool | None = None
+    is_transactional: bool = False
+    group_protocol: str | None = None
+    usual_pause_ms: int | None = None
+    turns: tuple[Turn, ...] = ()
+    advances: tuple[Advance, ...] = ()
+
+
+@dataclass(slots=True)
+class Period:
+    """The last columns of `silver.group_period`."""
+
+    number: int
+    start_ms: int
+    end_ms: int | None = None
+    join_count: int = 0
+    advance_count: int = 0
+    is_whole: bool = True
+
+
+@dataclass(slots=True)
+class _Position:
+    """Where a group stands in one partition.
+
+    Attributes:
+        offset: The last committed offset that was not negative. `record_offset` and `since_ms` say when it was reached.
+        committer: Who owned the partition then.
+        period: The number of the last period in which it had an owner.
+        lost_turns: The owners that have joined and left since it reached the offset.
+        unresolved: By kind, the incidents that the next offset will end.
+    """
+
+    topic: str
+    partition: int
+    record_offset: int
+    since_ms: int
+    offset: int | None = None
+    is_transactional: bool = False
+    committer: str | None = None
+    turn: Turn | None = None
+    period: int = 0
+    pause_total_ms: int = 0
+    pause_count: int = 0
+    lost_turns: list[Turn] = field(default_factory=list)
+    unresolved: dict[str, Incident] = field(default_factory=dict)
+    past: dict[str, list[Incident]] = field(default_factory=dict)
+
+    def describe(self, kind: IncidentKind) -> Incident:
+        return Incident(
+            topic=self.topic,
+            partition=self.partition,
+            kind=kind.value,
+            record_offset=self.record_offset,
+            since_ms=self.since_ms,
+            offset=self.offset,
+            is_transactional=self.is_transactional,
+            usual_pause_ms=self.pause_total_ms // self.pause_count if self.pause_count else None,
+        )
+
+    def note(self, incident: Incident | None) -> None:
+        if incident:
+            self.unresolved[incident.kind] = incident
+
+
+@dataclass(slots=True)
+class _Member:
+    joined_ms: int
+    partitions: list[TopicPartition] = field(default_factory=list)
+    advances: list[Advance] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class GroupHistory:
+    """The state of one group. `positions` and `advances` are by topic."""
+
+    group_id: str
+    protocol: str | None = None
+    members: dict[str, _Member] = field(default_factory=dict)
+    positions: dict[str, dict[int, _Position]] = field(default_factory=dict)
+    advances: dict[str, list[Advance]] = field(default_factory=dict)
+    periods: list[Period] = field(default_factory=list)
+
+
+class HistoryReplay:
+    """Takes the assignments and the effective commits of one log in order.
+
+    Args:
+        bounds: The offsets that each copied partition holds.
+        whole_offset: No record of this log is missing from here on.
+    """
+
+    def __init__(self, bounds: Mapping[TopicPartition, range], whole_offset: int = 0) -> None:
+        self._bounds, self._whole_offset = bounds, whole_offset
+        self.groups: dict[str, GroupHistory] = {}
+
+    def restore(self, groups: Iterable[GroupHistory], next_offset: int) -> None:
+        """Continues a replay that ended before this offset."""
+        self.groups = {group.group_id: group for group in groups}
+        for group in self.groups.values():
+            if group.members and next_offset < self._whole_offset:
+                group.periods[-1].is_whole = False
+
+    def assign(
+        self,
+        group_id: str,
+        assignments: Mapping[str, list[TopicPartition] | None],
+        record_offset: int,
+        time_ms: int,
+    ) -> None:
+        """Takes the new partitions of some members, and None for each that has left."""
+        if not assignments:
+            return
+        group = self._get_group(group_id)
+        for member_id in assignments.keys() & group.members.keys():
+            _release(group, member_id, assignments[member_id], time_ms)
+        for member_id, partitions in assignments.items():
+            if partitions is None:
+                continue
+            if member_id not in group.members:
+                self._join(group, member_id, record_offset, time_ms)
+            group.members[member_id].partitions = partitions
+            for topic, partition in partitions:
+                position = _get_position(group, topic, partition, record_offset, time_ms)
+                if position.turn is None or position.turn.member_id != member_id:
+                    position.turn = Turn(member_id, time_ms)
+                position.period = group.periods[-1].number
+        if not group.members and group.periods and group.periods[-1].end_ms is None:
+            group.periods[-1].end_ms = time_ms
+
+    def _join(self, group: GroupHistory, member_id: str, record_offset: int, time_ms: int) -> None:
+        periods = group.periods
+        if not periods or periods[-1].end_ms is not None:
+            number = periods[-1].number + 1 if periods else 1
+            periods.append(Period(number, time_ms, is_whole=record_offset >= self._whole_offset))
+            del periods[:-KEPT_PERIODS]
+        periods[-1].join_count += 1
+        group.members[member_id] = _Member(time_ms)
+
+    def delete_offset(self, group_id: str, topic: str, partition: int) -> None:
+        """The topic may have been deleted, so later offsets cannot be compared with the earlier ones."""
+        if group := self.groups.get(group_id):
+            group.positions.get(topic, {}).pop(partition, None)
+
+    def delete_group(self, group_id: str) -> None:
+        """A group that only changes its protocol has a tombstone too, but it keeps its offsets."""
+        group = self.groups.get(group_id)
+        if group and not any(map(_has_commits, group.positions.values())):
+            del self.groups[group_id]
+
+    def commit(
+        self,
+        key: tuple[str, str, int],
+        offset: int,
+        owner: PartitionOwner,
+        *,
+        record_offset: int,
+        time_ms: int,
+        is_transactional: bool,
+    ) -> None:
+        """Takes a commit that has taken effect."""
+        group_id, topic, partition = key
+        group = self._get_group(group_id)
+        position = _get_position(group, topic, partition, record_offset, time_ms)
+        is_reset = IncidentKind.RESET in position.unresolved
+        if offset < 0:
+            if position.offset is not None and not is_reset:
+                reset = position.describe(IncidentKind.RESET)._replace(
+                    record_offset=record_offset,
+                    reset_offset=offset,
+                    is_by_member=bool(owner.group_member_count),
+                )
+                position.note(reset)
+            return
+        if offset == position.offset and not is_reset:
+            return
+        group.protocol = owner.group_protocol or group.protocol
+        if position.offset is not None and offset > position.offset and not is_reset:
+            if position.committer != owner.owner_member_id and not is_transactional:
+                position.note(self._check_takeover(position, offset, owner, record_offset))
+            _note_advance(group, position, Advance(topic, partition, position.offset, time_ms))
+        if position.unresolved:
+            _resolve(position, offset, time_ms)
+        if group.members:
+            group.periods[-1].advance_count += 1
+        position.offset, position.record_offset, position.since_ms = offset, record_offset, time_ms
+        position.committer, position.is_transactional = owner.owner_member_id, is_transactional
+        position.lost_turns.clear()
+
+    def _check_takeover(
+        self, position: _Position, offset: int, owner: PartitionOwner, record_offset: int
+    ) -> Incident | None:
+        log = self._bounds.get((position.topic, position.partition))
+        if owner.group_member_count == 0:
+            kind = IncidentKind.MOVED
+        elif log is not None and (position.offset or 0) < log.start <= offset:
+            kind = IncidentKind.PASSED_START
+        else:
+            return None
+        if record_offset < self._whole_offset:
+            return None
+        return position.describe(kind)._replace(record_offset=record_offset)
+
+    def _get_group(self, group_id: str) -> GroupHistory:
+        if (group := self.groups.get(group_id)) is None:
+            group = self.groups[group_id] = GroupHistory(group_id)
+        return group
+
+    def list_incidents(self, group: GroupHistory, *, has_last_commits: bool) -> Iterator[Incident]:
+        """Yields the incidents of a group. Without `has_last_commits`, a missing commit means nothing."""
+        for positions in group.positions.values():
+            commits_topic = has_last_commits and _has_commits(positions)
+            for position in positions.values():
+                past = (incident for own in position.past.values() for incident in own)
+                for incident in (*past, *_list_unresolved(group, position)):
+                    is_known = incident.offset is not None or commits_topic
+                    if is_known and self._may_matter(incident):
+                        yield incident._replace(group_protocol=group.protocol)
+
+    def _may_matter(self, incident: Incident) -> bool:
+        """Whether the log has offsets that may have waited."""
+        if not incident.turns:
+            return True
+        log = self._bounds.get((incident.topic, incident.partition))
+        if not log:
+            return False
+        is_gone = incident.next_offset is not None and (incident.offset or 0) < log.start
+        return (incident.offset or 0) < log.stop and not is_gone
+
+
+def _get_position(
+    group: GroupHistory, topic: str, partition: int, record_offset: int, time_ms: int
+) -> _Position:
+    positions = group.positions.setdefault(topic, {})
+    if (position := positions.get(partition)) is None:
+        position = positions[partition] = _Position(topic, partition, record_offset, time_ms)
+    return position
+
+
+def _has_commits(positions: Mapping[int, _Position]) -> bool:
+    return any(position.offset is not None for position in positions.values())
+
+
+def _note_advance(group: GroupHistory, position: _Position, advance: Advance) -> None:
+    if (turn := position.turn) is None:
+        return
+    position.pause_total_ms += max(advance.time_ms - max(position.since_ms, turn.start_ms), 0)
+    position.pause_count += 1
+    of_topic = group.advances.setdefault(position.topic, [])
+    for advances in (group.members[turn.member_id].advances, of_topic):
+        if not advances or advance.time_ms >= advances[-1].time_ms + _ADVANCE_SPACING_MS:
+            advances.append(advance)
+            del advances[:-_KEPT_ADVANCES]
+
+
+def _resolve(position: _Position, offset: int, time_ms: int) -> None:
+    for kind, incident in position.unresolved.items():
+        past = position.past.setdefault(kind, [])
+        past.append(incident._replace(next_offset=offset, next_ms=time_ms))
+        del past[:-KEPT_INCIDENTS]
+    position.unresolved.clear()
+
+
+def _release(
+    group: GroupHistory, member_id: str, kept: list[TopicPartition] | None, time_ms: int
+) -> None:
+    """Ends the turns of a member in all other partitions. With None, it leaves the group."""
+    member = group.members[member_id]
+    for topic, partition in set(member.partitions).difference(kept or ()):
+        position = group.positions[topic].get(partition)
+        if not position or not position.turn or position.turn.member_id != member_id:
+            continue
+        turn = _end_turn(group, position.turn, time_ms)
+        position.note(_check_turn(group, position, turn))
+        # Members that stop one after the other hand a partition on too, but they had joined before.
+        if kept is None and position.offset is not None and member.joined_ms > position.since_ms:
+            position.lost_turns = [*position.lost_turns[1 - _KEPT_TURNS :], turn]
+            if len(position.lost_turns) >= MIN_LOST_OWNERS:
+                incident = position.describe(IncidentKind.LOST_OWNERS)._replace(
+                    turns=tuple(position.lost_turns), advances=tuple(member.advances)
+                )
+                position.note(incident)
+        position.turn = None
+    if kept is None:
+        del group.members[member_id]
+
+
+def _end_turn(group: GroupHistory, turn: Turn, end_ms: int | None) -> Turn:
+    advances = group.members[turn.member_id].advances
+    return turn._replace(end_ms=end_ms, advance_ms=advances[-1].time_ms if advances else None)
+
+
+def _check_turn(group: GroupHistory, position: _Position, turn: Turn) -> Incident | None:
+    """Returns an incident if an owner has not committed the partition at all, or not while the topic went on."""
+    start_ms = max(position.since_ms, turn.start_ms)
+    own, others = (
+        tuple(advance for advance in advances if advance.time_ms > start_ms)
+        for advances in (
+            group.members[turn.member_id].advances,
+            group.advances.get(position.topic, ()),
+        )
+    )
+    if position.offset is None:
+        kind = IncidentKind.NO_COMMIT
+    elif others and others[-1].time_ms - start_ms >= STANDSTILL_MS:
+        kind = IncidentKind.STANDSTILL
+    else:
+        return None
+    return position.describe(kind)._replace(turns=(turn,), advances=own or others)
+
+
+def _list_unresolved(group: GroupHistory, position: _Position) -> Iterable[Incident]:
+    """Nobody waits for a partition that the group's last members were not assigned."""
+    incidents = dict(position.unresolved)
+    if position.turn:
+        if incident := _check_turn(group, position, _end_turn(group, position.turn, None)):
+            incidents[incident.kind] = incident
+    elif group.members or (group.periods and position.period != group.periods[-1].number):
+        return [incident for incident in incidents.values() if not incident.turns]
+    return incidents.values()
