@@ -88,7 +88,7 @@ INPUT_REASONS = {
     InputReason.NO_OFFSET: "the committed offset is negative",
     InputReason.REWIND: "the commit is lower than the one before it",
     InputReason.BEYOND_END: "the commit lies beyond the end of the copied log",
-    InputReason.FIRST_COMMIT: "it is the group's first commit, so the offset at which it began is not known",
+    InputReason.FIRST_COMMIT: "the group had no valid offset before it, so it is not known where it began",
     InputReason.BELOW_LOG_START: "retention or DeleteRecords removed a part of the range",
     InputReason.EXPIRED: "the runs that stored a part of the range have expired (`keep_runs`)",
     InputReason.NOT_READ: "a part of the range is damaged, or was not copied",

@@ -71,7 +71,9 @@ GROUP_INCIDENT = Table(
         Column("is_by_member", "boolean", "For a reset, whether the group had members.", True),
         Column("is_transactional", "boolean", "Whether `offset` was committed in a transaction."),
         Column("group_protocol", "string", "As in `committed_offset`.", True),
-        Column("usual_pause_ms", "long", "The mean time that an owner took to move the offset.", True),
+        Column(
+            "usual_pause_ms", "long", "The mean time that an owner took to move the offset.", True
+        ),
         Column(
             "turns",
             "array<struct<member_id:string,start_ms:long,end_ms:long,advance_ms:long>>",

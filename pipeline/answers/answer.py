@@ -12,6 +12,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 EvidenceT_contra = TypeVar("EvidenceT_contra", contravariant=True)
 EvidenceT = TypeVar("EvidenceT")
+_WARNINGS = ("WARNING", "BLOCKED", "REMOVED", "SKIPPED")
 
 
 class Fact(NamedTuple):
@@ -130,6 +131,17 @@ class Answer:
 
     def __bool__(self) -> bool:
         return bool(self.facts)
+
+    @property
+    def has_warning(self) -> bool:
+        return any(fact.label.upper() in _WARNINGS for fact in self.facts)
+
+    def withdraw_clear(self) -> None:
+        """People read CLEAR as "healthy". Beside a warning, the fact says only that no transaction blocks."""
+        self.facts = [
+            fact._replace(label="UNBLOCKED") if fact.label == "CLEAR" else fact
+            for fact in self.facts
+        ]
 
     def add(self, parts: Iterable[Part]) -> Answer:
         """Sorts the parts into their sections, and leaves out repeated causes and steps. Returns this answer."""

@@ -32,7 +32,13 @@ _PRODUCER = re.compile(r"(?:producer )?(\d{1,18})", re.ASCII)
 
 def answer(copies: Sequence[CopyTables], question: str) -> list[Answer]:
     """Returns the answer of each copy that holds the subject."""
-    return _ask_each(copies, lambda copy: _answer_from(copy, question))
+    answers = _ask_each(copies, lambda copy: _answer_from(copy, question))
+    exact, related = match_findings(copies[0].findings if answers else (), question)
+    has_fault = any(finding.severity != "info" for finding in exact + related)
+    for result in answers:
+        if has_fault or result.has_warning:
+            result.withdraw_clear()
+    return answers
 
 
 def answer_timeouts(copies: Sequence[CopyTables], subjects: Sequence[str]) -> list[Answer]:

@@ -18,6 +18,7 @@ _MODULES = (
     "offset_race",
     "application_offsets",
     "declared_application",
+    "consumer_history",
     "streams_state",
     "sequence_gap",
     "visibility",

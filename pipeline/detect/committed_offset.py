@@ -6,7 +6,8 @@ Kafka: `OffsetMetadataManager`).
 Rule: The audit replays `__consumer_offsets` for each group and partition. A plain commit is an offset commit outside a
 transaction.
 * `regressed`: A commit took effect and is lower than the commit that it replaces. If running members do this repeatedly
-  with plain commits, `application_offsets` reports them in one finding instead.
+  with plain commits, `application_offsets` reports them in one finding instead. A negative offset is no position, and
+  `consumer_history` reports it.
 * `blocked`: A commit belongs to a transaction that is still open. Until it ends, a consumer cannot fetch the group's
   offset (OffsetFetch with requireStable). This is as severe as the open transaction.
 * `mixed`: The group switches between plain and transactional commits.
@@ -48,6 +49,7 @@ from pipeline.detect.common.rows import (
 )
 from pipeline.detect.services.rewinds import list_repeated_rewinds
 from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -66,6 +68,7 @@ from pipeline.model.text import format_value, plural
 from pipeline.silver.facts import Facts
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
+from schemas.gold import Effect
 
 CODE = "committed_offset"
 CLASSES = (
@@ -273,7 +276,7 @@ def _describe_no_group(commit: CommittedOffset) -> Finding:
 
 def _describe_regressed(commit: CommittedOffset) -> Finding:
     """It is never major: `offset_race` reports the defect of the broker, and one cause would count twice."""
-    higher, lower = commit.previous_committed_offset, commit.committed_offset
+    higher, lower = commit.previous_committed_offset or 0, commit.committed_offset or 0
     if commit.group_member_count:
         author = " The group had members, so this was not a reset by a tool."
     elif commit.group_member_count == 0 and not commit.is_transactional:
@@ -298,6 +301,11 @@ def _describe_regressed(commit: CommittedOffset) -> Finding:
         places=[
             commit.cite(commit.previous_record_offset, "higher commit"),
             commit.cite(commit.record_offset, "lower commit"),
+        ],
+        ranges=[
+            AffectedRange(
+                commit.topic, commit.partition, lower, higher - 1, Effect.REPEATED, None, False
+            )
         ],
     )
 

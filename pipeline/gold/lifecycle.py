@@ -96,7 +96,9 @@ class _Comparison:
     def detect(self, map_detectors: finding_rows.MapDetectors) -> None:
         valid = {key: proof for key, proof in self._absent.items() if self._is_valid(proof)}
         earlier = [proof.finding for proof in valid.values()]
-        facts = replace(self._facts, recalled_outcomes=self._open.list_recalled(), earlier_findings=earlier)
+        facts = replace(
+            self._facts, recalled_outcomes=self._open.list_recalled(), earlier_findings=earlier
+        )
         findings = finding_rows.detect(facts, self._unmet_needs, map_detectors, earlier)
         self._add(renewal.keep_earlier_ids(findings, valid))
 

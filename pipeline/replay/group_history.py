@@ -200,7 +200,7 @@ class HistoryReplay:
     def delete_group(self, group_id: str) -> None:
         """A group that only changes its protocol has a tombstone too, but it keeps its offsets."""
         group = self.groups.get(group_id)
-        if group and not any(map(_has_commits, group.positions.values())):
+        if group and not _has_commits(group):
             del self.groups[group_id]
 
     def commit(
@@ -263,12 +263,12 @@ class HistoryReplay:
 
     def list_incidents(self, group: GroupHistory, *, has_last_commits: bool) -> Iterator[Incident]:
         """Yields the incidents of a group. Without `has_last_commits`, a missing commit means nothing."""
+        is_committing = has_last_commits and _has_commits(group)
         for positions in group.positions.values():
-            commits_topic = has_last_commits and _has_commits(positions)
             for position in positions.values():
                 past = (incident for own in position.past.values() for incident in own)
                 for incident in (*past, *_list_unresolved(group, position)):
-                    is_known = incident.offset is not None or commits_topic
+                    is_known = incident.offset is not None or is_committing
                     if is_known and self._may_matter(incident):
                         yield incident._replace(group_protocol=group.protocol)
 
@@ -279,8 +279,11 @@ class HistoryReplay:
         log = self._bounds.get((incident.topic, incident.partition))
         if not log:
             return False
-        is_gone = incident.next_offset is not None and (incident.offset or 0) < log.start
-        return (incident.offset or 0) < log.stop and not is_gone
+        if incident.next_offset is None:
+            return (incident.offset or 0) + (incident.kind == IncidentKind.STANDSTILL) < log.stop
+        if incident.offset is None:
+            return len(incident.turns) > 1 and incident.next_offset > log.start
+        return incident.offset in log
 
 
 def _get_position(
@@ -292,8 +295,9 @@ def _get_position(
     return position
 
 
-def _has_commits(positions: Mapping[int, _Position]) -> bool:
-    return any(position.offset is not None for position in positions.values())
+def _has_commits(group: GroupHistory) -> bool:
+    positions = (position for own in group.positions.values() for position in own.values())
+    return any(position.offset is not None for position in positions)
 
 
 def _note_advance(group: GroupHistory, position: _Position, advance: Advance) -> None:
@@ -303,7 +307,9 @@ def _note_advance(group: GroupHistory, position: _Position, advance: Advance) ->
     position.pause_count += 1
     of_topic = group.advances.setdefault(position.topic, [])
     for advances in (group.members[turn.member_id].advances, of_topic):
-        if not advances or advance.time_ms >= advances[-1].time_ms + _ADVANCE_SPACING_MS:
+        if len(advances) > 1 and advances[-1].time_ms < advances[-2].time_ms + _ADVANCE_SPACING_MS:
+            advances[-1] = advance
+        else:
             advances.append(advance)
             del advances[:-_KEPT_ADVANCES]
 
@@ -357,11 +363,14 @@ def _check_turn(group: GroupHistory, position: _Position, turn: Turn) -> Inciden
     )
     if position.offset is None:
         kind = IncidentKind.NO_COMMIT
-    elif others and others[-1].time_ms - start_ms >= STANDSTILL_MS:
-        kind = IncidentKind.STANDSTILL
-    else:
+        earlier = position.unresolved.get(kind) or position.describe(kind)
+        turns = (*earlier.turns[1 - _KEPT_ADVANCES :], turn)
+        return earlier._replace(turns=turns, advances=own or others or earlier.advances)
+    if not others or others[-1].time_ms - start_ms < STANDSTILL_MS:
         return None
-    return position.describe(kind)._replace(turns=(turn,), advances=own or others)
+    is_active = own and own[-1].time_ms - start_ms >= STANDSTILL_MS
+    incident = position.describe(IncidentKind.STANDSTILL)
+    return incident._replace(turns=(turn,), advances=own if is_active else others)
 
 
 def _list_unresolved(group: GroupHistory, position: _Position) -> Iterable[Incident]:

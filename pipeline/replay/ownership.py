@@ -211,7 +211,10 @@ class OwnerReplay:
         group = self._groups.get(change.group_id or "") or _Group(None, _NEVER)
         if change.record_type in _ASSIGNMENTS:
             members = [change.member_id or ""]
-        elif change.record_type in (GroupRecordType.CLASSIC_GROUP, GroupRecordType.STREAMS_TOPOLOGY):
+        elif change.record_type in (
+            GroupRecordType.CLASSIC_GROUP,
+            GroupRecordType.STREAMS_TOPOLOGY,
+        ):
             members = sorted({*earlier_members, *group.assignments})
         else:
             return {}

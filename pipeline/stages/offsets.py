@@ -35,4 +35,6 @@ def replay_offsets(run: Run) -> None:
         initial_state=run.read_previous(GROUP_STATE),
         state_table=GROUP_STATE if night else None,
     )
-    run.write_all(replayed, silver.COMMITTED_OFFSET, *groups.TABLES, *run.list_state_tables(GROUP_STATE))
+    run.write_all(
+        replayed, silver.COMMITTED_OFFSET, *groups.TABLES, *run.list_state_tables(GROUP_STATE)
+    )

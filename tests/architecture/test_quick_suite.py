@@ -25,6 +25,7 @@ DETECTOR_CODES = {
     **dict.fromkeys(QUICK_PLANTS, "detect.test_plants"),
     "application_offsets": "applications.test_faulty_services",
     "declared_application": "applications.test_faulty_services",
+    "consumer_history": "applications.test_consumer_history",
     "streams_state": "streams.test_streams_state",
 }
 """A module in which each detector has to find a fault."""

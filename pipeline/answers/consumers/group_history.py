@@ -36,6 +36,15 @@ def read_newest(copy: CopyTables, group: str, outcomes: Sequence[str]) -> dict[K
     return dict(sorted(newest.items()))
 
 
+def find_log_start(copy: CopyTables, key: Key) -> int | None:
+    """Returns where a partition starts, including tiered storage, or None if it was not copied."""
+    if (replica := copy.partitions.get(key)) is None:
+        return None
+    if replica["local_log_start_offset"] is None and replica["log_start_offset"] is None:
+        return copy.find_start(replica)
+    return int(replica["log_start_offset"] or 0)
+
+
 def _is_log_older(copy: CopyTables, row: Row) -> bool:
     replica = copy.partitions.get((row["topic"], row["partition"]))
     first_ms = replica and replica["first_broker_ms"]
@@ -62,6 +71,7 @@ def describe_rewinds(copy: CopyTables, group: str, generations: Sequence[Row]) -
     Only a rewind by a client is a WARNING. Without members, it may be a reset that somebody wanted.
     """
     is_lower = pc.field("committed_offset") < pc.field("previous_committed_offset")
+    is_lower &= pc.field("committed_offset") >= 0
     counts, latest = Counter[Key](), dict[Key, Row]()
     for row in copy.read(
         silver.COMMITTED_OFFSET, is_lower, group_id=[group], outcome=["materialised"]

@@ -17,6 +17,7 @@ from pipeline.answers.consumers.group_history import (
     describe_removals,
     describe_rewinds,
     examine_commit,
+    find_log_start,
     read_generations,
     read_newest,
 )
@@ -44,6 +45,8 @@ from pipeline.answers.logs.partitions import (
 )
 from pipeline.answers.logs.records import describe_next_data
 from pipeline.answers.producers.transactions import advise_on_open, describe_open
+from pipeline.detect.consumer_history import WAIT_CLASSES
+from pipeline.detect.consumers.skips import divide_offsets
 from pipeline.model.group_tool import GroupTool
 from pipeline.model.text import format_count
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
@@ -107,6 +110,14 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
         for key, position in positions.items()
         if key[0] not in former_topics and (trouble := _check_position(copy, group, position))
     }
+    waits = [row for row in copy.findings if row.group_id == group and row.label in WAIT_CLASSES]
+    explained = {(row.topic, row.partition) for row in waits if row.severity != "info"}
+    unexplained = {key: position for key, position in positions.items() if key not in explained}
+    uncommitted = [
+        row
+        for row in waits
+        if row.label == "no_commit" and (row.topic, row.partition) not in newest
+    ]
     parts: list[Part] = [
         *_describe_blocks(copy, group, commits),
         *(part for trouble in list(troubles.values())[:MAX_NAMED] for part in trouble),
@@ -114,7 +125,12 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
         *_list_doubts(copy, group, commits, outcomes["undecided"]),
         *describe_rewinds(copy, group, generations),
         *list_objections(copy, [position.replica for position in positions.values()]),
-        *_check_rebalances(copy, group, generations, positions),
+        *_check_rebalances(copy, group, generations, positions if not explained else {}),
+        *(
+            cite_finding("UNKNOWN", row)
+            for row in uncommitted[:MAX_NAMED]
+            if row.severity == "info"
+        ),
     ]
     objections = [part for part in parts if isinstance(part, Fact) and part.label.isupper()]
     if objections:
@@ -134,6 +150,9 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
         yield _describe_partition(copy, commits[key], positions.get(key))
     if keys[MAX_PARTITIONS:]:
         yield Fact("", f"... and {len(keys) - MAX_PARTITIONS:,} more in silver.committed_offset.")
+    for finding in uncommitted[:MAX_PARTITIONS]:
+        text = f"{finding.partition_name}: assigned, but without a committed offset. Its lag is unknown."
+        yield Fact("Partition", text, "no_commit")
     yield from (part for part in parts if part not in objections)
     cut_logs = _list_cut_logs(copy, group)
     if generations or not cut_logs:
@@ -152,7 +171,7 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
     )
     free = [
         position
-        for key, position in positions.items()
+        for key, position in unexplained.items()
         if key not in troubles and key not in copy.blockers and key[0] not in former_topics
     ]
     if not any(fact.label in ("BLOCKED", "UNKNOWN") for fact in objections):
@@ -324,7 +343,12 @@ def _list_doubts(
         and finding.label not in ("blocked", "window", "beyond_end", *REWIND_CLASSES)
     ]
     for finding in findings[:MAX_NAMED]:
-        yield cite_finding("WARNING", finding)
+        fact = cite_finding("WARNING", finding)
+        if finding.label == "skipped" and finding.topic and finding.partition is not None:
+            log_start = find_log_start(copy, (finding.topic, finding.partition))
+            first, last = finding.first_offset or 0, finding.last_offset or 0
+            fact = fact._replace(text=f"{fact.text} {divide_offsets(first, last + 1, log_start)}")
+        yield fact
     if others := findings[MAX_NAMED:]:
         yield Fact("WARNING", f"The group has {format_count(len(others), 'more finding')}.")
 
@@ -401,6 +425,8 @@ def _describe_partition(copy: CopyTables, commit: Row, position: _Position | Non
     text = f"{name_partition(commit)}: committed offset {commit['committed_offset']}"
     if position is None:
         return Fact("Partition", f"{text}. The partition is not in the copy.", "not_copied")
+    if position.offset < 0:
+        return Fact("Partition", f"{text}, which is no position. Its lag is unknown.", "no_offset")
     text += f", log end {position.replica['log_end_offset']}, lag {position.lag:,}."
     if blocker := copy.blockers.get((commit["topic"], commit["partition"])):
         text += f" It is blocked at offset {blocker['last_stable_offset']}."

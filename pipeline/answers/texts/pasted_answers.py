@@ -16,6 +16,7 @@ from pipeline.answers.producers.id_history import trace_writer
 from pipeline.answers.texts.absent_names import answer_absent
 from pipeline.answers.texts.mentions import Mentions, parse_place, parse_writer
 from pipeline.answers.texts.pasted import describe_pasted
+from pipeline.answers.texts.resets import describe_reset, find_logged_resets
 from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.report.words import MAX_NAMED, join_some, name_partition
@@ -35,7 +36,8 @@ def answer_text(copies: Sequence[CopyTables], text: str) -> list[Answer]:
     if not any(answers.values()):
         return []
     _add_findings(copies[0], answers)
-    result = questions.answer_timeouts(copies, subjects)
+    resets = _answer_resets(copies[0], text, answers)
+    result = [*filter(None, [resets]), *questions.answer_timeouts(copies, subjects)]
     for answer in chain.from_iterable(sorted(answers.values(), key=_is_ordinary)):
         # The total above includes the timeouts of each id, and a step needs to be given only once.
         earlier_steps = [step for earlier in result for step in earlier.steps]
@@ -55,8 +57,26 @@ def answer_text(copies: Sequence[CopyTables], text: str) -> list[Answer]:
     if pasted:
         note = "The pasted text may be older or newer than the audit. By itself, it shows the following."
         pasted.facts.insert(0, Fact("Note", note))
+    if any(answer.has_warning for answer in (*result, pasted)):
+        result[0].withdraw_clear()
     rest = Answer().add(_list_unanswered(copies[0], mentions, subjects, answers))
     return [*result, *filter(None, (pasted, rest))]
+
+
+def _answer_resets(copy: CopyTables, text: str, answers: Mapping[str, list[Answer]]) -> Answer:
+    """A group whose own log shows a skip is not CLEAR, whatever its commits show."""
+    result, resets = Answer(), find_logged_resets(text)
+    for reset in resets[:MAX_QUESTIONS]:
+        result.add(describe_reset(copy, reset))
+    if rest := resets[MAX_QUESTIONS:]:
+        names = join_some([f"{reset.topic}-{reset.partition}" for reset in rest])
+        result.add(
+            [Fact("More", f"The text also shows resets in {names}. Paste their lines alone.")]
+        )
+    for reset in resets if result else ():
+        for answer in answers.get(reset.group_id or "", ()):
+            answer.withdraw_clear()
+    return result
 
 
 def answer_errors(text: str, clues: Clues | None = None) -> list[Answer]:

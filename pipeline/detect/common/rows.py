@@ -351,7 +351,7 @@ UNUSUAL_COMMITS = Query(
     CommittedOffset,
     """SELECT * FROM {committed_offset}
     WHERE outcome IN ('pending', 'no_group')
-        OR (outcome = 'materialised' AND committed_offset < previous_committed_offset)""",
+        OR (outcome = 'materialised' AND committed_offset >= 0 AND committed_offset < previous_committed_offset)""",
     needs=("committed_offset",),
     limit=RowLimit(
         "unusual offset commits",

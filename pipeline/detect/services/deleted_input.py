@@ -188,10 +188,11 @@ class _Offsets(NamedTuple):
     unreadable_run: int
 
 
-def _classify_topics(
-    facts: Facts, rows: Sequence[_Behind | _Jump]
+def classify_topics(
+    facts: Facts, keys: Sequence[tuple[int, str]]
 ) -> dict[tuple[int, str], _Offsets]:
-    topics = sorted({(row.copy, row.topic) for row in rows})
+    """Says for each copy and topic what its deleted offsets may have been."""
+    topics = sorted(set(keys))
     written = {(row.copy, row.topic): row for row in facts.select(_TRANSACTIONS, topics=topics)}
     logs = group_rows(facts.replicas if topics else (), attrgetter("copy", "topic"))
     kinds = {}
@@ -225,7 +226,7 @@ def find_deleted_input(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
         for key, profile in profiles.items()
     )
     jumps = list(facts.select(_JUMPS, groups=[ratio for ratio in ratios if ratio[-1]]))
-    kinds = _classify_topics(facts, [*behind, *jumps])
+    kinds = classify_topics(facts, [(row[0], row[2]) for row in behind + jumps])
     overtaken_topics = {
         key: commits
         for key, commits in group_rows(behind, lambda commit: commit[:3]).items()

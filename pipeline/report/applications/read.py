@@ -15,6 +15,7 @@ from pipeline.model.summary import GroupGaps, Summary, read_detector_states
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import run_text
 from pipeline.report.applications import stores
+from pipeline.report.applications.history import INCIDENT_COLUMNS, tell_history
 from pipeline.report.applications.view import ApplicationView, Flow, Precision
 from pipeline.report.examples import sort_findings
 from pipeline.report.words import MAX_NAMED, Row, join_some, shorten
@@ -31,6 +32,7 @@ from schemas.applications import (
 )
 from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import CURRENT, ENDED
+from schemas.groups import GROUP_INCIDENT, GROUP_PERIOD
 from schemas.streams import CHANGELOG, STATE_STORE
 from schemas.table import Table
 
@@ -85,6 +87,8 @@ def read_applications(
     topics = read_by_group(GROUP_TOPIC, GROUP_TOPIC.names)
     changelogs = read_by_group(CHANGELOG, stores.CHANGELOG_COLUMNS)
     local_stores = read_by_group(STATE_STORE, stores.STORE_COLUMNS)
+    periods = read_by_group(GROUP_PERIOD, GROUP_PERIOD.names)
+    incidents = read_by_group(GROUP_INCIDENT, INCIDENT_COLUMNS)
     context = _Context(tables, summary, findings)
     names = {*topics, *changelogs, *local_stores, *context.accused_groups, *context.declared_groups}
     if group_id is not None:
@@ -93,7 +97,12 @@ def read_applications(
         names = {name for name in names if fits(name, patterns)}
     views = [
         context.build_view(
-            name, topics.get(name, []), changelogs.get(name, []), local_stores.get(name, [])
+            name,
+            topics.get(name, []),
+            changelogs.get(name, []),
+            local_stores.get(name, []),
+            periods=periods.get(name, []),
+            incidents=incidents.get(name, []),
         )
         for name in names
     ]
@@ -132,7 +141,14 @@ class _Context:
                 self._doubts[topic].append(doubt.message)
 
     def build_view(
-        self, name: str, topics: list[Row], changelogs: list[Row], local_stores: list[Row]
+        self,
+        name: str,
+        topics: list[Row],
+        changelogs: list[Row],
+        local_stores: list[Row],
+        *,
+        periods: list[Row],
+        incidents: list[Row],
     ) -> ApplicationView:
         """Uses the rows of the newest copy that has the group."""
         copies = {row["copy"] for row in (*topics, *changelogs)}
@@ -145,6 +161,15 @@ class _Context:
         ]
         topic_names = dict.fromkeys(row["topic"] for row in (*inputs, *outputs))
         findings = self._findings.get(name, [])
+        # The lag of the other partitions would pass for that of the whole topic.
+        uncommitted = {
+            row.topic
+            for row in findings
+            if row.label == "no_commit" and row.status != "not_seen" and not row.last_timestamp_ms
+        }
+        inputs = [
+            row | {"lag_count": None} if row["topic"] in uncommitted else row for row in inputs
+        ]
         has_transactions = any(row["transaction_count"] for row in topics)
         is_service = has_transactions and not (changelogs or local_stores)
         notes = [*_list_notes(inputs), *self._explain_differences(inputs, findings)]
@@ -176,6 +201,11 @@ class _Context:
             notes=notes,
             caveat=self._choose_caveat(name) if is_service else "",
             stores=stores.summarise_stores(changelogs, local_stores),
+            history=tell_history(
+                [row for row in periods if row["copy"] == copy],
+                [row for row in incidents if row["copy"] == copy],
+                findings,
+            ),
         )
 
     def _explain_differences(
@@ -230,7 +260,7 @@ def _list_limits(tables: RunTables, summary: Summary) -> Iterator[str]:
         return
     if state.extent in (Extent.NOT_ATTEMPTED, Extent.PART):
         yield f"The detector {application_offsets.CODE} could not check the commits ({state.text})."
-    for table in (GROUP_TOPIC, CHANGELOG, STATE_STORE):
+    for table in (GROUP_TOPIC, GROUP_PERIOD, GROUP_INCIDENT, CHANGELOG, STATE_STORE):
         if folder := tables.find_loss(table):
             yield f"The output has lost its table {folder}. Restore it, or run the audit again."
     key: Literal["shown", "selection"] = "shown" if summary.get("shown") else "selection"

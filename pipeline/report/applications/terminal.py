@@ -28,6 +28,8 @@ def print_view(target: Console, view: ApplicationView, ask: Callable[[str], str]
     if period := view.describe_period():
         print_labelled(target, [("Times", period)])
     print_labelled(target, [("Counts", note) for note in view.notes])
+    for number, (level, text) in enumerate(view.history):
+        print_line(target, text, COLOURS.get(level, ""), f"{'' if number else 'History':10}- ")
     print_labelled(target, [("Result", f"{view.describe_state()} {view.caveat}")])
     _print_findings(target, view.findings)
     if view.topic_findings:

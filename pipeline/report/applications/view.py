@@ -93,7 +93,7 @@ def format_total(flows: Sequence[Flow]) -> str:
 
 
 class Remark(NamedTuple):
-    """A sentence about a store. `level` is good, neutral, look (somebody should look into it) or bad."""
+    """A sentence about a store or a group. `level` is good, neutral, look (somebody should look into it) or bad."""
 
     level: str
     text: str
@@ -123,6 +123,7 @@ class ApplicationView(NamedTuple):
         unchecked: What the audit could not check.
         notes: How to read the counts.
         caveat: What its findings, or their absence, cannot show.
+        history: What its members and offsets did, in the order of time.
     """
 
     group_id: str
@@ -138,6 +139,7 @@ class ApplicationView(NamedTuple):
     notes: list[str]
     caveat: str
     stores: list[Store]
+    history: Sequence[Remark] = ()
 
     @property
     def has_plain_name(self) -> bool:

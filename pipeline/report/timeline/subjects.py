@@ -19,6 +19,7 @@ import pyarrow.compute as pc
 
 from pipeline.detect import (
     application_offsets,
+    consumer_history,
     declared_application,
     get_detector,
     get_offset_topic,
@@ -60,7 +61,7 @@ _COLUMNS = {
     ),
 }  # fmt: skip
 _COUNTED = (silver.PARTITION_TXN, silver.COORDINATOR_STEP, silver.COMMITTED_OFFSET)
-_SERVICE_CODES = (application_offsets.CODE, declared_application.CODE)
+_SERVICE_CODES = (application_offsets.CODE, declared_application.CODE, consumer_history.CODE)
 _WRITER = ("replica_id", "producer_id")
 _GROUP_PARTITION = ("group_id", "topic", "partition")
 

@@ -58,6 +58,7 @@ class CommittedPartition(NamedTuple):
     partition: int
     offsets_partition: int
     has_transactions: bool
+    has_plain_commits: bool
 
     def to_task(self, logs: Mapping[Key, LedgerLog]) -> tuple[int, str, int, int, int]:
         """Returns a row of `TASKS`. Without the input partition, only the commits of one group have to meet."""
@@ -67,7 +68,8 @@ class CommittedPartition(NamedTuple):
 
 COMMITTED_PARTITIONS = Query(
     CommittedPartition,
-    """SELECT copy, topic, partition, offsets_partition, bool_or(is_transactional) AS has_transactions
+    """SELECT copy, topic, partition, offsets_partition, bool_or(is_transactional) AS has_transactions,
+        bool_or(NOT is_transactional) AS has_plain_commits
     FROM {committed_offset} GROUP BY ALL""",
     needs=("committed_offset",),
 )

@@ -1,0 +1,107 @@
+"""`consumer_history`: a consumer group skipped records, left them waiting, or read them before they were committed.
+
+Promise: A group receives each committed record of its partitions. Kafka keeps this promise only if the group has an
+offset within the log, its members keep reading, and they use read_committed.
+
+Rule: The audit replays each group's commits against its members, and against the start and the end of each log. The
+group need not use transactions. See [The history of a consumer](../consumers.md).
+* `skipped`: A group with members commits a negative offset, and then a higher offset than before. This is major if the
+  log starts between the two, and proven if every offset of the topic is a record. The class also covers a group that an
+  earlier run found behind the log start, and that has since gone on with a plain commit.
+* `reset`: Any other negative commit that replaces an offset.
+* `moved`: A plain commit raises a member's offset while the group has no members, as a reset tool does.
+* `no_commit`: A group that commits offsets has none for an assigned partition with records. This is minor if records
+  arrived after the first assignment, and an owner passed them over: it committed newer records of the topic, or was
+  idle for five minutes.
+* `stuck_partition`: Records wait in a partition for a minute, while it keeps its owner and other partitions of the topic
+  move. This is minor if it has not ended, the owner keeps up with the others, and it has lasted five times the usual
+  pause between commits. It must last five minutes if that pause is unknown, or if only other members move.
+* `rebalance_loop`: Members join, get a partition in which records wait, and leave without moving its offset. Three in a
+  row are info, and five are minor. It is info again once a group that commits in transactions has gone on.
+* `reads_uncommitted`: A plain commit of a group with members lies inside a transaction, and is older than its marker by
+  more than `clock_skew_ms`. This is major if that transaction was aborted. If the metadata log shows only one broker,
+  100 ms are enough, and any aborted transaction that the group has passed makes it major.
+
+Normal: A consumer may be slow, idle or often restarted, and may start at the end of a log. Markers, aborted records and
+records behind an open transaction do not count as waiting. A commit over offsets that are deleted by now is no finding,
+because the group may have read them in time.
+
+Refuted by: The consumer's own log. Each finding says what else would explain the commits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pipeline.detect.common.detector import Detector, Lifetime, Need
+from pipeline.detect.consumers.early_commits import find_early_commits
+from pipeline.detect.consumers.incidents import INCIDENTS
+from pipeline.detect.consumers.skips import find_resets, find_resumptions
+from pipeline.detect.consumers.waits import Waits
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    INFO,
+    MAJOR,
+    MINOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+)
+from pipeline.silver.facts import Facts
+from pipeline.silver.ledger.logs import describe_logs
+
+CODE = "consumer_history"
+CLASSES = (
+    FindingClass(
+        "skipped", (MAJOR, MINOR), PROVEN, "The group went on without reading some records."
+    ),
+    FindingClass("reset", (INFO,), PROVEN, "The group gave up its offset with a negative commit."),
+    FindingClass("moved", (INFO,), PROVEN, "The offset was raised while the group had no members."),
+    FindingClass(
+        "no_commit",
+        (MINOR, INFO),
+        CONSISTENT_WITH,
+        "An assigned partition has records, but no commit.",
+    ),
+    FindingClass(
+        "stuck_partition",
+        (MINOR, INFO),
+        CONSISTENT_WITH,
+        "One partition stands still while the others move.",
+    ),
+    FindingClass(
+        "rebalance_loop",
+        (MINOR, INFO),
+        CONSISTENT_WITH,
+        "Members came and went without progress while records waited.",
+    ),
+    FindingClass(
+        "reads_uncommitted",
+        (MAJOR, INFO),
+        CONSISTENT_WITH,
+        "The group committed offsets inside a transaction that was still open.",
+    ),
+)
+WAIT_CLASSES = ("no_commit", "stuck_partition", "rebalance_loop")
+FIXED_IN = "This is not a defect of Kafka."
+
+
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields the findings of all rules."""
+    logs = describe_logs(facts)
+    incidents = sorted(facts.select(INCIDENTS), key=lambda row: row[:7])
+    yield from find_resets(facts, logs, incidents)
+    yield from find_resumptions(facts, logs)
+    yield from Waits(facts, logs, [row for row in incidents if row.turns]).find()
+    yield from find_early_commits(facts)
+
+
+DETECTOR = Detector(
+    CODE,
+    (Need.CONSUMER_OFFSETS,),
+    find,
+    classes=CLASSES,
+    is_about_applications=True,
+    lifetime=dict.fromkeys(WAIT_CLASSES, Lifetime.RUN),
+    more_exact={"reset": ("skipped",)},
+)

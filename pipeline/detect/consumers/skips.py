@@ -1,0 +1,246 @@
+"""Finds offsets that a group has passed without reading them.
+
+A commit over deleted offsets is no evidence, because the group may have read them before they were deleted. It takes a
+negative commit, or an earlier run that saw them deleted while the group still stood before them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from pipeline.detect.consumers.incidents import GroupIncident
+from pipeline.detect.services.deleted_input import classify_topics
+from pipeline.model.advice import Advice, Step
+from pipeline.model.affected_range import AffectedRange
+from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, PROVEN, Finding, Place
+from pipeline.model.query import Query, Span
+from pipeline.replay.markers.partition import Key
+from pipeline.silver.facts import Facts
+from pipeline.silver.ledger.logs import LedgerLog
+from schemas.codes import OFFSETS_TOPIC
+from schemas.gold import Effect
+from schemas.groups import IncidentKind
+
+_LATEST, _EARLIEST = -1, -2
+"""What ListOffsets takes for the ends of a log. KafkaJS commits these values when it resets an offset."""
+_REPAIR = Advice(
+    Step("Find out from the consumer's log or its output at which offset it continued."),
+    Step(
+        "Have the application process the skipped records that can still be read, before retention deletes them. "
+        "Those that are gone must come from their source again."
+    ),
+    Step(
+        "Keep the topic's retention longer than the longest outage, and alert on the group's lag."
+    ),
+)
+
+
+def divide_offsets(first: int, end: int, log_start: int | None) -> str:
+    """Says which of some offsets, without `end`, the log still holds."""
+    if log_start is None:
+        return "The partition was not read, so it is not known which of them are still there."
+    parts = (
+        (first, min(end, log_start), "is gone", "are gone"),
+        (max(first, log_start), end, "can still be read", "can still be read"),
+    )
+    return " ".join(
+        f"Offset {low} {one}." if high == low + 1 else f"Offsets {low} to {high - 1} {many}."
+        for low, high, one, many in parts
+        if low < high
+    )
+
+
+def find_resets(
+    facts: Facts, logs: Mapping[Key, LedgerLog], incidents: Sequence[GroupIncident]
+) -> Iterator[Finding]:
+    """Yields a finding for each negative commit, and for each offset that was set forward from outside."""
+    resets = [row for row in incidents if row.kind == IncidentKind.RESET]
+    topics = classify_topics(facts, [row.key[:2] for row in resets])
+    for row in resets:
+        log, first, kind = logs.get(row.key), row.offset or 0, topics[row.key[:2]]
+        start = log.start_offset if log else 0
+        end = (log.end_offset if log else first) if row.next_offset is None else row.next_offset
+        has_gap = start - first > kind.unreadable_run
+        is_out_of_range = has_gap and start <= end
+        if row.reset_offset == _EARLIEST or row.next_offset is None:
+            end = min(end, start) if has_gap else first
+        if end <= first or not (row.is_by_member or is_out_of_range):
+            yield _describe_reset(row)
+            continue
+        is_lost = is_out_of_range and bool(row.is_by_member)
+        is_proven = is_lost and kind.are_records and row.reset_offset in (_LATEST, _EARLIEST)
+        if row.next_offset is None and row.reset_offset != _EARLIEST and log:
+            end = log.end_offset
+        yield replace(
+            _describe_skip(row, end, log, is_proven=is_proven),
+            severity=MAJOR if is_lost else MINOR,
+            last_offset=end - 1,
+        )
+    for row in incidents:
+        if row.kind == IncidentKind.MOVED:
+            yield _describe_move(row, logs.get(row.key))
+
+
+def _explain_reset(row: GroupIncident) -> str:
+    following = (
+        "has not committed since"
+        if row.next_offset is None
+        else f"next committed {row.next_offset}"
+    )
+    return (
+        f"The group was at offset {row.offset} of {row.name}, committed {row.reset_offset}, and {following}. A negative offset is "
+        "no position. In KafkaJS, -1 means the end of the log and -2 its start. Other clients continue where "
+        "auto.offset.reset says."
+    )
+
+
+def _describe_skip(
+    row: GroupIncident, end: int, log: LedgerLog | None, *, is_proven: bool
+) -> Finding:
+    first = row.offset or 0
+    division = divide_offsets(first, end, log.start_offset if log else None)
+    return row.describe(
+        row.since_ms,
+        label="skipped",
+        certainty=PROVEN if is_proven else CONSISTENT_WITH,
+        title=f"Group {row.group_id} {'skipped' if is_proven else 'seems to have skipped'} records of {row.name}, "
+        f"from offset {first} to {end - 1} at most",
+        explanation=f"{_explain_reset(row)} The commits do not show exactly where it continued. {division}",
+        advice=Advice(division, _REPAIR),
+        refuted_by="a consumer that kept its position in spite of the negative commit",
+        places=row.cite("negative commit"),
+        ranges=row.enclose(first, end, Effect.LOST),
+    )
+
+
+def _describe_reset(row: GroupIncident) -> Finding:
+    first, ranges = row.offset or 0, []
+    if row.next_offset is not None:
+        if row.next_offset < first or row.reset_offset == _EARLIEST:
+            ranges = row.enclose(0, first, Effect.REPEATED)
+        else:
+            ranges = row.enclose(first, row.next_offset, Effect.LOST)
+    return row.describe(
+        row.since_ms,
+        label="reset",
+        title=f"Group {row.group_id} gave up offset {first} of {row.name} by committing {row.reset_offset}",
+        explanation=_explain_reset(row),
+        advice=Advice(
+            "A consumer that starts from this commit skips records or reads them again.",
+            Step("Ask the application's team whether the reset was intended."),
+        ),
+        refuted_by="a consumer that kept its position in spite of the negative commit",
+        places=row.cite("negative commit"),
+        ranges=ranges,
+    )
+
+
+def _describe_move(row: GroupIncident, log: LedgerLog | None) -> Finding:
+    first, end = row.offset or 0, row.next_offset or 0
+    division = divide_offsets(first, end, log.start_offset if log else None)
+    return row.describe(
+        row.next_ms or row.since_ms,
+        label="moved",
+        title=f"The offset of group {row.group_id} for {row.name} was moved from {first} to {end} while the group "
+        "had no members",
+        explanation=f"The offset of {row.name} went from {first} to {end} after the last member had left. If a tool "
+        f"did this, the group skips the offsets in between. {division}",
+        advice=Advice(
+            f"If a tool did this, the group skips the offsets in between. {division}",
+            Step("Ask the application's team whether that was intended."),
+        ),
+        refuted_by="a consumer that has read these records without joining the group",
+        places=row.cite("commit without members"),
+        ranges=row.enclose(first, end, Effect.LOST),
+    )
+
+
+class _Resumption(NamedTuple):
+    """The first commit that is left of those beyond some deleted offsets, which end before `gap_end`."""
+
+    copy: int
+    group_id: str
+    topic: str
+    partition: int
+    gap_start: int
+    gap_end: int
+    offsets_partition: int
+    record_offset: int
+    committed_offset: int
+    append_ms: int | None
+    is_new_owner: bool | None
+    group_member_count: int | None
+
+
+_RESUMPTIONS = Query(
+    _Resumption,
+    """
+    SELECT * FROM (
+        SELECT *, row_number() OVER (
+            PARTITION BY copy, group_id, topic, partition, gap_start ORDER BY record_offset, is_carried
+        ) AS number
+        FROM {transaction_input} JOIN {gaps} USING (copy, group_id, topic, partition)
+        WHERE outcome = 'committed' AND committed_offset >= gap_end
+    )
+    WHERE number = 1 AND NOT is_transactional AND coalesce(first_offset, gap_start) = gap_start""",
+    needs=("gaps", "transaction_input"),
+    inputs={
+        "gaps": "copy int, group_id string, topic string, partition int, gap_start bigint, gap_end bigint"
+    },
+    span=Span.LEDGER,
+)
+
+
+def find_resumptions(facts: Facts, logs: Mapping[Key, LedgerLog]) -> Iterator[Finding]:
+    """Yields the skips of groups that an earlier run has found behind the log start, and that have gone on."""
+    # Compaction removes the first commit after a skip, so the run that proved it knew its end best.
+    settled = {
+        (finding.group_id, finding.topic, finding.partition, finding.first_offset)
+        for finding in facts.earlier_findings
+        if (finding.label, finding.certainty) == ("skipped", PROVEN)
+    }
+    gaps = {
+        (copy, finding.group_id, *gap[:3], gap.last_offset + 1): finding.certainty
+        for finding in facts.earlier_findings
+        if finding.label == "overtaken" and finding.severity != INFO
+        for gap in finding.ranges
+        if (finding.group_id, *gap[:3]) not in settled
+        for copy in {key[0] for key in logs}
+    }
+    for row in facts.select(_RESUMPTIONS, gaps=sorted(gaps)):
+        log = logs.get((row.copy, row.topic, row.partition))
+        # A member that kept the partition may have fetched the records before they were deleted.
+        is_proven = gaps[row[:6]] == PROVEN and row.is_new_owner is not False
+        if row.group_member_count != 0:
+            yield _describe_resumption(row, log, is_proven=is_proven)
+
+
+def _describe_resumption(row: _Resumption, log: LedgerLog | None, *, is_proven: bool) -> Finding:
+    first, end = row.gap_start, row.committed_offset
+    extent = divide_offsets(first, end, log.start_offset if log else None)
+    if row.gap_end < end:
+        extent += (
+            f" With auto.offset.reset=latest, the group also skipped records from offset {row.gap_end} on. The "
+            "commits do not show whether it did."
+        )
+    return Finding(
+        copy=row.copy,
+        label="skipped",
+        certainty=PROVEN if is_proven else CONSISTENT_WITH,
+        title=f"Group {row.group_id} {'skipped' if is_proven else 'seems to have skipped'} records of "
+        f"{row.topic}-{row.partition}, from offset {first} to {end - 1} at most",
+        explanation=f"An earlier run found the group at offset {first} of {row.topic}-{row.partition} when the log "
+        f"already started at {row.gap_end}. The group has since committed offset {end}. {extent}",
+        advice=Advice(extent, _REPAIR),
+        refuted_by="a consumer that had processed the records without committing them",
+        places=[Place(OFFSETS_TOPIC, row.offsets_partition, row.record_offset, "later commit")],
+        ranges=[AffectedRange(row.topic, row.partition, first, end - 1, Effect.LOST, None, False)],
+        group_id=row.group_id,
+        topic=row.topic,
+        partition=row.partition,
+        first_offset=first,
+        last_offset=end - 1,
+        last_timestamp_ms=row.append_ms,
+    )

@@ -1,0 +1,96 @@
+"""Tells the history of a group in the order of time: when it had members, and where it did not simply read on."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pipeline.detect import consumer_history
+from pipeline.model.finding import INFO, Finding
+from pipeline.model.text import format_count, format_span, format_utc, sanitise
+from pipeline.report.applications.view import Remark
+from pipeline.report.words import MAX_NAMED, Row, name_partition
+from schemas.gold import CURRENT
+from schemas.groups import IncidentKind
+
+INCIDENT_COLUMNS = (
+    "copy",
+    "group_id",
+    "topic",
+    "partition",
+    "kind",
+    "offset",
+    "next_offset",
+    "next_ms",
+)
+_MAX_FINDINGS = 10
+
+
+def tell_history(
+    periods: Sequence[Row], incidents: Sequence[Row], findings: Sequence[Finding]
+) -> list[Remark]:
+    """Takes a group's rows of `silver.group_period` and `silver.group_incident`, and its findings."""
+    own = [row for row in findings if row.code == consumer_history.CODE and row.status in CURRENT]
+    events = [
+        (
+            finding.first_timestamp_ms or finding.last_timestamp_ms or 0,
+            Remark("neutral" if finding.severity == INFO else "look", finding.explanation),
+        )
+        for finding in own[:_MAX_FINDINGS]
+    ]
+    explained = {(row.topic, row.partition) for row in own if row.label == "skipped"}
+    passes = sorted(
+        (row["next_ms"], _describe_pass(row))
+        for row in incidents
+        if row["kind"] == IncidentKind.PASSED_START
+        and (row["topic"], row["partition"]) not in explained
+    )
+    stretches: list[list[Row]] = []
+    for row in sorted(periods, key=lambda row: row["number"]):
+        if stretches and _is_idle(row) and _is_idle(stretches[-1][-1]):
+            stretches[-1].append(row)
+        else:
+            stretches.append([row])
+    events = [
+        *((rows[0]["start_ms"], _describe_periods(rows)) for rows in stretches),
+        *passes[-MAX_NAMED:],
+        *events,
+    ]
+    remarks = [
+        Remark(level, f"{format_utc(time_ms)}: {text}" if time_ms else text)
+        for time_ms, (level, text) in sorted(events, key=lambda event: event[0])
+    ]
+    if stretches and (count := stretches[0][0]["number"] - 1):
+        text = f"This leaves out {format_count(count, 'earlier period')} with members."
+        remarks.append(Remark("neutral", text))
+    return remarks
+
+
+def _is_idle(period: Row) -> bool:
+    return bool(period["is_whole"] and period["end_ms"] and not period["advance_count"])
+
+
+def _describe_periods(rows: Sequence[Row]) -> Remark:
+    first, end_ms = rows[0], rows[-1]["end_ms"]
+    length = None if end_ms is None else format_span(max(end_ms - first["start_ms"], 0))
+    if rows[1:]:
+        text = (
+            f"The group started and stopped {len(rows)} times within {length}, and no offset moved."
+        )
+        return Remark("neutral", text)
+    text = f"The group had members {f'for {length}' if length else 'until the end of the logs'}. "
+    if first["is_whole"]:
+        count = first["advance_count"]
+        moves = f"offsets moved {format_count(count, 'time')}" if count else "no offset moved"
+        text += f"{format_count(first['join_count'], 'member')} joined, and {moves}."
+    else:
+        text += "Some of its records from that time and before may have been compacted or not read."
+    return Remark("neutral", text)
+
+
+def _describe_pass(row: Row) -> Remark:
+    return Remark(
+        "neutral",
+        f"A new owner of {sanitise(name_partition(row))} went from offset {row['offset']} to {row['next_offset']}. "
+        f"Offset {row['offset']} is deleted by now, and the commits do not show whether it was read first. If the "
+        "consumer's log says that it was out of range, give those lines to show --from.",
+    )

@@ -1,0 +1,102 @@
+"""The history of plain consumers: what is found, what is not, and how it is told."""
+
+import pytest
+
+from pipeline.answers.answer import Answer, Fact
+from pipeline.answers.texts.resets import find_logged_resets
+from pipeline.detect.consumer_history import DETECTOR
+from pipeline.gold.findings import run_detector
+from tests.applications.plain_consumers import CASES, write_consumers
+from tests.support import harness
+from tests.support.shared_fixtures import shared_fixture
+from tests.support.shared_spark import map_together
+
+VARIANTS = {
+    "classic": {},
+    "consumer": {"is_classic": False},
+    "classic-compacted": {"cleaned_until": 50},
+    "consumer-compacted": {"is_classic": False, "cleaned_until": 10_000},
+}
+
+
+@shared_fixture
+def findings(root):
+    def find(name):
+        audit = harness.read(write_consumers(root / name, **VARIANTS[name]))
+        return list(run_detector(DETECTOR, audit))
+
+    return dict(zip(VARIANTS, map_together(find, list(VARIANTS)), strict=True))
+
+
+def test_each_history_gets_its_finding_under_both_protocols(findings):
+    for variant in ("classic", "consumer"):
+        assert {
+            name: [(row.label, row.severity) for row in findings[variant] if row.group_id == name]
+            for name in CASES
+        } == {name: wanted for name, (_, wanted) in CASES.items()}
+
+
+def test_compaction_adds_no_alarm(findings):
+    for finding in findings["classic-compacted"] + findings["consumer-compacted"]:
+        if finding.severity != "info":
+            assert (finding.label, finding.severity) in CASES[finding.group_id][1]
+    alarms = [row.group_id for row in findings["classic-compacted"] if row.severity != "info"]
+    assert "stuck" in alarms
+
+
+def test_findings_name_their_records(findings):
+    assert {
+        row.group_id: [(*item[1:5], item.is_exact) for item in row.ranges]
+        for row in findings["classic"]
+        if row.ranges
+    } == {
+        "reset_to_latest": [(0, 10, 99, "lost", False)],
+        "reset_to_earliest": [(0, 10, 39, "lost", False)],
+        "reset_to_read_again": [(0, 0, 9, "repeated", False)],
+        "moved_by_a_tool": [(0, 10, 29, "lost", False)],
+        "filled_during_a_restart": [(1, 0, 6, "lost", False)],
+        "stuck": [(1, 10, 16, "blocked", True)],
+        "loop": [(0, 10, 16, "repeated", False)],
+        "past_loop": [(0, 10, 16, "repeated", False)],
+        "loop_in_one_partition": [(0, 10, 16, "repeated", False)],
+        "reads_aborted": [(0, 10, 13, "aborted", True), (0, 15, 16, "aborted", False)],
+    }
+
+
+_LOST = "[groupId=g] Fetch position FetchPosition{offset=7, epoch=0} is out of range for partition a-b-1"
+_CONTINUED = (
+    "[groupId=g] Resetting offset for partition a-b-1 to position FetchPosition{offset=30, x}"
+)
+_PYTHON = "TopicPartition(topic='a-b', partition=1)"
+
+
+@pytest.mark.parametrize(
+    ("text", "wanted"),
+    [
+        (f"{_LOST}, resetting offset\n{_CONTINUED}", [("g", "a-b", 1, 7, 30)]),
+        (
+            f"{_LOST}, resetting offset\n{_CONTINUED.replace('=g', '=h')}",
+            [("g", "a-b", 1, 7, None)],
+        ),
+        (f"{_LOST}, raising error to the application", []),
+        (_CONTINUED, []),
+        (
+            f"Fetch offset 7 is out of range for topic-partition {_PYTHON}\n"
+            f"Resetting offset for partition {_PYTHON} to offset 30.",
+            [(None, "a-b", 1, 7, 30)],
+        ),
+        (
+            "[thrd:main]: a-b [1]: offset reset (at offset 7, broker 1) to END: Broker: Offset out of range",
+            [(None, "a-b", 1, 7, None)],
+        ),
+    ],
+)
+def test_a_log_shows_a_reset(text, wanted):
+    assert find_logged_resets(text) == wanted
+
+
+def test_clear_is_withdrawn_beside_a_warning():
+    answer = Answer([Fact("CLEAR", ""), Fact("Warning", "")])
+    assert answer.has_warning
+    answer.withdraw_clear()
+    assert answer.facts[0].label == "UNBLOCKED"
