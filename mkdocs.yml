@@ -48,6 +48,7 @@ nav:
           - applications.md
           - declared-applications.md
           - balance.md
+          - consumers.md
           - records.md
           - streams-state.md
       - Automate:

@@ -13,9 +13,9 @@ group need not use transactions. See [The history of a consumer](../consumers.md
 * `no_commit`: A group that commits offsets has none for an assigned partition with records. This is minor if records
   arrived after the first assignment, and an owner passed them over: it committed newer records of the topic, or was
   idle for five minutes.
-* `stuck_partition`: Records wait in a partition for a minute, while it keeps its owner and other partitions of the topic
-  move. This is minor if it has not ended, the owner keeps up with the others, and it has lasted five times the usual
-  pause between commits. It must last five minutes if that pause is unknown, or if only other members move.
+* `stuck_partition`: Records wait in a partition for a minute, while it keeps its owner and other partitions of the
+  topic move. This is minor if it has not ended, the owner keeps up with the others, and it has lasted five times the
+  usual pause between commits. It must last five minutes if that pause is unknown, or if only other members move.
 * `rebalance_loop`: Members join, get a partition in which records wait, and leave without moving its offset. Three in a
   row are info, and five are minor. It is info again once a group that commits in transactions has gone on.
 * `reads_uncommitted`: A plain commit of a group with members lies inside a transaction, and is older than its marker by
@@ -91,7 +91,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     logs = describe_logs(facts)
     incidents = sorted(facts.select(INCIDENTS), key=lambda row: row[:7])
     yield from find_resets(facts, logs, incidents)
-    yield from find_resumptions(facts, logs)
+    yield from find_resumptions(facts)
     yield from Waits(facts, logs, [row for row in incidents if row.turns]).find()
     yield from find_early_commits(facts)
 

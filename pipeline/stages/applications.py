@@ -13,7 +13,12 @@ from pipeline.silver.ledger import inputs as ledger_inputs
 from pipeline.silver.ledger import outputs as ledger_outputs
 from pipeline.silver.ledger import topics as ledger_topics
 from pipeline.silver.ledger import transactions as ledger_transactions
-from pipeline.silver.ledger.logs import LedgerLog, describe_logs
+from pipeline.silver.ledger.logs import (
+    COMMITTED_PARTITIONS,
+    CommittedPartition,
+    LedgerLog,
+    describe_logs,
+)
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
 from pipeline.tables.spark_reader import make_local_frame, map_scans
@@ -30,7 +35,7 @@ STAGE = "counting the inputs and outputs of applications"
 
 def write_ledger(run: Run, begin_stage: Callable[[str], None]) -> None:
     """Needs `silver.committed_offset` and the tables of the producers. Without any commit, it starts no Spark job."""
-    addresses = list(run.select(ledger_commits.COMMITTED_PARTITIONS))
+    addresses = list(run.select(COMMITTED_PARTITIONS))
     if not addresses:
         for table in applications.TABLES:
             run.write_rows([], table)
@@ -48,7 +53,7 @@ def write_ledger(run: Run, begin_stage: Callable[[str], None]) -> None:
 
 
 def _write_inputs(
-    run: Run, logs: Mapping[Key, LedgerLog], addresses: list[ledger_commits.CommittedPartition]
+    run: Run, logs: Mapping[Key, LedgerLog], addresses: list[CommittedPartition]
 ) -> None:
     """Replays only the partitions that some group commits. Their batches are not shuffled; the commits are."""
     tasks, txns = (

@@ -32,10 +32,13 @@ class Consumer:
         self.now += seconds
 
     def produce(self, partition, count, *, producer_id=None, shift=0):
-        fields = producer_id and dict(
-            producer_id=producer_id, producer_epoch=0, base_sequence=0, transactional=True
-        )
-        encode = partial(builders.batch, records=count, **fields or {})
+        fields = {
+            "producer_id": producer_id,
+            "producer_epoch": 0,
+            "base_sequence": 0,
+            "transactional": True,
+        }
+        encode = partial(builders.batch, records=count, **fields if producer_id else {})
         self._add((self.name, partition), count, encode, shift)
         self.ends[partition] += count
 
@@ -99,7 +102,9 @@ def write_consumers(root, *, is_classic=True, until=10_000, cleaned_until=0):
     for name, (play, _) in CASES.items():
         play(consumer := Consumer(name, is_classic))
         events += [event for event in consumer.events if event[0] <= until]
-        broker.log_starts |= {(name, 0): at for time, at in consumer.deletions if time <= until}
+        broker.log_starts.update(
+            ((name, 0), at) for time, at in consumer.deletions if time <= until
+        )
     logs, ends = defaultdict(dict), defaultdict(int)
     for time, log, count, encode, key in sorted(events, key=itemgetter(0)):
         is_cleaned = key and time < cleaned_until

@@ -47,6 +47,7 @@ from pipeline.answers.logs.records import describe_next_data
 from pipeline.answers.producers.transactions import advise_on_open, describe_open
 from pipeline.detect.consumer_history import WAIT_CLASSES
 from pipeline.detect.consumers.skips import divide_offsets
+from pipeline.model.finding import Finding
 from pipeline.model.group_tool import GroupTool
 from pipeline.model.text import format_count
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
@@ -110,14 +111,10 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
         for key, position in positions.items()
         if key[0] not in former_topics and (trouble := _check_position(copy, group, position))
     }
-    waits = [row for row in copy.findings if row.group_id == group and row.label in WAIT_CLASSES]
+    waits = _list_waits(copy, group, commits)
     explained = {(row.topic, row.partition) for row in waits if row.severity != "info"}
     unexplained = {key: position for key, position in positions.items() if key not in explained}
-    uncommitted = [
-        row
-        for row in waits
-        if row.label == "no_commit" and (row.topic, row.partition) not in newest
-    ]
+    uncommitted = [row for row in waits if row.label == "no_commit"]
     parts: list[Part] = [
         *_describe_blocks(copy, group, commits),
         *(part for trouble in list(troubles.values())[:MAX_NAMED] for part in trouble),
@@ -126,11 +123,7 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
         *describe_rewinds(copy, group, generations),
         *list_objections(copy, [position.replica for position in positions.values()]),
         *_check_rebalances(copy, group, generations, positions if not explained else {}),
-        *(
-            cite_finding("UNKNOWN", row)
-            for row in uncommitted[:MAX_NAMED]
-            if row.severity == "info"
-        ),
+        *(cite_finding("UNKNOWN", row) for row in waits[:MAX_NAMED] if row.severity == "info"),
     ]
     objections = [part for part in parts if isinstance(part, Fact) and part.label.isupper()]
     if objections:
@@ -176,6 +169,18 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
     ]
     if not any(fact.label in ("BLOCKED", "UNKNOWN") for fact in objections):
         yield from _explain_lag(tool, free)
+
+
+def _list_waits(copy: CopyTables, group: str, commits: dict[Key, Row]) -> list[Finding]:
+    """Returns the findings about records that still wait, because the group has not moved since."""
+    offsets = {name_partition(row): row["committed_offset"] for row in commits.values()}
+    return [
+        finding
+        for finding in copy.findings
+        if finding.group_id == group
+        and finding.label in WAIT_CLASSES
+        and finding.first_offset == offsets.get(finding.partition_name)
+    ]
 
 
 def _list_cut_logs(copy: CopyTables, group: str) -> list[Key]:
@@ -431,7 +436,17 @@ def _describe_partition(copy: CopyTables, commit: Row, position: _Position | Non
     if blocker := copy.blockers.get((commit["topic"], commit["partition"])):
         text += f" It is blocked at offset {blocker['last_stable_offset']}."
     if position.lag > 0:
-        text += f" Left to read: {describe_contents(position.left.counts)}."
+        replica = position.replica
+        start = max(
+            position.offset, find_log_start(copy, (commit["topic"], commit["partition"])) or 0
+        )
+        contents = describe_contents(position.left.counts)
+        if replica["is_damaged"] or start < copy.find_start(replica):
+            text += (
+                f" It is unknown how much is left to read. The part that was read holds {contents}."
+            )
+        else:
+            text += f" Left to read: {contents}."
     if (
         blocker
         and position.offset <= blocker["last_stable_offset"]

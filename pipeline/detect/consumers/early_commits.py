@@ -17,7 +17,7 @@ from pipeline.model.finding import INFO, MAJOR, Finding, Place
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count, format_span
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.ledger.commits import COMMITTED_PARTITIONS
+from pipeline.silver.ledger.logs import COMMITTED_PARTITIONS
 from pipeline.silver.totals import HAS_DATA, PARTITION_TOTALS
 from schemas.codes import OFFSETS_TOPIC, ControlType
 from schemas.gold import Effect
@@ -67,8 +67,9 @@ _READERS = Query(
         FROM {{partition_txn}} LATERAL VIEW explode(array(false, true)) AS is_end WHERE {HAS_DATA} AND marker_ms > 0
     ), timed AS (
         SELECT /*+ BROADCAST(topics) */ copy, topic, partition, offset, commit.*, skew_ms,
-            max(open_ms) OVER below - commit.append_ms AS lead, max(abort_ms) OVER below - commit.append_ms AS abort_lead,
-            max(passed_ms) OVER below - commit.append_ms AS clock_lead
+            (max(open_ms) OVER below) - commit.append_ms AS lead,
+            (max(abort_ms) OVER below) - commit.append_ms AS abort_lead,
+            (max(passed_ms) OVER below) - commit.append_ms AS clock_lead
         FROM event JOIN {{topics}} AS topics USING (copy, topic)
         WINDOW below AS (PARTITION BY copy, topic, partition ORDER BY offset, commit IS NULL ROWS UNBOUNDED PRECEDING)
     )

@@ -90,9 +90,9 @@ def _explain_reset(row: GroupIncident) -> str:
         else f"next committed {row.next_offset}"
     )
     return (
-        f"The group was at offset {row.offset} of {row.name}, committed {row.reset_offset}, and {following}. A negative offset is "
-        "no position. In KafkaJS, -1 means the end of the log and -2 its start. Other clients continue where "
-        "auto.offset.reset says."
+        f"The group was at offset {row.offset} of {row.name}, committed {row.reset_offset}, and {following}. "
+        "A negative offset is no position. In KafkaJS, -1 means the end of the log and -2 its start. Other clients "
+        "continue where auto.offset.reset says."
     )
 
 
@@ -108,7 +108,7 @@ def _describe_skip(
         title=f"Group {row.group_id} {'skipped' if is_proven else 'seems to have skipped'} records of {row.name}, "
         f"from offset {first} to {end - 1} at most",
         explanation=f"{_explain_reset(row)} The commits do not show exactly where it continued. {division}",
-        advice=Advice(division, _REPAIR),
+        advice=_REPAIR,
         refuted_by="a consumer that kept its position in spite of the negative commit",
         places=row.cite("negative commit"),
         ranges=row.enclose(first, end, Effect.LOST),
@@ -193,7 +193,7 @@ _RESUMPTIONS = Query(
 )
 
 
-def find_resumptions(facts: Facts, logs: Mapping[Key, LedgerLog]) -> Iterator[Finding]:
+def find_resumptions(facts: Facts) -> Iterator[Finding]:
     """Yields the skips of groups that an earlier run has found behind the log start, and that have gone on."""
     # Compaction removes the first commit after a skip, so the run that proved it knew its end best.
     settled = {
@@ -201,25 +201,25 @@ def find_resumptions(facts: Facts, logs: Mapping[Key, LedgerLog]) -> Iterator[Fi
         for finding in facts.earlier_findings
         if (finding.label, finding.certainty) == ("skipped", PROVEN)
     }
+    copies = {log.copy for log in facts.replicas}
     gaps = {
         (copy, finding.group_id, *gap[:3], gap.last_offset + 1): finding.certainty
         for finding in facts.earlier_findings
         if finding.label == "overtaken" and finding.severity != INFO
         for gap in finding.ranges
         if (finding.group_id, *gap[:3]) not in settled
-        for copy in {key[0] for key in logs}
+        for copy in copies
     }
     for row in facts.select(_RESUMPTIONS, gaps=sorted(gaps)):
-        log = logs.get((row.copy, row.topic, row.partition))
         # A member that kept the partition may have fetched the records before they were deleted.
         is_proven = gaps[row[:6]] == PROVEN and row.is_new_owner is not False
         if row.group_member_count != 0:
-            yield _describe_resumption(row, log, is_proven=is_proven)
+            yield _describe_resumption(row, is_proven=is_proven)
 
 
-def _describe_resumption(row: _Resumption, log: LedgerLog | None, *, is_proven: bool) -> Finding:
+def _describe_resumption(row: _Resumption, *, is_proven: bool) -> Finding:
     first, end = row.gap_start, row.committed_offset
-    extent = divide_offsets(first, end, log.start_offset if log else None)
+    extent = divide_offsets(first, row.gap_end, row.gap_end)
     if row.gap_end < end:
         extent += (
             f" With auto.offset.reset=latest, the group also skipped records from offset {row.gap_end} on. The "

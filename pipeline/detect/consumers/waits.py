@@ -151,7 +151,7 @@ class Waits:
         )
 
     def _is_left_out(self, row: GroupIncident, arrival_ms: int) -> bool:
-        """Whether the last owner kept up with the topic's other partitions for unusually long, but not with this one."""
+        """Whether the last owner kept up with other partitions for unusually long, but not with this one."""
         turn = row.turns[-1]
         start_ms = max(arrival_ms, turn.start_ms, row.since_ms)
         advances = [advance for advance in row.advances if advance.time_ms > start_ms]

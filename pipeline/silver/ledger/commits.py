@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple
 
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
-from pipeline.inputs.inventory import compute_stable_id
-from pipeline.model.query import Query
 from pipeline.replay.markers.partition import Key
 from pipeline.silver.ledger.links import LINK_COLUMNS, link_transactions
 from pipeline.silver.ledger.logs import LedgerLog
@@ -48,31 +45,6 @@ OFFSETS_LOGS = (
 
 
 TASKS = "copy int, topic string, partition int, offsets_partition int, replica_id bigint"
-
-
-class CommittedPartition(NamedTuple):
-    """An input partition, and a partition of `__consumer_offsets` that holds commits for it."""
-
-    copy: int
-    topic: str
-    partition: int
-    offsets_partition: int
-    has_transactions: bool
-    has_plain_commits: bool
-
-    def to_task(self, logs: Mapping[Key, LedgerLog]) -> tuple[int, str, int, int, int]:
-        """Returns a row of `TASKS`. Without the input partition, only the commits of one group have to meet."""
-        log = logs.get(self[:3])
-        return *self[:4], log.replica_id if log else compute_stable_id(*self[:4])
-
-
-COMMITTED_PARTITIONS = Query(
-    CommittedPartition,
-    """SELECT copy, topic, partition, offsets_partition, bool_or(is_transactional) AS has_transactions,
-        bool_or(NOT is_transactional) AS has_plain_commits
-    FROM {committed_offset} GROUP BY ALL""",
-    needs=("committed_offset",),
-)
 
 
 def link_offsets_txns(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:

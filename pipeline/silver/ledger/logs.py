@@ -1,12 +1,14 @@
-"""Says over which part of each log the ledger can count records."""
+"""Says which logs the groups read, and over which part of each the ledger can count records."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from pipeline.coverage.night import NightLog
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.inputs.inventory import LOG, Plan, Replica
+from pipeline.inputs.inventory import LOG, Plan, Replica, compute_stable_id
+from pipeline.model.query import Query
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.partition import Key
 from pipeline.silver.facts import Facts
@@ -49,6 +51,31 @@ class LedgerLog(NamedTuple):
     has_true_end: bool
     lifetime: Lifetime
     night: NightLog | None = None
+
+
+class CommittedPartition(NamedTuple):
+    """An input partition, and a partition of `__consumer_offsets` that holds commits for it."""
+
+    copy: int
+    topic: str
+    partition: int
+    offsets_partition: int
+    has_transactions: bool
+    has_plain_commits: bool
+
+    def to_task(self, logs: Mapping[Key, LedgerLog]) -> tuple[int, str, int, int, int]:
+        """Returns a row of `commits.TASKS`. Without the input partition, only the commits of one group have to meet."""
+        log = logs.get(self[:3])
+        return *self[:4], log.replica_id if log else compute_stable_id(*self[:4])
+
+
+COMMITTED_PARTITIONS = Query(
+    CommittedPartition,
+    """SELECT copy, topic, partition, offsets_partition, bool_or(is_transactional) AS has_transactions,
+        bool_or(NOT is_transactional) AS has_plain_commits
+    FROM {committed_offset} GROUP BY ALL""",
+    needs=("committed_offset",),
+)
 
 
 def describe_logs(facts: Facts) -> dict[Key, LedgerLog]:

@@ -1,0 +1,50 @@
+"""The history of plain consumers continues from night to night, and an earlier night proves a skip."""
+
+import pytest
+
+from jobs import show
+from tests.applications.plain_consumers import CASES, write_consumers
+from tests.nights.test_series_audits import audit_night
+
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
+GROUP = "resumed_after_retention"
+LOG = f"""
+[groupId=moved_by_a_tool] Fetch offset 10 is out of range for partition {GROUP}-0, resetting offset
+[groupId=moved_by_a_tool] Resetting offset for partition {GROUP}-0 to offset 95.
+"""
+
+
+def test_two_nights_know_more_than_a_full_audit(tmp_path, capsys):
+    output = tmp_path / "output"
+    audit_night(write_consumers(tmp_path / "first", until=50), output, "first")
+    run = audit_night(write_consumers(tmp_path / "second"), output, "second")
+    assert run.result.summary["night"]["continued_partitions"]
+    findings = [
+        finding
+        for finding in show.find_run(str(output), "second").read_findings()
+        if finding.code == "consumer_history" and finding.status in ("new", "open")
+    ]
+    assert {
+        name: [(row.label, row.severity) for row in findings if row.group_id == name]
+        for name in CASES
+    } == {name: wanted for name, (_, wanted) in CASES.items()} | {GROUP: [("skipped", "major")]}
+    (skip,) = (finding for finding in findings if finding.group_id == GROUP)
+    assert (skip.certainty, skip.first_offset, skip.last_offset) == ("proven", 10, 99)
+
+    def ask(question):
+        capsys.readouterr()
+        show.run(question, str(output))
+        return " ".join(capsys.readouterr().out.split())
+
+    for question, label, parts in (
+        (GROUP, "WARNING", ["10 to 39", "40 to 99", "History"]),
+        (LOG, "SKIPPED", ["10 to 39", "40 to 94", "UNBLOCKED"]),
+        ("started_behind_old_records", "UNKNOWN", ["7 records"]),
+        ("stuck-1", "UNBLOCKED", ["stuck_partition"]),
+        ("idle_restarts", "CLEAR", ["History"]),
+    ):
+        text = ask(question)
+        assert text.startswith(label)
+        assert [part for part in parts if part not in text] == []
+    assert " 0 records" not in ask("filled_during_a_restart")
+    assert "<h3>History</h3>" in (output / "runs/second/report.html").read_text()
