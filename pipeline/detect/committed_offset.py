@@ -49,7 +49,6 @@ from pipeline.detect.common.rows import (
 )
 from pipeline.detect.services.rewinds import list_repeated_rewinds
 from pipeline.model.advice import Advice, Case, Step
-from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -68,7 +67,6 @@ from pipeline.model.text import format_value, plural
 from pipeline.silver.facts import Facts
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
-from schemas.gold import Effect
 
 CODE = "committed_offset"
 CLASSES = (
@@ -276,7 +274,7 @@ def _describe_no_group(commit: CommittedOffset) -> Finding:
 
 def _describe_regressed(commit: CommittedOffset) -> Finding:
     """It is never major: `offset_race` reports the defect of the broker, and one cause would count twice."""
-    higher, lower = commit.previous_committed_offset or 0, commit.committed_offset or 0
+    higher, lower = commit.previous_committed_offset, commit.committed_offset
     if commit.group_member_count:
         author = " The group had members, so this was not a reset by a tool."
     elif commit.group_member_count == 0 and not commit.is_transactional:
@@ -302,11 +300,7 @@ def _describe_regressed(commit: CommittedOffset) -> Finding:
             commit.cite(commit.previous_record_offset, "higher commit"),
             commit.cite(commit.record_offset, "lower commit"),
         ],
-        ranges=[
-            AffectedRange(
-                commit.topic, commit.partition, lower, higher - 1, Effect.REPEATED, None, False
-            )
-        ],
+        ranges=[commit.rewound],
     )
 
 

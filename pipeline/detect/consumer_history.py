@@ -24,7 +24,7 @@ group need not use transactions. See [The history of a consumer](../consumers.md
 
 Normal: A consumer may be slow, idle or often restarted, and may start at the end of a log. Markers, aborted records and
 records behind an open transaction do not count as waiting. A commit over offsets that are deleted by now is no finding,
-because the group may have read them in time.
+because the group may have read them in time. A group need not commit a topic that its own transactions write.
 
 Refuted by: The consumer's own log. Each finding says what else would explain the commits.
 """

@@ -391,6 +391,7 @@ def _describe_regression(commit: CommittedOffset, rewind: _Rewind) -> Finding:
             commit.cite(rewind.generation_offset, "new generation of the group"),
             commit.cite(commit.record_offset, "lower commit"),
         ],
+        ranges=[commit.rewound],
     )
 
 

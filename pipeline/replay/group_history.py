@@ -217,7 +217,7 @@ class HistoryReplay:
         group_id, topic, partition = key
         group = self._get_group(group_id)
         position = _get_position(group, topic, partition, record_offset, time_ms)
-        is_reset = IncidentKind.RESET in position.unresolved
+        is_reset = position.unresolved and IncidentKind.RESET in position.unresolved
         if offset < 0:
             if position.offset is not None and not is_reset:
                 reset = position.describe(IncidentKind.RESET)._replace(
@@ -233,7 +233,7 @@ class HistoryReplay:
         if position.offset is not None and offset > position.offset and not is_reset:
             if position.committer != owner.owner_member_id and not is_transactional:
                 position.note(self._check_takeover(position, offset, owner, record_offset))
-            _note_advance(group, position, Advance(topic, partition, position.offset, time_ms))
+            _note_advance(group, position, position.offset, time_ms)
         if position.unresolved:
             _resolve(position, offset, time_ms)
         if group.members:
@@ -300,13 +300,17 @@ def _has_commits(group: GroupHistory) -> bool:
     return any(position.offset is not None for position in positions)
 
 
-def _note_advance(group: GroupHistory, position: _Position, advance: Advance) -> None:
+def _note_advance(group: GroupHistory, position: _Position, offset: int, time_ms: int) -> None:
+    """Keeps the last advance, and some before it that lie apart in time. One partition stands for a whole request."""
     if (turn := position.turn) is None:
         return
-    position.pause_total_ms += max(advance.time_ms - max(position.since_ms, turn.start_ms), 0)
+    position.pause_total_ms += abs(time_ms - max(position.since_ms, turn.start_ms))
     position.pause_count += 1
-    of_topic = group.advances.setdefault(position.topic, [])
-    for advances in (group.members[turn.member_id].advances, of_topic):
+    own = group.members[turn.member_id].advances
+    if own and own[-1].time_ms == time_ms and own[-1].topic == position.topic:
+        return
+    advance = Advance(position.topic, position.partition, offset, time_ms)
+    for advances in (own, group.advances.setdefault(position.topic, [])):
         if len(advances) > 1 and advances[-1].time_ms < advances[-2].time_ms + _ADVANCE_SPACING_MS:
             advances[-1] = advance
         else:

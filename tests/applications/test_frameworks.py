@@ -127,6 +127,10 @@ def test_a_correct_application_is_counted(result, group):
     assert group not in {doubt.group_id for doubt in read_doubts(result.summary)}
 
 
+def test_an_assigned_changelog_needs_no_commit(result):
+    assert "no_commit" not in {row["class"] for row in result.examples}
+
+
 def test_offsets_of_a_former_input_can_be_deleted(result, show):
     (command,) = get_finding(result, "profiles", "former_input").advice.commands
     assert "--delete-offsets --topic profiles-side --group profiles" in command

@@ -327,6 +327,14 @@ class CommittedOffset(NamedTuple):
         """The name of the consumed partition."""
         return f"{self.topic}-{self.partition}"
 
+    @property
+    def rewound(self) -> AffectedRange:
+        """What a lower commit may repeat. A client commits after it has read, so it may have begun anywhere before."""
+        is_by_tool = self.group_member_count == 0 and not self.is_transactional
+        first = (self.committed_offset or 0) if is_by_tool else 0
+        last = (self.previous_committed_offset or 0) - 1
+        return AffectedRange(self.topic, self.partition, first, last, Effect.REPEATED, None, False)
+
     def cite(self, offset: int | None, what: str) -> Place:
         return Place(OFFSETS_TOPIC, self.offsets_partition, offset, what)
 

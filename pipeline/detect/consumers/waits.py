@@ -8,11 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
+from typing import NamedTuple
 
 from pipeline.detect.consumers.incidents import GroupIncident, Offsets, count_readable
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import INFO, MINOR, Finding
+from pipeline.model.query import Query
 from pipeline.model.text import format_count, format_span, format_utc
 from pipeline.replay.group_history import MIN_LOST_OWNERS, STANDSTILL_MS, Advance, Turn
 from pipeline.replay.markers.partition import Key
@@ -31,6 +34,21 @@ _EVENT_TIME_MS = 7 * 86_400_000
 _USUAL_PAUSES, _MIN_ADVANCES, _LOOP_OWNERS = 5, 3, 5
 _LOOK_AHEAD = 100
 """So many offsets are searched for the record from which a commit went on."""
+
+
+class _OwnTopic(NamedTuple):
+    """A topic that a group writes and never commits. Some frameworks subscribe to their changelogs."""
+
+    copy: int
+    group_id: str
+    topic: str
+
+
+_OWN_TOPICS = Query(
+    _OwnTopic,
+    "SELECT copy, group_id, topic FROM {group_topic} GROUP BY ALL HAVING every(role = 'output')",
+    needs=("transaction_ledger",),
+)
 
 
 class Waits:
@@ -60,6 +78,10 @@ class Waits:
         later = count_readable(self._facts, (rest for row, _, rest in loops if row.next_offset))
         for row, turns, rest in loops:
             yield _describe_loop(row, turns, later[rest].new_offset or rest.end_offset)
+
+    @cached_property
+    def _own_topics(self) -> set[tuple[int, str, str]]:
+        return set(self._facts.select(_OWN_TOPICS))
 
     def _locate(self, row: GroupIncident, skipped: int = 0) -> Offsets:
         log = self._logs[row.key]
@@ -112,6 +134,8 @@ class Waits:
         _, _, new_offset, new_ms = self._readable[offsets]
         has_waited = new_ms is not None and new_ms < row.turns[-1].start_ms
         if row.next_offset is not None and not has_waited:
+            return
+        if (row.copy, row.group_id, row.topic) in self._own_topics:
             return
         is_passed = new_ms is not None and (
             any(self._has_passed_over(row, turn, new_ms) for turn in row.turns)
@@ -244,7 +268,7 @@ def _describe_loop(row: GroupIncident, turns: Sequence[Turn], end_offset: int) -
         severity=MINOR if is_loop else INFO,
         title=f"Group {row.group_id} stayed at offset {row.offset} of {row.name} through at least {len(turns)} "
         "rebalances, although records waited",
-        explanation=f"From {format_utc(first_ms)} to {format_utc(last_ms)}, a member joined {len(turns)} times, got "
+        explanation=f"Within {format_span(last_ms - first_ms)}, a member joined {len(turns)} times, got "
         f"{row.name}, and left without moving its offset. {_describe_end(row)} {effect}",
         advice=Advice(
             f"{_describe_end(row)} {effect}",

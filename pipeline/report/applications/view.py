@@ -74,7 +74,7 @@ class Flow(NamedTuple):
         if not self.is_input:
             return partitions
         if self.lag_count is None:
-            return f"{partitions}, unknown how many are left to read"
+            return f"{partitions}, lag unknown"
         return f"{partitions}, {format_count(self.lag_count, 'record')} left to read"
 
 
