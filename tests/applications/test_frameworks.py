@@ -128,7 +128,7 @@ def test_a_correct_application_is_counted(result, group):
 
 
 def test_an_assigned_changelog_needs_no_commit(result):
-    assert "no_commit" not in {row["class"] for row in result.examples}
+    assert "no_commit" not in {finding.label for finding in result.findings}
 
 
 def test_offsets_of_a_former_input_can_be_deleted(result, show):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
 from typing import NamedTuple
 
 from pipeline.detect.consumers.incidents import GroupIncident, Offsets, count_readable
@@ -79,10 +78,6 @@ class Waits:
         for row, turns, rest in loops:
             yield _describe_loop(row, turns, later[rest].new_offset or rest.end_offset)
 
-    @cached_property
-    def _own_topics(self) -> set[tuple[int, str, str]]:
-        return set(self._facts.select(_OWN_TOPICS))
-
     def _locate(self, row: GroupIncident, skipped: int = 0) -> Offsets:
         log = self._logs[row.key]
         first = max((row.offset or 0) + skipped, log.start_offset)
@@ -135,7 +130,7 @@ class Waits:
         has_waited = new_ms is not None and new_ms < row.turns[-1].start_ms
         if row.next_offset is not None and not has_waited:
             return
-        if (row.copy, row.group_id, row.topic) in self._own_topics:
+        if _OwnTopic(row.copy, row.group_id, row.topic) in self._facts.select(_OWN_TOPICS):
             return
         is_passed = new_ms is not None and (
             any(self._has_passed_over(row, turn, new_ms) for turn in row.turns)
