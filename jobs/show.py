@@ -332,7 +332,8 @@ def _show_answer(
     for view in views:
         if answers:
             print()
-        print_view(target, view, ask)
+        own = load_ranges(stored.tables.allow_lost(), view.findings)
+        print_view(target, view._replace(findings=own), ask)
         exact = [finding for finding in exact if finding.group_id != view.group_id]
     if exact:
         if answers:

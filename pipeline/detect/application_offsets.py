@@ -35,7 +35,7 @@ are equal in at least five transactions, and in 60% of all.
   if the group still commits other partitions of the topic. It is info if the copy may lack a later commit, or
   if the group may have left the topic.
 * `former_input`: The same, but the group's last members were assigned only other topics.
-* `skipped_deleted_input`: A one-to-one or declared application commits past deleted input, and writes output only for
+* `skipped_deleted_input`: An application with a known ratio commits past deleted input, and writes output only for
   the records that remain. This is proven for a declared application whose input has no transactions and is not
   compacted, and whose other transactions all hold their output.
 * `repeated_rewind`: A group's offset goes back at least three times while the group has members. A commit does not

@@ -626,6 +626,22 @@ def automatic_commits_without_a_crash(app):
     automatic_commits_run_ahead_of_the_transactions(run_evenly(app))
 
 
+@names(("app-in", 1, 16, 17, "lost", None, False))
+@case(("beside_transaction", "consistent_with", None))
+def automatic_commit_is_the_last_of_its_partition(app):
+    run_evenly(app).feed(2)
+    app.broker.commit("app", {app.inputs.pop(): 18})
+    run_evenly(app, 2)
+
+
+@lost_in_both(16, 25, 10, True)
+@case(("skipped_deleted_input", "consistent_with", 20), service={"count_outputs": lambda: 2})
+def fan_out_continues_after_deleted_input(app):
+    run_evenly(app).feed(10)
+    app.broker.log_starts |= dict.fromkeys(app.inputs, 26)
+    run_evenly(app)
+
+
 @case()
 def release_that_begins_to_use_transactions(app):
     app.reset(0)

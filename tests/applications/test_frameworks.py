@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from jobs import cli
 from pipeline import audit
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.questions import answer
@@ -113,6 +114,11 @@ def test_exactly_the_faulty_applications_are_found_without_a_declaration(result,
     ]
     for finding in alarms:
         check_ranges(root / "logs", finding)
+
+
+def test_the_view_of_a_group_has_the_lost_offsets(result, root, capsys):
+    assert cli.run(["show", "bookings", "--output", str(root / "out")]) == 0
+    assert "bookings-in-0 offsets 27..30" in capsys.readouterr().out
 
 
 def test_plain_output_is_named_and_does_not_pass(result):

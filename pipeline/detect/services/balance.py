@@ -125,7 +125,7 @@ class Balance(NamedTuple):
         start_count: The transactions with a `started_count`.
         aborted_input_count: The transactions that moved over aborted records.
         loose_records: What the group's producers wrote in transactions without offsets.
-        early_records: The input that members committed outside transactions before a transaction did.
+        early_record_offset: The last transaction that wrote output for input which a member had already committed.
     """
 
     copy: int
@@ -140,7 +140,6 @@ class Balance(NamedTuple):
     start_count: int = 0
     aborted_input_count: int = 0
     loose_records: int = 0
-    early_records: int = 0
     early_record_offset: int | None = None
 
     @property
@@ -257,8 +256,7 @@ _BALANCES = Query(
         {_format_share("abort IS NOT NULL")} AS abort_share, {_format_share("is_at_restart")} AS restart_share,
         count_if(started_count > 0 AND NOT is_first) AS start_count,
         count_if(aborted_records > 0) AS aborted_input_count, coalesce(max(loose_records), 0) AS loose_records,
-        sum(if(deviation >= 0, early_records, 0)) AS early_records,
-        max(if(early_records > 0, record_offset, NULL)) AS early_record_offset
+        max(if(early_records > 0 AND deviation >= 0, record_offset, NULL)) AS early_record_offset
     FROM (
         SELECT *, count_if(deviation <> 0) OVER (PARTITION BY copy, group_id, number ORDER BY record_offset DESC) AS age
         FROM compared

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
-from pipeline.detect.services.balance import Balance, read_balances
+from pipeline.detect.services.balance import read_balances
 from pipeline.detect.services.count_proofs import check_counts
 from pipeline.detect.services.damage import Damage, Occasion, assess
 from pipeline.detect.services.damage_ranges import DamageRanges
 from pipeline.detect.services.dead_letters import find_dead_letter_topics
 from pipeline.detect.services.late_output import find_offsets_ahead
 from pipeline.detect.services.occasions import STOP_PLAIN_COMMITS, get_diagnosis
+from pipeline.detect.services.passed_input import PassedInput, find_passed_input
 from pipeline.detect.services.plus_one import find_missing_plus_one, may_lack_plus_one
 from pipeline.detect.services.profiles import Profile, Profiles, read_profiles
 from pipeline.detect.services.stale_owner import find_stale_owners
@@ -77,13 +79,33 @@ def find_damage(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
     classes = group_rows(
         range(len(damages)), lambda at: (damages[at].balance[:3], get_diagnosis(damages[at]).label)
     )
-    for (account, _), numbers in classes.items():
-        own = [damages[number] for number in numbers]
-        yield _describe(own, profiles[account[:2]], ranges, topics.get(numbers[0]))
-    for balance in read_balances(facts):
-        is_reported = balance.group_id in declared or (balance[:3], "beside_transaction") in classes
-        if balance.early_records and not is_reported:
-            yield _describe_risk(balance, profiles[balance.key])
+    findings = {
+        (account[:2], label): _describe(
+            [damages[at] for at in numbers], profiles[account[:2]], ranges, topics.get(numbers[0])
+        )
+        for (account, label), numbers in classes.items()
+    }
+    balances = [balance for balance in read_balances(facts) if balance.group_id not in declared]
+    passed = find_passed_input(facts, (profiles[balance.key] for balance in balances))
+    for balance in balances:
+        key, rows = (balance.key, "beside_transaction"), passed[balance.key]
+        if offsets := [
+            *filter(None, [balance.early_record_offset]),
+            *(row.record_offset for row in rows),
+        ]:
+            findings.setdefault(key, _describe_risk(profiles[balance.key], max(offsets)))
+        if rows:
+            findings[key] = _add_passed(findings[key], rows)
+    yield from findings.values()
+
+
+def _add_passed(finding: Finding, rows: Sequence[PassedInput]) -> Finding:
+    return replace(
+        finding,
+        explanation=f"{finding.explanation} In {format_count(len(rows), 'partition')}, no transaction has followed "
+        "such a commit yet. Those records are lost unless a member is still processing them.",
+        ranges=[*finding.ranges, *(row.to_range() for row in rows)],
+    )
 
 
 def _describe(
@@ -128,15 +150,15 @@ def _describe(
     )
 
 
-def _describe_risk(balance: Balance, profile: Profile) -> Finding:
+def _describe_risk(profile: Profile, record_offset: int) -> Finding:
     return profile.describe(
         None,
         label="beside_transaction",
         severity=MINOR,
         title=f"Group {profile.group_id} also commits offsets outside its transactions",
-        explanation=f"Members of group {profile.group_id} committed {format_count(balance.early_records, 'record')} "
+        explanation=f"Members of group {profile.group_id} committed input "
         "outside transactions, before a transaction wrote their output. A crash in between would lose such records.",
         advice=STOP_PLAIN_COMMITS,
         refuted_by="an application that restores its position from somewhere else",
-        places=[profile.cite(balance.early_record_offset, "transaction after a plain commit")],
+        places=[profile.cite(record_offset, "last commit of such input")],
     )

@@ -222,7 +222,7 @@ def find_deleted_input(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
     overtaken = index_profiles(profile for profile in profiles.values() if profile.is_overtaken)
     behind = sorted(facts.select(_BEHIND, groups=overtaken))
     ratios = (
-        (*key, least_outputs.get(key[1], int(profile.is_one_to_one and profile.jump_count > 0)))
+        (*key, least_outputs.get(key[1], profile.usual_ratio * profile.may_have_jumped))
         for key, profile in profiles.items()
     )
     jumps = list(facts.select(_JUMPS, groups=[ratio for ratio in ratios if ratio[-1]]))
@@ -404,7 +404,7 @@ def _describe_jump(
     basis = (
         "According to its declaration, every input record must produce output."
         if is_declared
-        else "At other times it writes one record for each that it reads."
+        else f"At other times it writes {format_count(profile.usual_ratio, 'record')} for each that it reads."
     )
     finding = profile.describe(
         count if offsets.are_records else None,

@@ -38,7 +38,8 @@ class Profile(NamedTuple):
         consuming_count: Counted transactions that consumed records.
         balanced_count: Those that wrote as many records as they consumed.
         idle_count: Counted transactions that wrote records and consumed none.
-        jump_count: Transactions that moved over deleted input, and wrote no more than its remaining records.
+        jump_ratio: The least output for each remaining record among the transactions that moved over deleted input.
+        steady_ratio: The output for each input record, if it is the same in all counted transactions.
         whole_ratio_count: Transactions whose output is a multiple of their input.
         has_varied: Its transactions differ in their ratio of output to input, or one of them went back.
     """
@@ -72,7 +73,8 @@ class Profile(NamedTuple):
     surplus_count: int
     idle_count: int
     largest_shortfall: int
-    jump_count: int
+    jump_ratio: float | None
+    steady_ratio: float | None
     whole_ratio_count: int
     has_varied: bool
     has_aborted_input: bool
@@ -96,6 +98,17 @@ class Profile(NamedTuple):
         """Whether the service usually writes one record for each that it consumes."""
         needed = max(_MIN_TRANSACTIONS, _ONE_TO_ONE_SHARE * self.consuming_count)
         return not self.is_streams and self.balanced_count >= needed
+
+    @property
+    def usual_ratio(self) -> int:
+        """The output for each input record, as far as the totals show it; otherwise 0."""
+        is_shown = self.whole_ratio_count >= _MIN_TRANSACTIONS and not self.is_streams
+        return 1 if self.is_one_to_one else int(self.steady_ratio or 0) * is_shown
+
+    @property
+    def may_have_jumped(self) -> bool:
+        """Whether a transaction moved over deleted input, and wrote no more than the remaining records give."""
+        return self.jump_ratio is not None and self.jump_ratio <= self.usual_ratio
 
     @property
     def may_deviate(self) -> bool:
@@ -168,7 +181,8 @@ PROFILES = Query(
             count_if(surplus IS NOT NULL AND input_records > 0) AS consuming,
             count_if(surplus = 0 AND input_records > 0) AS balanced, count_if(surplus > 0) AS in_surplus,
             count_if(surplus > 0 AND input_records = 0) AS idle, min(surplus) AS min_surplus,
-            count_if(deleted_offset_count > 0 AND output_records <= retained_input_records) AS jumps,
+            min(if(deleted_offset_count > 0, try_divide(output_records, retained_input_records), NULL)) AS jump_ratio,
+            if(min(ratio) = max(ratio), min(ratio), NULL) AS steady_ratio,
             count_if(ratio >= 1 AND ratio = floor(ratio)) AS whole_ratios,
             min(ratio) < max(ratio) OR bool_or(input_reason = 'rewind') AS has_varied
         FROM (
@@ -182,7 +196,7 @@ PROFILES = Query(
     SELECT commits.*, coalesce(uncounted, 0) AS uncounted_count, coalesce(consuming, 0) AS consuming_count,
         coalesce(balanced, 0) AS balanced_count, coalesce(in_surplus, 0) AS surplus_count,
         coalesce(idle, 0) AS idle_count, greatest(-min_surplus, 0) AS largest_shortfall,
-        coalesce(jumps, 0) AS jump_count, coalesce(whole_ratios, 0) AS whole_ratio_count,
+        jump_ratio, steady_ratio, coalesce(whole_ratios, 0) AS whole_ratio_count,
         has_varied IS TRUE AS has_varied
     FROM commits LEFT JOIN transactions USING (copy, group_id)""",
     needs=("transaction_input",),

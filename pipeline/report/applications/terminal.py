@@ -12,6 +12,7 @@ from pipeline.report.applications.picture import Box, list_boxes
 from pipeline.report.applications.view import STATE_TEXTS, ApplicationView
 from pipeline.report.examples import format_reference
 from pipeline.report.finding_text import print_list_entry, print_names
+from pipeline.report.range_text import list_first_ranges
 from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
 from pipeline.report.words import COMMAND, join_some, mention_rest
 
@@ -80,6 +81,7 @@ def _print_findings(target: Console, findings: Sequence[Finding]) -> None:
     advice_above = None
     for finding in findings[:MAX_FINDINGS]:
         print_list_entry(target, finding, advice_above=advice_above)
+        print_labelled(target, [("Records", line) for line in list_first_ranges(finding.ranges)])
         advice_above = finding.advice
     if others := findings[MAX_FINDINGS:]:
         print_names(target, "Its other findings:", others)

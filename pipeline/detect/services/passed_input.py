@@ -1,0 +1,60 @@
+"""Finds input that a member committed outside a transaction, and that no transaction has committed since.
+
+The balance sees such records only at the next transaction of their partition, which may never come.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from pipeline.detect.services.profiles import GROUPS, Profile, index_profiles
+from pipeline.model.affected_range import AffectedRange
+from pipeline.model.query import Query, Span
+from pipeline.silver.facts import Facts, group_rows
+from schemas.gold import Effect
+
+
+class PassedInput(NamedTuple):
+    """Such input in one partition, and the last commit that passed some of it."""
+
+    copy: int
+    group_id: str
+    topic: str
+    partition: int
+    first_offset: int
+    last_offset: int
+    record_offset: int
+
+    def to_range(self) -> AffectedRange:
+        """It is not exact, because the member may still be working on the records."""
+        return AffectedRange(*self[2:6], Effect.LOST, None, False)
+
+
+_PASSED = Query(
+    PassedInput,
+    """
+    SELECT copy, group_id, topic, partition, min(greatest(first_offset, processed_offset)) AS first_offset,
+        max(committed_offset) - 1 AS last_offset, max(record_offset) AS record_offset
+    FROM (
+        SELECT *, max(if(is_transactional, record_offset, NULL)) OVER (PARTITION BY copy, group_id) AS newest_offset,
+            max(if(is_transactional, committed_offset, NULL)) OVER (PARTITION BY copy, group_id, topic, partition)
+                AS processed_offset
+        FROM {transaction_input} LEFT SEMI JOIN {groups} USING (copy, group_id) WHERE outcome <> 'aborted'
+    )
+    -- Without a later transaction in another partition, the application may have given up transactions.
+    WHERE NOT is_transactional AND group_member_count > 0 AND record_count > 0
+        AND committed_offset > processed_offset AND record_offset < newest_offset
+    GROUP BY copy, group_id, topic, partition""",
+    needs=("groups",),
+    inputs=GROUPS,
+    span=Span.LEDGER,
+)
+
+
+def find_passed_input(
+    facts: Facts, profiles: Iterable[Profile]
+) -> dict[tuple[int, str], list[PassedInput]]:
+    """Returns it by copy and group."""
+    groups = index_profiles(profile for profile in profiles if profile.plain_step_count)
+    return group_rows(facts.select(_PASSED, groups=groups), lambda row: row[:2])
