@@ -99,6 +99,7 @@ def test_a_wrong_count_names_its_records_and_its_cause(result, root):
     assert "groupMetadata" not in advice
 
 
+@pytest.mark.full
 def test_exactly_the_faulty_applications_are_found_without_a_declaration(result, root):
     alarms = judge(harness.read(root / "logs")).list_alarms()
     assert sorted((row.group_id, row.label, row.record_count) for row in alarms) == [

@@ -9,13 +9,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.applications.true_records import check_ranges
 from tests.nights.test_series_audits import audit_night, index_alarms
 from tests.planting.copied import read_checkpoint, split
 from tests.support import cuts, harness, log_layout
 from tests.support.score import format_finding
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
-FOLDERS = sorted(Path(__file__).parents[1].glob("applications/services/80*"))
+APPLICATIONS = Path(__file__).parents[1] / "applications"
+FOLDERS = sorted(APPLICATIONS.glob("services/80*"))
 
 
 def cut_at(source: Path, target: Path, moment_ms: float) -> Path:
@@ -64,6 +66,26 @@ def test_the_last_night_has_the_findings_of_a_full_audit(folder, tmp_path):
     assert [format_finding(row) for key, row in wanted.items() if key not in found] == []
     assert [format_finding(row) for key, row in found.items() if key not in wanted] == []
     assert list_titles(found) == list_titles(wanted)
+
+
+def test_the_balance_reaches_over_the_nights(tmp_path):
+    shutil.unpack_archive(APPLICATIONS / "frameworks" / "logs.tar.xz", tmp_path, filter="data")
+    logs = tmp_path / "logs"
+    half = cut_at(logs, tmp_path / "half", sum(cuts.find_time_range(logs)) / 2)
+    audit_night(half, tmp_path / "output", "night-0")
+    result = audit_night(logs, tmp_path / "output", "night-1").result
+    assert result.summary["night"]["continued_partitions"]
+    alarms = [
+        row
+        for row in result.findings
+        if (row.code, row.severity) == ("application_offsets", "major")
+    ]
+    assert {row.group_id: row.record_count for row in alarms} == {
+        "bookings": 4, "dunning": 3, "exports": 2, "loyalty": 4, "parcels": 7, "payroll": 15, "reviews": 6,
+        "thumbnails": 2, "vouchers": 3,
+    }  # fmt: skip
+    for finding in alarms:
+        check_ranges(logs, finding)
 
 
 def list_titles(findings: dict[str, dict]) -> dict[str, tuple]:
