@@ -12,7 +12,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 EvidenceT_contra = TypeVar("EvidenceT_contra", contravariant=True)
 EvidenceT = TypeVar("EvidenceT")
-_WARNINGS = ("WARNING", "BLOCKED", "REMOVED", "SKIPPED")
+_WARNINGS = ("WARNING", "BLOCKED", "REMOVED", "SKIPPED", "UNKNOWN")
 
 
 class Fact(NamedTuple):
@@ -138,6 +138,8 @@ class Answer:
 
     def withdraw_clear(self) -> None:
         """People read CLEAR as "healthy". Beside a warning, the fact says only that no transaction blocks."""
+        if self.facts[0].label == "CLEAR":  # A name can be both a topic and a group.
+            self.facts.sort(key=lambda fact: fact.label not in _WARNINGS)
         self.facts = [
             fact._replace(label="UNBLOCKED") if fact.label == "CLEAR" else fact
             for fact in self.facts
