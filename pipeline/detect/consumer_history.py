@@ -8,6 +8,7 @@ group need not use transactions. See [The history of a consumer](../consumers.md
 * `skipped`: A group with members commits a negative offset, and then a higher offset than before. This is major if the
   log starts between the two, and proven if every offset of the topic is a record. The class also covers a group that an
   earlier run found behind the log start, and that has since gone on with a plain commit.
+* `possible_skip`: A new owner goes on from an offset that is deleted by now, with a plain commit into the log.
 * `reset`: Any other negative commit that replaces an offset.
 * `moved`: A plain commit raises a member's offset while the group has no members, as a reset tool does.
 * `no_commit`: A group that commits offsets has none for an assigned partition with records. This is minor if records
@@ -23,7 +24,7 @@ group need not use transactions. See [The history of a consumer](../consumers.md
   100 ms are enough, and any aborted transaction that the group has passed makes it major.
 
 Normal: A consumer may be slow, idle or often restarted, and may start at the end of a log. Markers, aborted records and
-records behind an open transaction do not count as waiting. A commit over offsets that are deleted by now is no finding,
+records behind an open transaction do not count as waiting. A commit over offsets that are deleted by now is only info,
 because the group may have read them in time. A group need not commit a topic that its own transactions write.
 
 Refuted by: The consumer's own log. Each finding says what else would explain the commits.
@@ -44,6 +45,7 @@ from pipeline.model.finding import (
     MAJOR,
     MINOR,
     PROVEN,
+    SUSPICION,
     Finding,
     FindingClass,
 )
@@ -54,6 +56,12 @@ CODE = "consumer_history"
 CLASSES = (
     FindingClass(
         "skipped", (MAJOR, MINOR), PROVEN, "The group went on without reading some records."
+    ),
+    FindingClass(
+        "possible_skip",
+        (INFO,),
+        SUSPICION,
+        "A new owner passed offsets that may already have been deleted.",
     ),
     FindingClass("reset", (INFO,), PROVEN, "The group gave up its offset with a negative commit."),
     FindingClass("moved", (INFO,), PROVEN, "The offset was raised while the group had no members."),
@@ -102,6 +110,6 @@ DETECTOR = Detector(
     find,
     classes=CLASSES,
     is_about_applications=True,
-    lifetime=dict.fromkeys(WAIT_CLASSES, Lifetime.RUN),
-    more_exact={"reset": ("skipped",)},
+    lifetime=dict.fromkeys((*WAIT_CLASSES, "possible_skip"), Lifetime.RUN),
+    more_exact=dict.fromkeys(("reset", "possible_skip"), ("skipped",)),
 )

@@ -160,7 +160,7 @@ def moved_by_a_tool(app):
     app.commit(0)
 
 
-@case()
+@case("possible_skip", "info")
 def resumed_after_retention(app):
     """Only an audit during its pause can tell that it did not read the records in time."""
     app.start()

@@ -340,6 +340,7 @@ def _list_doubts(
     if undecided:
         text = f"The outcome of {format_count(undecided, 'offset commit')} is unknown."
         yield Fact("UNKNOWN", text, "undecided")
+    skips = [row for row in copy.findings if (row.group_id, row.label) == (group, "possible_skip")]
     findings = [
         finding
         for finding in copy.findings
@@ -356,6 +357,7 @@ def _list_doubts(
         yield fact
     if others := findings[MAX_NAMED:]:
         yield Fact("WARNING", f"The group has {format_count(len(others), 'more finding')}.")
+    yield from (cite_finding("UNKNOWN", finding) for finding in skips[:MAX_NAMED])
 
 
 def _check_position(copy: CopyTables, group: str, position: _Position) -> list[Part]:

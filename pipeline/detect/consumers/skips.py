@@ -55,7 +55,7 @@ def divide_offsets(first: int, end: int, log_start: int | None) -> str:
 def find_resets(
     facts: Facts, logs: Mapping[Key, LedgerLog], incidents: Sequence[GroupIncident]
 ) -> Iterator[Finding]:
-    """Yields a finding for each negative commit, and for each offset that was set forward from outside."""
+    """Yields a finding for each negative commit, and for each offset that may have jumped forward."""
     resets = [row for row in incidents if row.kind == IncidentKind.RESET]
     topics = classify_topics(facts, [row.key[:2] for row in resets])
     for row in resets:
@@ -81,6 +81,28 @@ def find_resets(
     for row in incidents:
         if row.kind == IncidentKind.MOVED:
             yield _describe_move(row, logs.get(row.key))
+        elif row.kind == IncidentKind.PASSED_START:
+            yield _describe_pass(row, logs.get(row.key))
+
+
+def _describe_pass(row: GroupIncident, log: LedgerLog | None) -> Finding:
+    first, end = row.offset or 0, row.next_offset or 0
+    return row.describe(
+        row.next_ms or row.since_ms,
+        label="possible_skip",
+        title=f"The commits do not show whether group {row.group_id} read or skipped offsets {first} to "
+        f"{end - 1} of {row.name}",
+        explanation=f"A new owner of {row.name} went from offset {first} to {end}. If offset {first} was already "
+        f"deleted then, it skipped records. {divide_offsets(first, end, log.start_offset if log else None)}",
+        advice=Advice(
+            "If the group read these records before they were deleted, there is nothing to do.",
+            Step(
+                "Look in the consumer's log for an offset that was out of range, and give those lines to show --from."
+            ),
+        ),
+        refuted_by="a consumer that read the records before they were deleted",
+        places=row.cite("first commit of the new owner"),
+    )
 
 
 def _explain_reset(row: GroupIncident) -> str:

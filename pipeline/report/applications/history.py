@@ -6,29 +6,16 @@ from collections.abc import Sequence
 
 from pipeline.detect import consumer_history
 from pipeline.model.finding import INFO, Finding
-from pipeline.model.text import format_count, format_span, format_utc, sanitise
+from pipeline.model.text import format_count, format_span, format_utc
 from pipeline.report.applications.view import Remark
-from pipeline.report.words import MAX_NAMED, Row, name_partition
+from pipeline.report.words import Row
 from schemas.gold import CURRENT
-from schemas.groups import IncidentKind
 
-INCIDENT_COLUMNS = (
-    "copy",
-    "group_id",
-    "topic",
-    "partition",
-    "kind",
-    "offset",
-    "next_offset",
-    "next_ms",
-)
 _MAX_FINDINGS = 10
 
 
-def tell_history(
-    periods: Sequence[Row], incidents: Sequence[Row], findings: Sequence[Finding]
-) -> list[Remark]:
-    """Takes a group's rows of `silver.group_period` and `silver.group_incident`, and its findings."""
+def tell_history(periods: Sequence[Row], findings: Sequence[Finding]) -> list[Remark]:
+    """Takes a group's rows of `silver.group_period`, and its findings."""
     own = [row for row in findings if row.code == consumer_history.CODE and row.status in CURRENT]
     events = [
         (
@@ -37,13 +24,6 @@ def tell_history(
         )
         for finding in own[:_MAX_FINDINGS]
     ]
-    explained = {(row.topic, row.partition) for row in own if row.label == "skipped"}
-    passes = sorted(
-        (row["next_ms"], _describe_pass(row))
-        for row in incidents
-        if row["kind"] == IncidentKind.PASSED_START
-        and (row["topic"], row["partition"]) not in explained
-    )
     stretches: list[list[Row]] = []
     for row in sorted(periods, key=lambda row: row["number"]):
         if stretches and _is_idle(row) and _is_idle(stretches[-1][-1]):
@@ -52,7 +32,6 @@ def tell_history(
             stretches.append([row])
     events = [
         *((rows[0]["start_ms"], _describe_periods(rows)) for rows in stretches),
-        *passes[-MAX_NAMED:],
         *events,
     ]
     remarks = [
@@ -85,12 +64,3 @@ def _describe_periods(rows: Sequence[Row]) -> Remark:
     else:
         text += "Some of its records from that time and before may have been compacted or not read."
     return Remark("neutral", text)
-
-
-def _describe_pass(row: Row) -> Remark:
-    return Remark(
-        "neutral",
-        f"A new owner of {sanitise(name_partition(row))} went from offset {row['offset']} to {row['next_offset']}. "
-        f"Offset {row['offset']} is deleted by now, and the commits do not show whether it was read first. If the "
-        "consumer's log says that it was out of range, give those lines to show --from.",
-    )

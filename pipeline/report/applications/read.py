@@ -15,7 +15,7 @@ from pipeline.model.summary import GroupGaps, Summary, read_detector_states
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import run_text
 from pipeline.report.applications import stores
-from pipeline.report.applications.history import INCIDENT_COLUMNS, tell_history
+from pipeline.report.applications.history import tell_history
 from pipeline.report.applications.view import ApplicationView, Flow, Precision
 from pipeline.report.examples import sort_findings
 from pipeline.report.words import MAX_NAMED, Row, join_some, shorten
@@ -32,7 +32,7 @@ from schemas.applications import (
 )
 from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import CURRENT, ENDED
-from schemas.groups import GROUP_INCIDENT, GROUP_PERIOD
+from schemas.groups import GROUP_PERIOD
 from schemas.streams import CHANGELOG, STATE_STORE
 from schemas.table import Table
 
@@ -88,7 +88,6 @@ def read_applications(
     changelogs = read_by_group(CHANGELOG, stores.CHANGELOG_COLUMNS)
     local_stores = read_by_group(STATE_STORE, stores.STORE_COLUMNS)
     periods = read_by_group(GROUP_PERIOD, GROUP_PERIOD.names)
-    incidents = read_by_group(GROUP_INCIDENT, INCIDENT_COLUMNS)
     context = _Context(tables, summary, findings)
     names = {*topics, *changelogs, *local_stores, *context.accused_groups, *context.declared_groups}
     if group_id is not None:
@@ -102,7 +101,6 @@ def read_applications(
             changelogs.get(name, []),
             local_stores.get(name, []),
             periods=periods.get(name, []),
-            incidents=incidents.get(name, []),
         )
         for name in names
     ]
@@ -148,7 +146,6 @@ class _Context:
         local_stores: list[Row],
         *,
         periods: list[Row],
-        incidents: list[Row],
     ) -> ApplicationView:
         """Uses the rows of the newest copy that has the group."""
         copies = {row["copy"] for row in (*topics, *changelogs)}
@@ -203,7 +200,6 @@ class _Context:
             stores=stores.summarise_stores(changelogs, local_stores),
             history=tell_history(
                 [row for row in periods if row["copy"] == copy],
-                [row for row in incidents if row["copy"] == copy],
                 findings,
             ),
         )
@@ -260,7 +256,7 @@ def _list_limits(tables: RunTables, summary: Summary) -> Iterator[str]:
         return
     if state.extent in (Extent.NOT_ATTEMPTED, Extent.PART):
         yield f"The detector {application_offsets.CODE} could not check the commits ({state.text})."
-    for table in (GROUP_TOPIC, GROUP_PERIOD, GROUP_INCIDENT, CHANGELOG, STATE_STORE):
+    for table in (GROUP_TOPIC, GROUP_PERIOD, CHANGELOG, STATE_STORE):
         if folder := tables.find_loss(table):
             yield f"The output has lost its table {folder}. Restore it, or run the audit again."
     key: Literal["shown", "selection"] = "shown" if summary.get("shown") else "selection"
