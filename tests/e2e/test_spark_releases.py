@@ -63,7 +63,9 @@ class Platform(NamedTuple):
         (folder / "cases.json").write_text(json.dumps(cases))
         program = shutil.copy(Path(__file__).with_name("audit_in_session.py"), folder)
         self.run(folder, self.python, program, "cases.json", "results.json")
-        return json.loads((folder / "results.json").read_text())
+        # Advice names the command, which has another name in a clone than in the wheel.
+        text = (folder / "results.json").read_text()
+        return json.loads(text.replace("./spark-submit.sh", "kafka-transaction-audit"))
 
 
 TESTED = Platform(Path(sys.executable), "4.2", {"PYTHONPATH": str(ROOT)})
