@@ -26,6 +26,8 @@ def format_place(span: AffectedRange) -> str:
 def format_range(span: AffectedRange) -> str:
     """Returns a text such as `orders-0 offsets 3..5: 3 records lost (exact, still in the log)`."""
     records = "records" if span.record_count is None else format_count(span.record_count, "record")
+    if not span.is_exact:
+        records = f"{span.record_count:,} of them" if span.record_count else "some or all"
     return (
         f"{format_place(span)}: {records} {EFFECTS[span.effect]} "
         f"({'exact' if span.is_exact else 'not exact'}, {_READABILITY[span.is_readable]})"

@@ -54,6 +54,7 @@ def describe_next_step(output: str, run_id: str | None = None) -> str | None:
             if is_done and run_id in (None, name):
                 command = format_step_command(next_step, output, name)
                 return sanitise(
-                    f"run {name} has no verdict yet, because its last finished step is {step}. Next: {command}"
+                    f"run {name} has no verdict yet, because its last finished step is {step}. "
+                    f"Unless it is still running, continue it with: {command}"
                 )
     return None

@@ -90,6 +90,8 @@ def describe_commit(row: Row, focus: Coordinates, generations: Sequence[Row]) ->
     """Describes an offset commit. Its record holds no generation, so the group's generation at that time is named."""
     offset, partition = row["record_offset"], name_partition(row)
     text = f"{row['group_id']} commits {partition} at {row['committed_offset']} ({row['outcome']}), record {offset}"
+    if row["producer_id"] in (None, -1) and row["committed_offset"] is not None:
+        text += ", outside a transaction"
     if earlier := bisect_left(generations, offset, key=lambda record: record["base_offset"]):
         text += f", in generation {generations[earlier - 1]['generation_or_epoch']}"
     lane = f"commits of {row['group_id']}"
