@@ -17,11 +17,11 @@ FOLDER = Path(__file__).parent / "designs"
 TRUTH = json.loads((FOLDER / "truth.json").read_text())
 MISSED = {
     "alerts": "The commits of a plain reader do not prove the skip.",
-    "docking": "Its transactions have no steady ratio.",
+    "docking": "No finding.",
     "insuring": "One lost record is in a separate finding of severity info.",
-    "postage": "The group is not linked to its output.",
+    "postage": "No finding.",
     "quoting": "A shortfall at a restart is only info.",
-    "stamping": "The group is not linked to its output.",
+    "stamping": "The finding is only info, and has no ranges.",
     "tracking": "The commit over the deleted input is not reported.",
 }
 """The faults whose damage no finding above info names in full."""
