@@ -11,6 +11,8 @@ from pipeline.silver.facts import group_rows
 
 _CHANCE_WITH_SIGN, _CHANCE_ALONE = 0.1, 0.01
 """How likely a filter or a timer may be to hit only the disturbed places: if the amounts fit the cause, and if not."""
+_MIN_SKIP = 10
+"""So many records have to be missing just after a single clean start."""
 _MIN_REPEATS = 3
 """A pattern that is seen so often may have exceptions."""
 
@@ -67,9 +69,13 @@ def assess(balance: Balance, *, may_lack_plus_one: bool) -> list[Damage]:
         return [Damage(balance, False, Occasion.EVERY_START, entries, total, True, True)]
     relayed = group_rows(entries, lambda entry: _relays_aborted(balance, entry))
     lasting = _drop_settled(relayed[False])
+    skips = any(
+        entry.deviation < 0 and _find_occasion(balance, entry) is Occasion.ABORT
+        for entry in lasting
+    )
     kinds = group_rows(
         [*lasting, *relayed[True]],
-        lambda entry: (entry.deviation < 0, _find_occasion(balance, entry)),
+        lambda entry: (entry.deviation < 0, _find_occasion(balance, entry, skips=skips)),
     )
     # After an abort, nothing waits that could come later. Other shortfalls may be made up in part.
     apart = (True, Occasion.ABORT), (False, Occasion.ABORTED_INPUT)
@@ -166,8 +172,11 @@ def _repeats_at_each_start(balance: Balance, entries: Sequence[Entry]) -> bool:
     )
 
 
-def _find_occasion(balance: Balance, entry: Entry) -> Occasion:
-    """A new owner reads from the committed offset, so the abort of its predecessor makes it skip nothing."""
+def _find_occasion(balance: Balance, entry: Entry, *, skips: bool = False) -> Occasion:
+    """A new owner reads from the committed offset, so the abort of its predecessor makes it skip nothing.
+
+    But if the application `skips` after aborts at other times, the abort is taken for the new owner's own.
+    """
     is_extra = entry.deviation > 0
     held_records = sum(
         commit.earlier_records or 0
@@ -180,7 +189,7 @@ def _find_occasion(balance: Balance, entry: Entry) -> Occasion:
         Occasion.PLAIN_COMMIT: entry.has_plain_commit,
         Occasion.REREAD: entry.deviation == held_records * balance.ratio and not entry.abort,
         Occasion.REPLAY: is_extra and entry.is_replay,
-        Occasion.ABORT: entry.abort and not entry.has_new_owner,
+        Occasion.ABORT: entry.abort and (not entry.has_new_owner or (skips and not is_extra)),
         Occasion.RESTART: entry.started_count or entry.is_rebalanced or entry.is_handed_over,
     }
     return next(filter(conditions.get, conditions), Occasion.NOTHING)
@@ -206,9 +215,11 @@ def _is_alarming(damage: Damage) -> bool:
             is_skipped = all(list_aborted_parts(balance, entry) for entry in entries)
             return chance <= _CHANCE_WITH_SIGN or (is_skipped and all(aborts.values()))
         case Occasion.RESTART if damage.is_loss:
-            # A filter may drop a run of records, so one clean restart shows nothing, however many are missing.
+            # A filter may drop a run of records, so a shortfall before a clean restart shows nothing.
             starts = {entry.change_offset for entry in entries if entry.started_count}
             is_suspect = len(starts) > 1 or any(entry.abort for entry in entries)
+            skipped = sum(entry.deviation for entry in entries if entry.started_count)
+            is_suspect |= count_inputs(balance, skipped) >= _MIN_SKIP
             return damage.is_in_step and is_suspect and chance <= _CHANCE_ALONE
         case Occasion.RESTART:
             # An application may write records of its own whenever it starts or stops.

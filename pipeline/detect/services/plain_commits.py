@@ -176,7 +176,7 @@ _PAIRS = Query(
     SELECT copy, group_id, topic, producer_id = -1 AS is_whole_group,
         array_sort(collect_list(struct({", ".join(_Step._fields)}))) AS steps
     FROM compared GROUP BY copy, group_id, topic, member_id, producer_id
-    HAVING greatest(count_if(consumed = written_before), count_if(consumed = written_after))
+    HAVING greatest(count_if(written_before > 0 AND written_before % consumed = 0), count_if(consumed = written_after))
         >= {_MATCHING_SHARE} * (count(consumed) - 1)""",
     needs=("groups", "transaction_output"),
     inputs=GROUPS,
@@ -199,6 +199,7 @@ class _Link(NamedTuple):
 
     Attributes:
         is_commit_first: The output follows the commit.
+        ratio: The output records for each input record.
         chance: The probability of so many matches if the same numbers came in any order.
         surplus: Output minus input from the first match to the last. A mismatch beyond those may come from the ends of
             the copied logs, so it turns 0 into None.
@@ -208,6 +209,7 @@ class _Link(NamedTuple):
 
     pair: _Pair
     is_commit_first: bool
+    ratio: int
     step_count: int
     match_count: int
     chance: float
@@ -236,7 +238,9 @@ def find_offsets_outside(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
         own = [link for link in own if link.pair.topic not in upstream]
         topics = {link.pair.topic for link in own if link.is_confirmed}
         confirmed = [link._replace(is_confirmed=True) for link in own if link.pair.topic in topics]
-        if own := confirmed or [link for link in own if link.chance <= _MAX_CHANCE]:
+        if own := confirmed or [
+            link for link in own if link.chance <= _MAX_CHANCE and link.ratio == 1
+        ]:
             best[key] = min(own, key=_rank)
     findings = []
     for key, link in best.items():
@@ -285,10 +289,13 @@ def _measure(pair: _Pair, is_commit_first: bool) -> _Link | None:
         if step.consumed is not None and written is not None:
             steps.append(step)
             counts.append((step.consumed, written))
+    ratios = Counter(written // consumed for consumed, written in counts if written >= consumed)
+    ratio = 1 if is_commit_first or not ratios else ratios.most_common(1)[0][0]
+    counts = [(consumed * ratio, written) for consumed, written in counts]
     matches = [index for index, (consumed, written) in enumerate(counts) if consumed == written]
     if len(matches) < max(_MIN_STEPS, _MATCHING_SHARE * len(counts)):
         return None
-    chance = _compute_chance(counts, len(matches))
+    chance = _compute_chance(counts, len(matches), ratio)
     is_waiting = not is_commit_first and _waits_for_transactions([steps[at] for at in matches])
     is_unlikely = chance <= _MAX_CHANCE or (is_waiting and _takes_turns(steps))
     between = counts[matches[0] : matches[-1] + 1]
@@ -309,11 +316,12 @@ def _measure(pair: _Pair, is_commit_first: bool) -> _Link | None:
     return _Link(
         pair=pair,
         is_commit_first=is_commit_first,
+        ratio=ratio,
         step_count=len(counts),
         match_count=len(matches),
         chance=chance,
         surplus=surplus if surplus or len(between) == len(counts) else None,
-        is_confirmed=is_unlikely and (is_waiting or at_starts * surplus > 0),
+        is_confirmed=is_unlikely and (is_waiting or (ratio == 1 and at_starts * surplus > 0)),
         period=period,
     )
 
@@ -335,7 +343,7 @@ def _takes_turns(steps: Sequence[_Step]) -> bool:
     return is_irregular and turn_count >= max(_MIN_TURNS, _PROMPT_SHARE * len(steps))
 
 
-def _compute_chance(counts: Sequence[tuple[int, int]], match_count: int) -> float:
+def _compute_chance(counts: Sequence[tuple[int, int]], match_count: int, ratio: int) -> float:
     """Returns the tail of the binomial distribution. Two steady rates match often, and that proves nothing.
 
     The chance of a single match is how often a commit fits the output of another step. It is at least that of numbers
@@ -345,7 +353,7 @@ def _compute_chance(counts: Sequence[tuple[int, int]], match_count: int) -> floa
     other_matches = sum(frequencies[consumed] for consumed, _ in counts) - match_count
     matched = [consumed for consumed, written in counts if consumed == written]
     single = max(
-        (other_matches + 1) / (size * (size - 1) + 1), 1 / (max(matched) - min(matched) + 1)
+        (other_matches + 1) / (size * (size - 1) + 1), ratio / (max(matched) - min(matched) + ratio)
     )
     return sum(
         math.comb(size, hits) * single**hits * (1 - single) ** (size - hits)
@@ -375,8 +383,8 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
     elif surplus:
         difference, effect = ("more", "duplicated") if surplus > 0 else ("fewer", "lost")
         harm = (
-            f"The output has {format_count(abs(surplus), 'record')} {difference} than the input, so records may "
-            f"have been {effect}."
+            f"The output has {format_count(abs(surplus), 'record')} {difference} than the input explains, so records "
+            f"may have been {effect}."
         )
         title += f", and to have {'duplicated' if surplus > 0 else 'lost'} records"
     else:
@@ -391,7 +399,8 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
         title=title,
         explanation=f"Group {group} commits its offsets outside transactions, and {topic} is written in "
         f"transactions without offsets. For {link.match_count:,} of {link.step_count:,} commits, the topic grew by "
-        f"exactly the number of consumed records just {'after' if link.is_commit_first else 'before'} the commit. "
+        f"exactly {format_count(link.ratio, 'record')} for each consumed record "
+        f"just {'after' if link.is_commit_first else 'before'} the commit. "
         f"Only these counts link the group to the topic. {harm}",
         advice=_ADVICE if profile.has_members else Advice(_OWN_OFFSETS, _ADVICE),
         refuted_by="another application writing that topic, or one that restores its position from its own checkpoints",

@@ -102,12 +102,14 @@ class Profile(NamedTuple):
     @property
     def usual_ratio(self) -> int:
         """The output for each input record, as far as the totals show it; otherwise 0."""
-        is_shown = self.whole_ratio_count >= _MIN_TRANSACTIONS and not self.is_streams
+        is_shown = self.whole_ratio_count >= _MIN_TRANSACTIONS
         return 1 if self.is_one_to_one else int(self.steady_ratio or 0) * is_shown
 
     @property
     def may_have_jumped(self) -> bool:
         """Whether a transaction moved over deleted input, and wrote no more than the remaining records give."""
+        if self.is_streams:  # Its caches write less for a large batch, so only an exact fit counts.
+            return self.jump_ratio == self.usual_ratio
         return self.jump_ratio is not None and self.jump_ratio <= self.usual_ratio
 
     @property
@@ -182,7 +184,8 @@ PROFILES = Query(
             count_if(surplus = 0 AND input_records > 0) AS balanced, count_if(surplus > 0) AS in_surplus,
             count_if(surplus > 0 AND input_records = 0) AS idle, min(surplus) AS min_surplus,
             min(if(deleted_offset_count > 0, try_divide(output_records, retained_input_records), NULL)) AS jump_ratio,
-            if(min(ratio) = max(ratio), min(ratio), NULL) AS steady_ratio,
+            if(min(try_divide(output_records, input_records)) = max(try_divide(output_records, input_records)),
+                min(try_divide(output_records, input_records)), NULL) AS steady_ratio,
             count_if(ratio >= 1 AND ratio = floor(ratio)) AS whole_ratios,
             min(ratio) < max(ratio) OR bool_or(input_reason = 'rewind') AS has_varied
         FROM (
