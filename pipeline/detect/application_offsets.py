@@ -21,7 +21,8 @@ are equal in at least five transactions, and in 60% of all.
   then repeats exactly the output of its first commit.
 * `outside_transaction`: A group makes only plain commits, and its output seems to be written in transactions without
   offsets. For example, the group commits after 3, 7 and 2 records, and a topic grows by 3, 7 and 2 records at the same
-  times. The counts must match for 60% of the last 300 commits, and too often to be chance. If they never vary,
+  times, or by a fixed multiple of them.
+  The counts must match for 60% of the last 300 commits, and too often to be chance. If they never vary,
   at least 20 commits must alternate with transactions at irregular times. An alarm also needs commits that follow
   their transactions within 50 ms, or a lasting difference at a restart of the group. Otherwise the finding is info, as
   it is if the group has no members, or if a second group fits the same topic.

@@ -18,11 +18,7 @@ TRUTH = json.loads((FOLDER / "truth.json").read_text())
 MISSED = {
     "alerts": "The commits of a plain reader do not prove the skip.",
     "docking": "No finding.",
-    "insuring": "One lost record is in a separate finding of severity info.",
-    "postage": "No finding.",
-    "quoting": "A shortfall at a restart is only info.",
     "stamping": "The finding is only info, and has no ranges.",
-    "tracking": "The commit over the deleted input is not reported.",
 }
 """The faults whose damage no finding above info names in full."""
 DECLARATIONS = [
