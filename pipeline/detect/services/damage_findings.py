@@ -126,6 +126,10 @@ def _describe(
     else:
         doubt = ""
     deed = diagnosis.deed.format("at least " * is_cut + format_count(count, "record"))
+    parts = [part for damage in damages for part in ranges.list_ranges(damage)]
+    if len(parts) == 1 and count > 1:
+        topic, partition, first, last = parts[0][:4]
+        deed += f", within {topic}-{partition} offsets {first} to {last}"
     return profile.describe(
         count,
         label=diagnosis.label,
@@ -142,11 +146,7 @@ def _describe(
         ),
         refuted_by=diagnosis.refuted_by,
         places=[profile.cite(at, "commit with a wrong count") for at in offsets[-_PLACES_CITED:]],
-        ranges=[
-            part._replace(is_exact=part.is_exact and not doubt)
-            for damage in damages
-            for part in ranges.list_ranges(damage)
-        ],
+        ranges=[part._replace(is_exact=part.is_exact and not doubt) for part in parts],
     )
 
 
