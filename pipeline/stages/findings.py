@@ -17,7 +17,7 @@ from pipeline.gold import findings as finding_rows
 from pipeline.gold import lifecycle, metrics
 from pipeline.gold.affected_ranges import to_range_rows
 from pipeline.gold.figure_queries import write_figures
-from pipeline.gold.transaction_figures import measure_transactions
+from pipeline.gold.transaction_figures import measure_ids, measure_transactions
 from pipeline.model.finding import Finding
 from pipeline.model.summary import ProofFacts, SuppressionUsage
 from pipeline.report.advice import fill_address
@@ -47,6 +47,7 @@ class Detected(NamedTuple):
 def prepare_findings(run: Run) -> None:
     """Starts early on the queries that need only the coordinators' tables. `run.select` keeps their results."""
     if run.config.stage != "replay":
+        measure_ids(run.select)
         measure_transactions(run.select)
 
 

@@ -14,6 +14,7 @@ from pipeline.detect.common.broker_files import find_log_places
 from pipeline.inputs.inventory import LOG
 from pipeline.model.query import Query
 from pipeline.silver.facts import Facts
+from pipeline.silver.totals import PARTITION_TOTALS
 from pipeline.wire.batch import CONTROL_ABORT
 
 _get_partition = attrgetter("copy", "topic", "topic_id", "partition")
@@ -58,6 +59,9 @@ def find_index_gaps(facts: Facts) -> list[IndexGap]:
     sizes = {(file.replica_id, file.kind, file.base_offset): file.size for file in facts.plan.files}
     logs = {replica.replica_id for replica in facts.plan.replicas if replica.source == LOG}
     replayed = {_get_partition(row): row.replica_id for row in facts.replicas if row.is_replayed}
+    with_aborts = {
+        row.replica_id for row in facts.select(PARTITION_TOTALS) if row.aborted_records is not None
+    }
     segments = defaultdict(list)
     for replica_id, log in group_into_logs(facts.segments).items():
         if replica_id in places and replica_id in logs:
@@ -65,7 +69,12 @@ def find_index_gaps(facts: Facts) -> list[IndexGap]:
             for segment in log:
                 has_entries = sizes.get((replica_id, "txnindex", segment.base_offset))
                 is_rebuilt = segment.file.endswith(".swap")
-                if replayed_id and segment.marker_count and not has_entries and not is_rebuilt:
+                if (
+                    replayed_id in with_aborts
+                    and segment.marker_count
+                    and not has_entries
+                    and not is_rebuilt
+                ):
                     segments[replayed_id, segment.base_offset, segment.last_offset].append(segment)
     gaps = {}
     for abort in facts.select(_LAST_ABORTS, ranges=segments):
