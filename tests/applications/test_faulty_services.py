@@ -584,6 +584,30 @@ def rare_filter_in_a_transaction_that_is_retried(app):
     work_with(app, {app.output: 5})
 
 
+@case()
+def retry_of_a_poll_that_is_filtered_out(app):
+    run_evenly(app, 40).feed(1)
+    positions = app.poll("a")[1]
+    app.process("a", 0, positions, ABORT)
+    app.process("a", 0, positions)
+    app.positions |= positions
+    run_evenly(app)
+
+
+@case()
+def plain_commit_of_a_poll_that_is_filtered_out(app):
+    run_evenly(app, 20).feed(1)
+    app.positions |= app.poll("a")[1]
+    app.broker.commit("app", app.positions)
+    run_evenly(app)
+
+
+@case(("repeated_output", "suspicion", 4), SKIPPED)
+def later_duplicates_do_not_make_up_for_a_loss(app):
+    fan_out_does_not_seek_back(app)
+    buffer_survives_an_abort(app)
+
+
 @case(("short_at_restart", "suspicion", 20))
 def each_start_seeks_to_the_end(app):
     for _ in range(2):

@@ -68,7 +68,7 @@ def assess(balance: Balance, *, may_lack_plus_one: bool) -> list[Damage]:
         total = sum(entry.deviation for entry in entries)
         return [Damage(balance, False, Occasion.EVERY_START, entries, total, True, True)]
     relayed = group_rows(entries, lambda entry: _relays_aborted(balance, entry))
-    lasting = _drop_settled(relayed[False])
+    lasting = _list_lasting(balance, relayed[False])
     skips = any(
         entry.deviation < 0 and _find_occasion(balance, entry) is Occasion.ABORT
         for entry in lasting
@@ -144,6 +144,30 @@ def list_aborted_parts(balance: Balance, entry: Entry) -> list[Commit]:
     return parts if sum(part.records for part in parts) * balance.ratio == -entry.deviation else []
 
 
+def _list_lasting(balance: Balance, entries: list[Entry]) -> list[Entry]:
+    """If each surplus has an occasion of its own, none of them makes up for the very output that an abort discarded."""
+    if any(_find_occasion(balance, entry, skips=False) is Occasion.NOTHING for entry in entries):
+        return _drop_settled(entries)
+
+    def is_discarded(entry: Entry) -> bool:
+        fits = entry.abort and entry.abort.records == -entry.deviation and not entry.has_new_owner
+        return bool(fits and list_aborted_parts(balance, entry))
+
+    discarded = group_rows(entries, is_discarded)
+    return sorted(
+        [*discarded[True], *_drop_settled(discarded[False])], key=lambda entry: entry.record_offset
+    )
+
+
+def _is_retry(entry: Entry) -> bool:
+    """Whether the aborted transaction had the same offsets and as much output. Then the abort explains nothing."""
+    if entry.abort is None or entry.abort.records != entry.output_records:
+        return False
+    return {(*commit[:2], commit.committed_offset) for commit in entry.commits} == set(
+        entry.abort.commits
+    )
+
+
 def _drop_settled(entries: Iterable[Entry]) -> list[Entry]:
     """Leaves out each stretch after which the running total is what it was before."""
     lasting: list[Entry] = []
@@ -189,7 +213,9 @@ def _find_occasion(balance: Balance, entry: Entry, *, skips: bool = False) -> Oc
         Occasion.PLAIN_COMMIT: entry.has_plain_commit,
         Occasion.REREAD: entry.deviation == held_records * balance.ratio and not entry.abort,
         Occasion.REPLAY: is_extra and entry.is_replay,
-        Occasion.ABORT: entry.abort and (not entry.has_new_owner or (skips and not is_extra)),
+        Occasion.ABORT: entry.abort
+        and not _is_retry(entry)
+        and (not entry.has_new_owner or (skips and not is_extra)),
         Occasion.RESTART: entry.started_count or entry.is_rebalanced or entry.is_handed_over,
     }
     return next(filter(conditions.get, conditions), Occasion.NOTHING)
@@ -201,6 +227,11 @@ def _is_alarming(damage: Damage) -> bool:
     share = balance.abort_share if damage.occasion is Occasion.ABORT else balance.restart_share
     chance = share**records
     match damage.occasion:
+        case Occasion.PLAIN_COMMIT if damage.is_loss:
+            # An undisturbed member may commit a poll that it has filtered out completely.
+            return any(
+                entry.abort or entry.started_count or entry.is_rebalanced for entry in entries
+            )
         case Occasion.PLAIN_COMMIT | Occasion.REPLAY:
             return True
         case Occasion.ABORTED_INPUT:

@@ -87,7 +87,11 @@ class DamageRanges:
             if balance.is_declared
             else balance.usual_topics
         )
-        return [part for entry in damage.entries for part in list_extra(entry, topics, effect)]
+        parts = [part for entry in damage.entries for part in list_extra(entry, topics, effect)]
+        if damage.occasion is Occasion.RESTART and not balance.is_declared:
+            # They may be records of its own, such as a snapshot of its state.
+            return [part._replace(is_exact=False) for part in parts]
+        return parts
 
     def _list_aborted(self, balance: Balance, commit: Commit) -> list[AffectedRange]:
         rows, parts = self._aborted[balance.copy, commit.topic, commit.partition], []
