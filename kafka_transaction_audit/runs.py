@@ -223,7 +223,7 @@ class Run:
         return records.to_record_frame(self._spark or sql_job.start_spark(), shares)
 
     def _get_finding(self, prefix: str) -> Finding:
-        _, findings = self._stored.read_results()
+        (_, findings), prefix = self._stored.read_results(), str(prefix)
         matches = [finding for finding in findings if finding.finding_id.startswith(prefix.lower())]
         if len(matches) != 1 or len(prefix) < show_job.MIN_ID_LENGTH:
             raise UsageError(

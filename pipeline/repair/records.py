@@ -29,6 +29,8 @@ from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT, Batch
 from pipeline.wire.record import decode_record_headers, decode_records
 from schemas import silver
 
+_LATEST_MS = 253_370_764_800_000
+"""The year 9999. A later timestamp has another unit, and Python could not hold it."""
 _COLUMNS = (
     "topic string, partition int, offset bigint, timestamp bigint, key binary, value binary, "
     "headers array<struct<key:string,value:binary>>, effect string, is_exact boolean"
@@ -82,7 +84,7 @@ def plan_shares(
 def to_record_frame(spark: SparkSession, shares: Sequence[LogShare]) -> DataFrame:
     """Each action on the result reads the logs again."""
     records = pack_shares(spark, shares).mapInArrow(_read_shares, _COLUMNS)
-    timestamp = F.when(F.col("timestamp") >= 0, F.timestamp_millis("timestamp"))
+    timestamp = F.when(F.col("timestamp").between(0, _LATEST_MS), F.timestamp_millis("timestamp"))
     return records.withColumn("timestamp", timestamp)
 
 
