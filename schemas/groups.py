@@ -4,7 +4,7 @@ from enum import StrEnum
 
 from schemas.table import KEY_OF_INPUT, Column, OneRun, Table
 
-KEPT_PERIODS, KEPT_INCIDENTS = 10, 10
+KEPT_PERIODS, KEPT_INCIDENTS, KEPT_RESETS = 10, 10, 100
 
 
 class IncidentKind(StrEnum):
@@ -48,7 +48,8 @@ GROUP_INCIDENT = Table(
     "silver",
     "group_incident",
     "The places where a group did not simply read on. A row is not a fault: the detector `consumer_history` compares "
-    f"it with the records. For each group and partition, the last {KEPT_INCIDENTS} of each kind are kept.",
+    f"it with the records. For each group and partition, the last {KEPT_INCIDENTS} of each kind are kept, and "
+    f"the last {KEPT_RESETS} resets.",
     (
         *_GROUP,
         Column("topic", "string", "The topic that the group reads."),
@@ -63,7 +64,11 @@ GROUP_INCIDENT = Table(
             accepted=tuple(kind.value for kind in IncidentKind),
         ),
         Column("record_offset", "long", "The record in `__consumer_offsets` that shows it."),
-        Column("since_ms", "long", "When the group reached `offset`, or first got the partition."),
+        Column(
+            "since_ms",
+            "long",
+            "When the group reached `offset`, or first got the partition. For a reset, when it was committed.",
+        ),
         Column("offset", "long", "The committed offset before the incident.", True),
         Column("next_offset", "long", "The next committed offset, if there is one.", True),
         Column("next_ms", "long", "When that was committed.", True),

@@ -5,15 +5,16 @@ offset within the log, its members keep reading, and they use read_committed.
 
 Rule: The audit replays each group's commits against its members, and against the start and the end of each log. The
 group need not use transactions. See [The history of a consumer](../consumers.md).
-* `skipped`: A group with members commits a negative offset, and then a higher offset than before. This is major if the
-  log starts between the two, and proven if every offset of the topic is a record. The class also covers a group that an
-  earlier run found behind the log start, and that has since gone on with a plain commit.
+* `skipped`: A group with members commits a negative offset, and then a higher offset than before. Between the two,
+  records were already waiting, or offsets are deleted by now. If both hold, this is major, and it is proven if every
+  offset of the topic is a record. The class also covers a group that an earlier run found behind the log start, and
+  that has since gone on with a plain commit.
 * `possible_skip`: A new owner goes on from an offset that is deleted by now, with a plain commit into the log.
 * `reset`: Any other negative commit that replaces an offset.
 * `moved`: A plain commit raises a member's offset while the group has no members, as a reset tool does.
 * `no_commit`: A group that commits offsets has none for an assigned partition with records. This is minor if records
-  arrived after the first assignment, and an owner passed them over: it committed newer records of the topic, or was
-  idle for five minutes.
+  arrived after the first assignment, and a later owner passed them over: it committed newer records of the topic, or
+  was idle for five minutes.
 * `stuck_partition`: Records wait in a partition for a minute, while it keeps its owner and other partitions of the
   topic move. This is minor if it has not ended, the owner keeps up with the others, and it has lasted five times the
   usual pause between commits. It must last five minutes if that pause is unknown, or if only other members move.

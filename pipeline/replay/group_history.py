@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from pipeline.replay.ownership import PartitionOwner
-from schemas.groups import KEPT_INCIDENTS, KEPT_PERIODS, IncidentKind
+from schemas.groups import KEPT_INCIDENTS, KEPT_PERIODS, KEPT_RESETS, IncidentKind
 
 TopicPartition = tuple[str, int]
 
@@ -222,6 +222,7 @@ class HistoryReplay:
             if position.offset is not None and not is_reset:
                 reset = position.describe(IncidentKind.RESET)._replace(
                     record_offset=record_offset,
+                    since_ms=time_ms,
                     reset_offset=offset,
                     is_by_member=bool(owner.group_member_count),
                 )
@@ -322,7 +323,7 @@ def _resolve(position: _Position, offset: int, time_ms: int) -> None:
     for kind, incident in position.unresolved.items():
         past = position.past.setdefault(kind, [])
         past.append(incident._replace(next_offset=offset, next_ms=time_ms))
-        del past[:-KEPT_INCIDENTS]
+        del past[: -(KEPT_RESETS if kind == IncidentKind.RESET else KEPT_INCIDENTS)]
     position.unresolved.clear()
 
 

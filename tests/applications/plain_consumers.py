@@ -140,8 +140,32 @@ def reset_to_latest(app):
     _reset(app, -1, 100)
 
 
-@case("skipped", "major")
+@case("reset", "info")
+def reset_at_the_end_of_the_log(app):
+    app.start()
+    app.commit(0, -1)
+    app.keep_up([0], 5)
+
+
+@case("no_commit", "info")
+def flushes_by_size(app):
+    app.assign(first=[0, 1])
+    for _ in range(70):
+        app.wait(1)
+        app.produce(1, 1)
+        app.keep_up([0], 1)
+
+
+@case("stuck_partition", "info")
+def record_without_a_timestamp(app):
+    app.start()
+    app.keep_up([0], 30)
+    app.produce(1, 3, shift=-app.now - builders.NOW_MS / 1000 - 0.001)
+
+
+@case("skipped", "minor")
 def reset_to_earliest(app):
+    """A consumer that reads everything again, before retention deletes a part, leaves the same logs."""
     _reset(app, -2, 60)
 
 

@@ -52,6 +52,7 @@ def test_findings_name_their_records(findings):
     } == {
         "reset_to_latest": [(0, 10, 99, "lost", False)],
         "reset_to_earliest": [(0, 10, 39, "lost", False)],
+        "reset_at_the_end_of_the_log": [(0, 10, 14, "lost", False)],
         "reset_to_read_again": [(0, 0, 9, "repeated", False)],
         "moved_by_a_tool": [(0, 10, 29, "lost", False)],
         "filled_during_a_restart": [(1, 0, 6, "lost", False)],

@@ -27,7 +27,9 @@ def test_two_nights_know_more_than_a_full_audit(tmp_path, capsys):
     assert {
         name: [(row.label, row.severity) for row in findings if row.group_id == name]
         for name in CASES
-    } == {name: wanted for name, (_, wanted) in CASES.items()} | {GROUP: [("skipped", "major")]}
+    } == {name: wanted for name, (_, wanted) in CASES.items()} | {
+        name: [("skipped", "major")] for name in (GROUP, "reset_to_earliest")
+    }
     (skip,) = (finding for finding in findings if finding.group_id == GROUP)
     assert (skip.certainty, skip.first_offset, skip.last_offset) == ("proven", 10, 99)
 

@@ -26,7 +26,9 @@ LABEL = "reads_uncommitted"
 _ONE_CLOCK_MS = 100
 """A coordinator gives a batch its time when it opens it, and may add commits for a few milliseconds."""
 _RANGES_NAMED = 3
-_PLAIN_COMMITS = "outcome = 'materialised' AND NOT is_transactional AND committed_offset >= 0"
+_PLAIN_COMMITS = """outcome = 'materialised' AND NOT is_transactional AND committed_offset >= 0
+    AND NOT group_member_count <=> 0"""
+"""A tool can move a group without members anywhere."""
 
 
 class _Reader(NamedTuple):
@@ -60,7 +62,6 @@ _READERS = Query(
             struct(group_id, offsets_partition, record_offset, append_ms) AS commit
         FROM {{committed_offset}}
         WHERE {_PLAIN_COMMITS} AND previous_committed_offset BETWEEN 0 AND committed_offset - 1 AND append_ms > 0
-            AND NOT group_member_count <=> 0
         UNION ALL
         SELECT copy, topic, partition, if(is_end, marker_offset, first_offset), marker_ms,
             if(marker_type = {ControlType.ABORT:d}, marker_ms, NULL), if(is_end, marker_ms, NULL), NULL

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from pipeline.detect.consumers.incidents import GroupIncident
+from pipeline.detect.consumers.incidents import GroupIncident, Offsets, count_readable
 from pipeline.detect.services.deleted_input import classify_topics
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange
@@ -57,19 +57,48 @@ def find_resets(
 ) -> Iterator[Finding]:
     """Yields a finding for each negative commit, and for each offset that may have jumped forward."""
     resets = [row for row in incidents if row.kind == IncidentKind.RESET]
+    yield from _check_resets(facts, logs, resets)
+    for row in incidents:
+        if row.kind == IncidentKind.MOVED:
+            yield _describe_move(row, logs.get(row.key))
+        elif row.kind == IncidentKind.PASSED_START:
+            yield _describe_pass(row, logs.get(row.key))
+
+
+def _locate_passed(row: GroupIncident, log: LedgerLog | None) -> Offsets:
+    """Returns what the log still holds of the offsets between the group's positions before and after a reset."""
+    if log is None or row.next_offset is None or row.reset_offset == _EARLIEST:
+        return Offsets(0, 0, 0)
+    return Offsets(log.replica_id, max(row.offset or 0, log.start_offset), row.next_offset)
+
+
+def _check_resets(
+    facts: Facts, logs: Mapping[Key, LedgerLog], resets: Sequence[GroupIncident]
+) -> Iterator[Finding]:
+    """The log start may have moved only after a reset. So a proof also takes records that were waiting at that time."""
     topics = classify_topics(facts, [row.key[:2] for row in resets])
+    readable = count_readable(facts, (_locate_passed(row, logs.get(row.key)) for row in resets))
+    harmless = {
+        (finding.group_id, finding.topic, finding.partition, finding.first_timestamp_ms)
+        for finding in facts.earlier_findings
+        if finding.label == "reset" and finding.last_timestamp_ms is not None
+    }
     for row in resets:
         log, first, kind = logs.get(row.key), row.offset or 0, topics[row.key[:2]]
         start = log.start_offset if log else 0
         end = (log.end_offset if log else first) if row.next_offset is None else row.next_offset
-        has_gap = start - first > kind.unreadable_run
+        was_harmless = (row.group_id, row.topic, row.partition, row.since_ms) in harmless
+        has_gap = start - first > kind.unreadable_run and not was_harmless
+        has_waited = 0 < readable[_locate_passed(row, log)].first_ms < row.since_ms
         is_out_of_range = has_gap and start <= end
         if row.reset_offset == _EARLIEST or row.next_offset is None:
             end = min(end, start) if has_gap else first
-        if end <= first or not (row.is_by_member or is_out_of_range):
+        if end <= first or not (is_out_of_range or (row.is_by_member and (has_gap or has_waited))):
             yield _describe_reset(row)
             continue
-        is_lost = is_out_of_range and bool(row.is_by_member)
+        is_lost = (
+            is_out_of_range and bool(row.is_by_member) and (has_waited or row.next_offset is None)
+        )
         is_proven = is_lost and kind.are_records and row.reset_offset in (_LATEST, _EARLIEST)
         if row.next_offset is None and row.reset_offset != _EARLIEST and log:
             end = log.end_offset
@@ -78,11 +107,6 @@ def find_resets(
             severity=MAJOR if is_lost else MINOR,
             last_offset=end - 1,
         )
-    for row in incidents:
-        if row.kind == IncidentKind.MOVED:
-            yield _describe_move(row, logs.get(row.key))
-        elif row.kind == IncidentKind.PASSED_START:
-            yield _describe_pass(row, logs.get(row.key))
 
 
 def _describe_pass(row: GroupIncident, log: LedgerLog | None) -> Finding:
@@ -131,7 +155,7 @@ def _describe_skip(
         f"from offset {first} to {end - 1} at most",
         explanation=f"{_explain_reset(row)} The commits do not show exactly where it continued. {division}",
         advice=_REPAIR,
-        refuted_by="a consumer that kept its position in spite of the negative commit",
+        refuted_by="a consumer that read these records after the negative commit",
         places=row.cite("negative commit"),
         ranges=row.enclose(first, end, Effect.LOST),
     )

@@ -134,7 +134,6 @@ class Waits:
             return
         is_passed = new_ms is not None and (
             any(self._has_passed_over(row, turn, new_ms) for turn in row.turns)
-            or (row.next_offset is None and self._is_left_out(row, new_ms))
         )
         title = f"Group {row.group_id} was assigned {row.name}, but "
         if row.next_offset is None:
@@ -193,7 +192,7 @@ class Waits:
         if waited_ms < STANDSTILL_MS:
             return
         offsets, is_current = self._locate(row), row.next_offset is None
-        is_stuck = is_current and self._is_left_out(row, arrival_ms)
+        is_stuck = is_current and arrival_ms > 0 and self._is_left_out(row, arrival_ms)
         waiting = AffectedRange(
             *row.key[1:], offsets.first_offset, offsets.end_offset - 1, Effect.BLOCKED, None, True
         )
