@@ -297,7 +297,7 @@ def statuses_after_action(root, history, action):
         (late_write, restart_and_abort, RESOLVED | {("write_outside_transaction", "open")}),
         (zombie, abort_by_hand, RESOLVED | {("zombie_write", "open")}),
         (lost_abort, abort_by_hand, RESOLVED | {("marker_audit", "resolved")}),
-        (lost_commit_of_version_2, commit_again, RESOLVED | {("marker_audit", "open")}),
+        (lost_commit_of_version_2, commit_again, RESOLVED | {("marker_audit", "resolved")}),
         (compacted_lost_commit, commit_again, RESOLVED),
         (compacted_lost_commit, abort_by_hand, RESOLVED),
         (late_write, restart, {(code, "open") for code in ("hanging_transaction", "lso_pinned", ACCUSATIONS[1])}),
