@@ -13,7 +13,7 @@ PYTEST := $(PYTHON) -m pytest --numprocesses 2 --dist loadfile --no-loadscope-re
 export PYTHONPATH := $(CURDIR)
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup test test-long test-long-spark test-long-brokers test-fast test-full fuzz reliability lint format notebooks docs
+.PHONY: setup test test-long test-fast test-full fuzz reliability lint format notebooks docs
 
 setup:
 	@for python in "$${PYTHON_FOR_SETUP:-python3}" python3.14 python3.13 python3.12 python3.11; do \
@@ -23,15 +23,8 @@ setup:
 test: setup
 	$(PYTEST) -rsfE -m "not slow and not full"
 
-# The tests with brokers mostly wait, so they run beside the others.
 test-long: setup
-	$(MAKE) --jobs 2 test-long-spark test-long-brokers
-
-test-long-spark: setup
-	AUDIT_LONG=1 $(PYTEST) -rsfE -m "slow and not full and not broker"
-
-test-long-brokers: setup
-	$(PYTHON) -m pytest -rsfE -m "slow and not full and broker"
+	AUDIT_LONG=1 $(PYTEST) -rsfE -m "slow and not full"
 
 test-fast: setup
 	$(PYTEST) -m "not spark and not broker and not slow and not full"
