@@ -213,9 +213,8 @@ def _find_occasion(balance: Balance, entry: Entry, *, skips: bool = False) -> Oc
         Occasion.PLAIN_COMMIT: entry.has_plain_commit,
         Occasion.REREAD: entry.deviation == held_records * balance.ratio and not entry.abort,
         Occasion.REPLAY: is_extra and entry.is_replay,
-        Occasion.ABORT: entry.abort
-        and not _is_retry(entry)
-        and (not entry.has_new_owner or (skips and not is_extra)),
+        Occasion.NOTHING: not is_extra and _is_retry(entry),
+        Occasion.ABORT: entry.abort and (not entry.has_new_owner or (skips and not is_extra)),
         Occasion.RESTART: entry.started_count or entry.is_rebalanced or entry.is_handed_over,
     }
     return next(filter(conditions.get, conditions), Occasion.NOTHING)
