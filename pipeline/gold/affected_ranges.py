@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from operator import itemgetter
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.model.advice import Advice
@@ -15,10 +15,12 @@ from pipeline.model.finding import Finding
 from pipeline.model.query import Query, Span
 from pipeline.model.text import sanitise
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.tables.run_tables import RunTables
 from schemas import gold
 from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import Effect, EndReason
+
+if TYPE_CHECKING:  # `blocked` imports this module, and runs without the packages for Delta.
+    from pipeline.tables.run_tables import RunTables
 
 MAX_LOOKED_UP = 10_000
 """A range with more records than this is not divided into the batches of its writer."""
