@@ -41,9 +41,10 @@ def name_findings(copy: CopyTables, replica: Row, offset: int) -> Iterator[Fact]
                 continue
             else:
                 relation = "affects this record" if span.is_exact else "may affect this record"
+            state = finding.certainty if finding.status in gold.CURRENT else format_state(finding)
             group = f" of group {finding.group_id}" if finding.group_id else ""
             text = (
                 f"Finding {finding.finding_id[:12]}{group} ({finding.code}/{finding.label}, "
-                f"{spell_out(format_state(finding))}) {relation}. {format_range(span)}."
+                f"{spell_out(state)}) {relation}. {format_range(span)}."
             )
             yield Fact("Affected", text, span.effect, finding.finding_id)
