@@ -19,6 +19,7 @@ from schemas import silver
 from tests.spark.audits import copy_side_by_side, list_findings, run_audit
 from tests.support import harness
 from tests.support.counts import IS_FULL
+from tests.support.following import follow
 from tests.support.recordings import all_recordings, recording
 from tests.support.score import find_mismatches, read_expectation
 
@@ -52,7 +53,10 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     if name == "version 0" and not IS_FULL:
         return  # One comparison with the harness is enough, and this group is the largest.
     in_memory = harness.read(tree, Config(deep=True))
-    assert [row | {"run_id": None} for row in findings] == in_memory.findings
+    (followed,) = follow(in_memory)
+    assert [row | {"run_id": None} for row in findings] == [
+        row.to_row() for row in followed.findings
+    ]
     for table in silver.TABLES:
         rows = RunTables(str(tmp_path / "out"), result.run_id).read(table).to_pylist()
         assert sorted(map(repr, rows)) == sorted(map(repr, in_memory.read_rows(table))), table.name

@@ -220,12 +220,6 @@ def _find_occasion(balance: Balance, entry: Entry, *, skips: bool = False) -> Oc
     return next(filter(conditions.get, conditions), Occasion.NOTHING)
 
 
-def _can_have_replayed(balance: Balance, entry: Entry) -> bool:
-    """If fewer records lie below its lowered offsets than it wrote for, the offsets are wrong and not the output."""
-    lowered = [commit.committed_offset for commit in entry.commits if not commit.records]
-    return not lowered or count_inputs(balance, entry.deviation) <= sum(lowered)
-
-
 def _is_alarming(damage: Damage) -> bool:
     balance, entries = damage.balance, damage.entries
     records = count_inputs(balance, damage.output_records)
@@ -240,7 +234,7 @@ def _is_alarming(damage: Damage) -> bool:
         case Occasion.PLAIN_COMMIT:
             return True
         case Occasion.REPLAY:
-            return any(_can_have_replayed(balance, entry) for entry in entries)
+            return records > 1  # `committed_offset/regressed` reports the lowered offset itself.
         case Occasion.ABORTED_INPUT:
             return len(entries) >= min(_MIN_REPEATS, balance.aborted_input_count)
         case Occasion.REREAD:
