@@ -17,8 +17,8 @@ FOLDER = Path(__file__).parent / "designs"
 TRUTH = json.loads((FOLDER / "truth.json").read_text())
 MISSED = {
     "alerts": "The commits of a plain reader do not prove the skip.",
-    "docking": "No finding.",
-    "stamping": "The finding is only info, and has no ranges.",
+    "docking": "It commits the first offset of each batch, so it keeps no ratio.",
+    "stamping": "Only equal counts link its plain commits to its output, which gives info.",
 }
 """The faults whose damage no finding above info names in full."""
 DECLARATIONS = [
@@ -87,7 +87,10 @@ def test_an_exact_range_holds_nothing_but_damage(findings, group):
 @pytest.mark.parametrize(
     "group",
     [
-        pytest.param(group, marks=pytest.mark.xfail(group in MISSED, reason=MISSED.get(group, "")))
+        pytest.param(
+            group,
+            marks=pytest.mark.xfail(group in MISSED, reason=MISSED.get(group, ""), strict=True),
+        )
         for group in FAULTY
     ],
 )
