@@ -250,7 +250,10 @@ class Judgement:
             )
 
     def _may_be_shorter_topic(self) -> bool:
-        """Offsets alone fit any topic, unless they reach the due ones, or have gaps just where the log has."""
+        """Whether a table without a topic column may hold another, shorter topic, instead of having lost its end.
+
+        That is ruled out if a partition's rows reach past every loss, or have gaps only where the log has them.
+        """
         table, offsets = self.windows.table, self.windows.offsets
         if not (table and offsets and self.count(Fate.LOST)) or table.output.topic:
             return False

@@ -72,8 +72,7 @@ FIXED_IN = "This is not a defect of Kafka."
 _LASTING = {InputReason.NOT_COPIED, OutputReason.MARKER_DISPUTED, SEVERAL_GROUPS}
 """These reasons come neither from the age of a transaction nor from the moment of the copy."""
 _FIND_RECORDS = Step(
-    "To find the affected records in a range that is not exact, add `by` to the declaration, or use the rule "
-    "`same_keys` of `gate.records`."
+    "To find the affected records in a range that is not exact, use the rule `same_keys` of `gate.records`."
 )
 _STEPS: dict[str, tuple[Step, Step | Advice, Step | Advice]] = {
     "missing_output": (
@@ -111,8 +110,7 @@ _ADVICE = {
     "counted": Advice(
         "A right count can still hide a loss and a duplicate that cancel out.",
         Step(
-            "To rule that out, compare the records themselves: add `by` to the declaration, or use the rule "
-            "`same_keys` of `gate.records`."
+            "To rule that out, compare the records themselves with the rule `same_keys` of `gate.records`."
         ),
     ),
 }

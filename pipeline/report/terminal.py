@@ -181,7 +181,7 @@ def _print_cells(target: Console, cells: Iterable[str], widths: list[int], style
 
 
 def _wrap_cell(text: str, width: int) -> list[str]:
-    """A very long name is cut, because the sentence below has it too. Some characters take two columns."""
+    """Wraps a cell by terminal columns, of which some characters take two, and cuts a very long text."""
     lines = textwrap.wrap(text, width, max_lines=_MAX_CELL_LINES)
     return [part for line in lines for part in chop_cells(line, width)]
 

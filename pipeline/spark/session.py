@@ -303,10 +303,7 @@ def _build_start_settings(
         )
     )
     # Growing the heap step by step takes two full collections, which is a second of a short audit.
-    # A large audit fills the heap in any case.
-    heap = _HUGE_PAGES + (
-        () if PLANNED_ONCE_BYTES < input_bytes < FIRST_TIER_BYTES else _WHOLE_HEAP
-    )
+    heap = _HUGE_PAGES + (_WHOLE_HEAP if input_bytes <= PLANNED_ONCE_BYTES else ())
     sharing = (f"-XX:SharedArchiveFile={CLASS_ARCHIVE}",) if CLASS_ARCHIVE.exists() else ()
     logging = find_conf_folder() / "log4j2.properties"
     if not logging.is_file():

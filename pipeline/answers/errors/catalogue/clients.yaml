@@ -20,9 +20,9 @@ errors:
     steps:
       - Find the call in the stack trace.
       - If it was a send in a transaction, abort the transaction and repeat its work.
-      - To repeat work on records from Kafka, seek back to the committed offsets, unless your framework
-        does that. Do not also send the aborted output again. If the input came from elsewhere, send all records of
-        the aborted transaction again.
+      - If the aborted transaction processed records from Kafka, seek back to the committed offsets,
+        unless your framework does that, and do not also resend its output. If its input did not come from Kafka,
+        send all records of the aborted transaction again.
       - If it was initTransactions, a commit or an abort, repeat the same call.
       - If it was a consumer's offset commit, the offsets may have been stored. If they were not, records can
         be processed twice.

@@ -62,9 +62,9 @@ errors:
     steps:
       - Abort the transaction. If the abort fails with ProducerFencedException, close the producer.
       - Otherwise repeat its work in a new transaction.
-      - &repeat_aborted To repeat work on records from Kafka, seek back to the committed offsets, unless your framework
-        does that. Do not also send the aborted output again. If the input came from elsewhere, send all records of
-        the aborted transaction again.
+      - &repeat_aborted If the aborted transaction processed records from Kafka, seek back to the committed offsets,
+        unless your framework does that, and do not also resend its output. If its input did not come from Kafka,
+        send all records of the aborted transaction again.
 
   - names: [Transaction aborted at its timeout]
     messages:
