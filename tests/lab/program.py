@@ -12,8 +12,10 @@ from pipeline.model.installation import ROOT
 from tests.lab import artifacts
 
 STOP_SECONDS = 30
+NO_VERIFICATION = ("-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote")
+"""The tests start Java hundreds of times, and always with the same released classes."""
 _JVM = (
-    "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-PrintWarnings", *NO_VERIFICATION,
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
     "-Dorg.slf4j.simpleLogger.log.kafka.coordinator.transaction.TransactionMarkerChannelManager=info",
 )  # fmt: skip

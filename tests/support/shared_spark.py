@@ -25,6 +25,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from pipeline.storage.arrow import parse_ddl, to_arrow
+from tests.lab.program import NO_VERIFICATION
 
 _COPIES = 1_000
 """The numbers of copies that one audit has for itself."""
@@ -56,8 +57,8 @@ def get_spark():
         "spark.ui.retainedStages=50",
     ):
         options += ["--conf", setting]
-    # Two test processes share the cores, so parallel collection would only spin.
-    flags = ["-XX:ParallelGCThreads=1"]
+    # Two test processes share the cores, so parallel collection would only spin. Spark takes a stack trace for each RDD.
+    flags = ["-XX:ParallelGCThreads=1", "-XX:MaxJavaStackTraceDepth=20", *NO_VERIFICATION]
     if os.environ.get("AUDIT_LONG"):  # The optimising compiler pays off only after some minutes.
         flags += [
             "-XX:TieredStopAtLevel=4",
