@@ -9,6 +9,7 @@ from tests.detect.small import COMPLETE, PREPARE, TAGS, Small, find_alarms, list
 from tests.detect.two_clocks import CLOCKS, write_history
 from tests.support import builders, harness
 from tests.support.builders import ABORT, EMPTY, NOW_MS, ONGOING
+from tests.support.counts import choose_count
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -234,7 +235,7 @@ def alarms_of_jumping_clocks(root, seed):
     return audit_history(seed, root)
 
 
-@pytest.mark.parametrize("seed", [*range(36), 56])
+@pytest.mark.parametrize("seed", [*range(choose_count(usual=12, full=36)), 56])
 def test_a_clock_that_jumps_before_the_copy_causes_no_alarm(alarms_of_jumping_clocks):
     assert alarms_of_jumping_clocks == set()
 
