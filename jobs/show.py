@@ -413,16 +413,22 @@ def _show_finding(finding: Finding, findings: list[Finding], stored: StoredRun) 
     cause = next((other for other in findings if other.finding_id == cause_id), None)
     summary = stored.read_summary()
     pattern = summary.get("application_pattern") if summary else None
-    (finding,) = load_ranges(stored.tables.allow_lost(), [finding])
+    effects = [other for other in findings if cause_ids.get(other.finding_id) == finding.finding_id]
+    finding, *effects = load_ranges(stored.tables.allow_lost(), [finding, *effects])
     if folder := stored.tables.find_loss(gold.AFFECTED_RANGE):
         text = f"The affected records are not shown: the output has lost {folder}."
         screen.print_labelled(screen.make_console(), [("Note", text)])
     finding_text.print_details(
-        screen.make_console(), finding, stored.root, cause, pattern, stored.named_id
+        screen.make_console(),
+        finding,
+        stored.root,
+        cause,
+        pattern,
+        stored.named_id,
+        effects=effects,
     )
     has_place = finding.first_offset is not None or finding.evidence
     _show_timeline(finding, stored, EVENTS if has_place else CONTEXT_EVENTS)
-    effects = (other for other in findings if cause_ids.get(other.finding_id) == finding.finding_id)
     if similar := [other for other in effects if other.code == finding.code]:
         finding_text.print_names(
             screen.make_console(), "The same problem in other places:", similar

@@ -9,6 +9,7 @@ from rich.console import Console
 from pipeline.model.advice import Advice
 from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
+from pipeline.model.text import plural
 from pipeline.report.advice import EARLIER_ADVICE, format_show_command, lay_out_advice
 from pipeline.report.examples import (
     format_evidence,
@@ -18,6 +19,7 @@ from pipeline.report.examples import (
     list_affected,
     list_fields,
 )
+from pipeline.report.problems import format_records
 from pipeline.report.range_text import list_first_ranges
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.timeline.build import Timeline
@@ -71,6 +73,8 @@ def print_details(
     cause: Finding | None,
     pattern: str | None,
     run_id: str | None = None,
+    *,
+    effects: Sequence[Finding] = (),
 ) -> None:
     """Prints all columns of a finding. `pattern` is the run's `health.application_pattern`."""
     print_list_entry(target, finding)
@@ -93,6 +97,12 @@ def print_details(
         )
     for line in list_first_ranges(finding.ranges):
         print_line(target, line, prefix="    ")
+    counted = [row for row in effects if row.ranges and row.status in CURRENT]
+    if finding.ranges and counted:
+        names = join_some([row.finding_id[:12] for row in counted])
+        total = format_records([finding, *counted])
+        text = f"together with {plural(len(counted), 'finding')} {names}: {total}"
+        print_line(target, text, prefix="    ")
     fields = {"explanation": finding.explanation, "would be disproved by": finding.refuted_by}
     fields |= list_fields(finding, pattern)
     for name in ("first_timestamp_ms", "last_timestamp_ms"):

@@ -16,7 +16,9 @@ from pipeline.report.figures.connections import (
     draw_connections,
     lay_out,
 )
+from pipeline.report.finding_text import print_details
 from pipeline.report.problems import NOT_COUNTED, find_problems, format_records
+from pipeline.report.screen import make_console
 from schemas.gold import Effect
 from tests.report.rendered import change_summary, render_screen
 from tests.support.stored_output import make_finding, summary
@@ -95,6 +97,19 @@ def test_no_record_counts_twice_and_unknown_is_not_zero(ranges, text):
         for own in ranges
     ]
     assert format_records(findings) == text
+
+
+@pytest.mark.parametrize(("status", "is_counted"), [("open", True), ("resolved", False)])
+def test_the_details_of_a_cause_have_the_count_of_the_table(capsys, status, is_counted):
+    cause, effect = (
+        replace(finding, ranges=[AffectedRange("t", 0, 5, last, Effect.BLOCKED, count, True)])
+        for finding, last, count in (
+            (make_finding(), 5, 1),
+            (make_finding(partition=3, status=status), 20, 8),
+        )
+    )
+    print_details(make_console(), cause, "out", None, None, effects=[effect])
+    assert has_facts(capsys.readouterr().out, effect.finding_id[:12], "8 blocked") == is_counted
 
 
 def _view(name, inputs, outputs, state=State.NO_FINDING):

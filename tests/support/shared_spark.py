@@ -57,7 +57,8 @@ def get_spark():
         "spark.ui.retainedStages=50",
     ):
         options += ["--conf", setting]
-    # Two test processes share the cores, so parallel collection would only spin. Spark takes a stack trace for each RDD.
+    # Two test processes share the cores, so parallel collection would only spin.
+    # Spark takes a stack trace for each RDD.
     flags = ["-XX:ParallelGCThreads=1", "-XX:MaxJavaStackTraceDepth=20", *NO_VERIFICATION]
     if os.environ.get("AUDIT_LONG"):  # The optimising compiler pays off only after some minutes.
         flags += [
