@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.recordings import recording
 from tests.support.shared_audits import build_once
-from tests.support.shared_fixtures import build_values, find_sharing_modules
+from tests.support.shared_fixtures import build_values
 from tests.support.shared_spark import get_spark
 
 os.environ["PYSPARK_PYTHON"] = sys.executable
@@ -28,24 +28,19 @@ def pytest_collection():
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(items):
-    """Marks the tests whose fixtures need Spark, and divides the modules among the workers.
+    """Marks the tests whose fixtures need Spark, and orders the modules.
 
-    One worker begins with all modules that share their audits. Meanwhile the other has those with brokers, which often
-    wait. The modules without a JVM are short and come last, so that the workers end together.
+    Those without a JVM are short and come last, so that the workers end together. The order by name mixes the folders,
+    so that one worker usually computes while the other waits for brokers.
     """
-    sharing = set(find_sharing_modules(items))
     for test in items:
-        group = "shared" if test.module in sharing else test.path.stem
-        test.add_marker(pytest.mark.xdist_group(group))
         if {"spark", "shared_values"} & {*test.fixturenames}:
             test.add_marker("spark")
     yield
-    with_broker, with_spark = (
-        {test.module for test in items if test.get_closest_marker(name)}
-        for name in ("broker", "spark")
-    )
-    ranks = sharing, with_broker, with_spark
-    items.sort(key=lambda test: ([test.module not in rank for rank in ranks], test.path))
+    with_jvm = {
+        test.path for test in items if any(map(test.get_closest_marker, ("spark", "broker")))
+    }
+    items.sort(key=lambda test: (test.path not in with_jvm, test.path.name, test.path))
 
 
 @pytest.fixture(scope="session")
