@@ -60,8 +60,7 @@ def test_what_the_broker_finds_is_found_and_our_advice_ends_it(lab: Lab, tmp_pat
     lab.settle()
 
     by_kafka = lab.ask.find_hanging()
-    live = lab.copy_and_audit(is_live=True)
-    by_audit = select_hanging(audit(tmp_path, live.folder, live.started_ms, status=1), "new")
+    by_audit = select_hanging(audit(tmp_path, *lab.take_copy(), status=1), "new")
     assert set(by_audit) == by_kafka
     assert {finding["class"] for finding in by_audit.values()} == {
         "not_in_transaction",
@@ -74,8 +73,8 @@ def test_what_the_broker_finds_is_found_and_our_advice_ends_it(lab: Lab, tmp_pat
         lab.ask.run_line(line)
     assert lab.ask.find_hanging() == set()
     lab.stop()
-    stopped = lab.copy_and_audit(is_live=False)
-    after = audit(tmp_path, stopped.folder, None, status=1)
+    stopped, _ = lab.take_copy()
+    after = audit(tmp_path, stopped, None, status=1)
     assert select_hanging(after, "new") == select_hanging(after, "open") == {}
     assert set(select_hanging(after, "resolved")) == by_kafka
     by_hand = [finding for finding in after if finding["code"] == "manual_abort"]

@@ -48,7 +48,9 @@ def packed_and_plain(root, kind, name):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("name", ["06", "19", "10a"])
+@pytest.mark.parametrize(
+    "name", ["06", *(pytest.param(name, marks=pytest.mark.full) for name in ("19", "10a"))]
+)
 def test_an_archive_gives_the_findings_of_its_tree(packed_and_plain):
     root, logs, before, archive, (packed, plain) = packed_and_plain
     assert identify_findings(packed) == identify_findings(plain)

@@ -251,7 +251,7 @@ class Lab:
     def take_live_copy(self) -> None:
         """Copies the running brokers at once. The next check audits that, so that no timeout of a broker passes now."""
         faults = set().union(*self.expected.values())
-        self._unchecked.append(partial(self._check_copy, *self._take_copy(), faults))
+        self._unchecked.append(partial(self._check_copy, *self.take_copy(), faults))
 
     def check_live_copies(self) -> None:
         """Audits the copies of `take_live_copy` that no check has followed."""
@@ -288,12 +288,13 @@ class Lab:
 
     def copy_and_audit(self, *, is_live: bool, config: Config | None = None) -> AuditedCopy:
         """Audits a new copy, and with it those of `take_live_copy`."""
-        folder, started_ms = self._take_copy()
+        folder, started_ms = self.take_copy()
         audit = partial(self.audit, folder, started_ms if is_live else None, config)
         unchecked, self._unchecked = self._unchecked, []
         return run_together([audit, *unchecked])[0]
 
-    def _take_copy(self) -> tuple[Path, int]:
+    def take_copy(self) -> tuple[Path, int]:
+        """Copies the brokers without an audit. Returns the folder, and when the copy began in ms."""
         self._copies += 1
         folder = self.cluster.folder / f"copy-{self._copies}"
         return folder, copy(self.cluster, folder / "logs")

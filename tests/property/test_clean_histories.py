@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 from itertools import chain
 from pathlib import Path
@@ -19,7 +20,7 @@ from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 HISTORIES = 8
-FULL, FULL_MOVING = 10_000, 100
+FULL, FULL_MOVING = int(os.environ.get("AUDIT_HISTORIES", "10000")), 100
 AFTER_LOSS = [
     {"code": "committed_offset", "class": ["beyond_end", "regressed"]},
     {"code": "sequence_gap", "class": "lost"},
