@@ -140,15 +140,22 @@ def write(rows: Iterable[TableRows], folders: Mapping[str, str], partition: str)
         partition: The folder of the run below it, `run_id=...`.
     """
     open_parts: dict[tuple[str, bool], _Part] = {}
-    for table, batch in rows:
-        if not batch.num_rows:
-            continue
-        kind = batch[KIND][0].as_py() if table.parts else table.name
-        key = kind, table.name == bronze.ENTRY.name and is_further(batch["replica_id"][0].as_py())
-        if key not in open_parts:
-            open_parts[key] = _Part(table, folders[table.name], partition, kind)
-        open_parts[key].add(batch)
-    return [file for part in open_parts.values() for file in part.end()]
+    try:
+        for table, batch in rows:
+            if not batch.num_rows:
+                continue
+            kind = batch[KIND][0].as_py() if table.parts else table.name
+            key = (
+                kind,
+                table.name == bronze.ENTRY.name and is_further(batch["replica_id"][0].as_py()),
+            )
+            if key not in open_parts:
+                open_parts[key] = _Part(table, folders[table.name], partition, kind)
+            open_parts[key].add(batch)
+        return [file for part in open_parts.values() for file in part.end()]
+    finally:
+        for part in open_parts.values():
+            part.abandon()
 
 
 class _Part:
@@ -188,6 +195,11 @@ class _Part:
         self._flush()
         self._close()
         return self.done
+
+    def abandon(self) -> None:
+        """Gives up an unfinished file. Arrow would try to finish it later, and print a traceback on a full disk."""
+        if self.file is not None:
+            self.file.is_open = False
 
     def _flush(self) -> None:
         if not self.pending:

@@ -13,6 +13,7 @@ from typing import NamedTuple
 import pytest
 
 from pipeline.model.installation import ROOT
+from tests.support.texts import has_parts
 
 _PROLOGUE = """
 set -u; cd /; disk="$1/disk"; result="$1/result"; source="$2"; step=0; mkdir "$disk" "$result"
@@ -34,9 +35,12 @@ class Step(NamedTuple):
     stderr: str
 
     def assert_refused(self, cause: str) -> None:
-        assert (self.exit_code, self.stdout, self.stderr.count("\n")) == (4, "", 1), self
-        assert self.stderr.startswith("error: ")
-        assert cause in self.stderr, self
+        """An audit that cannot even note its attempt also warns that `gate` will not know of it."""
+        *warnings, error = self.stderr.splitlines()
+        assert (self.exit_code, self.stdout) == (4, ""), self
+        assert error.startswith("error: "), self
+        assert cause in error, self
+        assert [has_parts(line, "warning: ... gate") for line in warnings] in ([], [True]), self
 
 
 def run_script(folder: Path, source: Path, script: str) -> list[Step]:
