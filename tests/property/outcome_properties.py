@@ -16,7 +16,7 @@ from tests.support.builders import COMPLETE_COMMIT
 from tests.support.score import Finding, format_finding, is_alarm
 
 COMMITTED, NOT_COMMITTED, UNKNOWN = "committed", "not_committed", "unknown"
-QUICK_AUDITS, QUICK_VISITS = 12, 80
+QUICK_AUDITS, QUICK_VISITS = 32, 80
 """How many clusters `make test-long` gives to the audit and to `blocked`."""
 _RARE_SEEDS = {
     134: "only the CompleteCommit of a lost commit survives compaction",
