@@ -101,10 +101,9 @@ def _find_sequence_events(run: Run) -> None:
             overlaps=make_local_frame(run.spark, overlaps, sequence_events.OVERLAPS),
             join_hint="broadcast" if sum(counts.values()) <= _MAX_BROADCAST_ROWS else "merge",
         )
-        parts.append(select_new_events(run, events))
+        parts.append(select_new_events(run, events).select(*silver.SEQUENCE_EVENT.names))
     if parts:
-        rows = reduce(lambda old, new: old.unionByName(new, allowMissingColumns=True), parts)
-        run.write(rows, silver.SEQUENCE_EVENT)
+        run.write(reduce(lambda old, new: old.union(new), parts), silver.SEQUENCE_EVENT)
     else:
         run.write_rows([], silver.SEQUENCE_EVENT)
 

@@ -13,7 +13,7 @@ from tests.lab import artifacts
 
 STOP_SECONDS = 30
 NO_VERIFICATION = ("-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote")
-"""The tests start Java hundreds of times, and always with the same released classes."""
+"""Java starts sooner if it does not verify the released classes of Kafka and Spark."""
 _JVM = (
     "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-PrintWarnings", *NO_VERIFICATION,
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",

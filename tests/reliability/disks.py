@@ -34,12 +34,13 @@ class Step(NamedTuple):
     stdout: str
     stderr: str
 
-    def assert_refused(self, cause: str) -> None:
+    def assert_refused(self, cause: str, *, may_warn: bool = False) -> None:
         """An audit that cannot even note its attempt also warns that `gate` will not know of it."""
         *warnings, error = self.stderr.splitlines()
         assert (self.exit_code, self.stdout) == (4, ""), self
         assert error.startswith("error: "), self
         assert cause in error, self
+        assert may_warn or not warnings, self
         assert [has_parts(line, "warning: ... gate") for line in warnings] in ([], [True]), self
 
 

@@ -64,7 +64,7 @@ def test_the_cause_is_named_and_the_next_run_works(
     script = f"audit() {{ job --input {logs} --run-id {RUN}; }}\n{script}\naudit"
     *refused, last = run_script(tmp_path, outputs / EARLIER, script)
     for step, cause in zip(refused, causes, strict=True):
-        step.assert_refused(cause)
+        step.assert_refused(cause, may_warn=case in ("full", "fills_up", "read_only"))
         assert not (step.output / "runs" / RUN / "summary.json").exists()
     assert last.exit_code == 1, last
     assert_same_run(last.output, outputs / RUN)

@@ -58,7 +58,7 @@ def get_spark():
     ):
         options += ["--conf", setting]
     # Two test processes share the cores, so parallel collection would only spin.
-    # Spark takes a stack trace for each RDD.
+    # Spark takes a stack trace for each RDD, so traces are kept short. Raise the depth to debug a Java error.
     flags = ["-XX:ParallelGCThreads=1", "-XX:MaxJavaStackTraceDepth=20", *NO_VERIFICATION]
     if os.environ.get("AUDIT_LONG"):  # The optimising compiler pays off only after some minutes.
         flags += [

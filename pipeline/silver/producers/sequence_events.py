@@ -62,6 +62,10 @@ def derive_sequence_event(
 
 
 def find_steps(batches: DataFrame) -> DataFrame:
-    """Returns one row for each irregular step."""
+    """Runs `history.SEQUENCE_EVENTS` and collects what each step repeats into one list."""
     columns = (*history.REPLICA_COLUMNS, *history.BATCH_COLUMNS)
-    return batches.sparkSession.sql(history.SEQUENCE_EVENTS, batches=batches.select(*columns))
+    rows = batches.sparkSession.sql(history.SEQUENCE_EVENTS, batches=batches.select(*columns))
+    repeat = F.struct(*(F.col(column).alias(name) for name, column in history.REPEATED.items()))
+    repeats = F.collect_list(F.when(F.col("other_offset").isNotNull(), repeat))
+    step_columns = [name for name in rows.columns if name not in history.REPEATED.values()]
+    return rows.groupBy(*step_columns).agg(F.sort_array(repeats).alias("repeated"))

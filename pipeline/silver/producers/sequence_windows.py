@@ -42,6 +42,12 @@ BATCH_COLUMNS = (
     "crc",
 )
 REPLICA_COLUMNS = ("replica_id", "history_start_offset", "is_offsets")
+REPEATED = {
+    "first_offset": "repeat_first_offset",
+    "last_offset": "repeat_last_offset",
+    "other_offset": "repeat_of_offset",
+}
+"""Fields of an item of `sequence_event.repeated`, and the columns of the query that hold them."""
 
 SEQUENCE_EVENTS = f"""
 WITH with_epoch AS (
@@ -153,9 +159,7 @@ SELECT replica_id, producer_id, producer_epoch, base_offset AS `offset`, last_of
     COALESCE(first_sequence, -1) AS first_sequence, COALESCE(last_sequence, -1) AS last_sequence,
     previous_epoch, previous_sequence, previous_offset, previous_leader_epoch,
     COALESCE(exact_offset, overlap_offset) AS other_offset,
-    SORT_ARRAY(COLLECT_LIST(CASE WHEN overlap_offset IS NOT NULL THEN STRUCT(
-        repeat_first_offset AS first_offset, repeat_last_offset AS last_offset, repeat_of_offset AS other_offset
-    ) END)) AS repeated,
+    repeat_first_offset, repeat_last_offset, repeat_of_offset,
     CASE WHEN history_start_offset <> 0 AND has_first_batch IS NOT TRUE THEN history_start_offset END AS unknown_below,
     partition_leader_epoch AS leader_epoch, is_transactional, max_timestamp_ms AS timestamp_ms
 FROM with_repeat
@@ -163,9 +167,5 @@ FROM with_repeat
 WHERE repeat_number = 1 AND (
     step = 'back' AND overlap_offset IS NULL AND life > 0 AND base_sequence = (previous_end + 1) % {_WRAP}
 ) IS NOT TRUE
-GROUP BY ALL
 """
-"""From `{batches}` of producers to their irregular steps.
-
-Spark checks this whole plan again for each transformation of the result, which takes about half a second each time.
-"""
+"""From `{batches}` of producers to irregular steps, with one row for each item of `REPEATED` and at least one."""
