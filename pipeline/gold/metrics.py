@@ -13,7 +13,7 @@ from pipeline.gold.transaction_figures import measure_ids
 from pipeline.replay.application import identify_application
 from pipeline.silver.run import Run
 from pipeline.silver.times import DAY_MS, FRACTIONS, HOUR_MS, QUANTILES, STEPS, WITH_LATENCY
-from pipeline.tables.queries import add_labels
+from pipeline.tables.queries import add_labels, chain_views
 from schemas import bronze, gold, silver
 
 MAX_APPLICATIONS = 200
@@ -33,57 +33,62 @@ _REPLICA_COLUMNS = (
 )
 _APPLICATION = f"coalesce(label, '{OTHER}') AS application"
 
-_METRICS = f"""
-WITH alike AS (
-    -- Transactions that count alike are combined before each of them becomes five events.
-    SELECT copy, {_APPLICATION}, ongoing_ms - ongoing_ms % {HOUR_MS} AS begun_ms,
-        prepare_ms - prepare_ms % {HOUR_MS} AS decided_ms, is_ended, outcome,
-        cause = 'timeout' AS is_timed_out, cause = 'fence' AS is_fenced, latency_ms, count(*) AS count,
-        sum(if(prepare_epoch > producer_epoch, prepare_epoch - producer_epoch, NULL)) AS epochs
-    FROM {WITH_LATENCY} LEFT JOIN {{applications}} USING (transactional_id) GROUP BY ALL
-), histogram AS (
-    SELECT copy, application, stack(5,
-        'transactions_begun', begun_ms, 1L, count,
-        CASE WHEN NOT is_ended THEN 'transactions_prepared' WHEN outcome = 1 THEN 'transactions_committed'
-            WHEN outcome = 0 THEN 'transactions_aborted' END, decided_ms, 1L, count,
-        CASE WHEN is_ended AND is_timed_out THEN 'transactions_timed_out'
-            WHEN is_ended AND is_fenced THEN 'transactions_fenced' END, decided_ms, 1L, count,
-        'epochs_burnt', decided_ms - decided_ms % {DAY_MS}, epochs, 1L,
-        'commit_latency', decided_ms, latency_ms, count
-    ) AS (name, bucket_start_ms, amount, count) FROM alike
-    UNION ALL
-    SELECT copy, application, 'marker_latency', decided_ms, latency_ms, count FROM (
-        SELECT copy, {_APPLICATION}, prepare_ms - prepare_ms % {HOUR_MS} AS decided_ms,
-            try_subtract(marker_ms, prepare_ms) AS latency_ms, count(*) AS count
-        FROM {{markers}} LEFT JOIN {{applications}} USING (transactional_id) GROUP BY ALL
-    )
-), step AS (
-    SELECT *, time_ms - time_ms % {_STRETCH_MS} AS stretch_ms FROM (
-        SELECT copy, {_APPLICATION}, {STEPS} FROM {{transaction}} LEFT JOIN {{applications}} USING (transactional_id)
-    ) WHERE time_ms IS NOT NULL
-), stretch AS (
-    -- Each stretch counts from 0. Within one millisecond the ends come first. The level of an end is the one before it.
-    SELECT copy, application, stretch_ms, max(level) AS peak, sum(change) AS change FROM (
-        SELECT *, sum(change) OVER (
-            PARTITION BY stretch_ms, application, copy ORDER BY time_ms, change ROWS UNBOUNDED PRECEDING
-        ) - least(change, 0) AS level FROM step
-    ) GROUP BY ALL
-), bucket AS (
-    SELECT copy, application, name, bucket_start_ms, sum(double(amount) * count) AS total,
-        percentile(amount, {FRACTIONS}, count) AS percentiles
-    FROM histogram WHERE name IS NOT NULL AND bucket_start_ms IS NOT NULL AND amount IS NOT NULL GROUP BY ALL
-    UNION ALL
-    SELECT copy, application, 'transactions_ongoing', stretch_ms - stretch_ms % {HOUR_MS}, max(level), NULL FROM (
-        SELECT *, peak - change + sum(change) OVER (PARTITION BY copy, application ORDER BY stretch_ms) AS level
-        FROM stretch
-    ) GROUP BY 1, 2, 4
-)
-SELECT copy, name, application, quantile, bucket_start_ms,
-    bigint(if(name = 'epochs_burnt', {DAY_MS}, {HOUR_MS})) AS bucket_ms,
-    if(quantile IS NULL, total, percentiles[position]) AS value,
-    CASE WHEN quantile IS NOT NULL THEN 'ms' WHEN name = 'epochs_burnt' THEN 'epochs' ELSE 'transactions' END AS unit
-FROM bucket LATERAL VIEW OUTER posexplode(if(endswith(name, 'latency'), array{QUANTILES}, NULL)) AS position, quantile
-"""
+_METRICS = {
+    "alike": f"""
+        -- Transactions that count alike are combined before each of them becomes five events.
+        SELECT copy, {_APPLICATION}, ongoing_ms - ongoing_ms % {HOUR_MS} AS begun_ms,
+            prepare_ms - prepare_ms % {HOUR_MS} AS decided_ms, is_ended, outcome,
+            cause = 'timeout' AS is_timed_out, cause = 'fence' AS is_fenced, latency_ms, count(*) AS count,
+            sum(if(prepare_epoch > producer_epoch, prepare_epoch - producer_epoch, NULL)) AS epochs
+        FROM {WITH_LATENCY} LEFT JOIN {{applications}} USING (transactional_id) GROUP BY ALL""",
+    "histogram": f"""
+        SELECT copy, application, stack(5,
+            'transactions_begun', begun_ms, 1L, count,
+            CASE WHEN NOT is_ended THEN 'transactions_prepared' WHEN outcome = 1 THEN 'transactions_committed'
+                WHEN outcome = 0 THEN 'transactions_aborted' END, decided_ms, 1L, count,
+            CASE WHEN is_ended AND is_timed_out THEN 'transactions_timed_out'
+                WHEN is_ended AND is_fenced THEN 'transactions_fenced' END, decided_ms, 1L, count,
+            'epochs_burnt', decided_ms - decided_ms % {DAY_MS}, epochs, 1L,
+            'commit_latency', decided_ms, latency_ms, count
+        ) AS (name, bucket_start_ms, amount, count) FROM {{alike}}
+        UNION ALL
+        SELECT copy, application, 'marker_latency', decided_ms, latency_ms, count FROM (
+            SELECT copy, {_APPLICATION}, prepare_ms - prepare_ms % {HOUR_MS} AS decided_ms,
+                try_subtract(marker_ms, prepare_ms) AS latency_ms, count(*) AS count
+            FROM {{markers}} LEFT JOIN {{applications}} USING (transactional_id) GROUP BY ALL
+        )""",
+    "step": f"""
+        SELECT *, time_ms - time_ms % {_STRETCH_MS} AS stretch_ms FROM (
+            SELECT copy, {_APPLICATION}, {STEPS}
+            FROM {{transaction}} LEFT JOIN {{applications}} USING (transactional_id)
+        ) WHERE time_ms IS NOT NULL""",
+    "stretch": """
+        -- Each stretch counts from 0. Within one millisecond the ends come first.
+        -- The level of an end is the one before it.
+        SELECT copy, application, stretch_ms, max(level) AS peak, sum(change) AS change FROM (
+            SELECT *, sum(change) OVER (
+                PARTITION BY stretch_ms, application, copy ORDER BY time_ms, change ROWS UNBOUNDED PRECEDING
+            ) - least(change, 0) AS level FROM {step}
+        ) GROUP BY ALL""",
+    "bucket": f"""
+        SELECT copy, application, name, bucket_start_ms, sum(double(amount) * count) AS total,
+            percentile(amount, {FRACTIONS}, count) AS percentiles
+        FROM {{histogram}} WHERE name IS NOT NULL AND bucket_start_ms IS NOT NULL AND amount IS NOT NULL GROUP BY ALL
+        UNION ALL
+        SELECT copy, application, 'transactions_ongoing', stretch_ms - stretch_ms % {HOUR_MS}, max(level), NULL FROM (
+            SELECT *, peak - change + sum(change) OVER (PARTITION BY copy, application ORDER BY stretch_ms) AS level
+            FROM {{stretch}}
+        ) GROUP BY 1, 2, 4""",
+    "metric": f"""
+        SELECT copy, name, application, quantile, bucket_start_ms,
+            bigint(if(name = 'epochs_burnt', {DAY_MS}, {HOUR_MS})) AS bucket_ms,
+            if(quantile IS NULL, total, percentiles[position]) AS value,
+            CASE WHEN quantile IS NOT NULL THEN 'ms' WHEN name = 'epochs_burnt' THEN 'epochs'
+                ELSE 'transactions' END AS unit
+        FROM {{bucket}}
+            LATERAL VIEW OUTER posexplode(if(endswith(name, 'latency'), array{QUANTILES}, NULL))
+                AS position, quantile""",
+}
 """Spark 4.0 evaluates `coalesce(percentiles[position], total)` wrongly, so `value` uses an `if`."""
 
 
@@ -126,7 +131,7 @@ def compute_metrics(
         totals = applications.groupBy("label").agg(F.sum("count").alias("total"))
         busiest = totals.orderBy(F.desc("total"), "label").limit(MAX_APPLICATIONS)
         applications = applications.join(F.broadcast(busiest), "label", "left_semi")
-    return transactions.sparkSession.sql(
+    return chain_views(
         _METRICS,
         applications=F.broadcast(applications) if id_count <= _MAX_BROADCAST_IDS else applications,
         transaction=transactions,

@@ -57,6 +57,8 @@ class Query(Generic[RowT]):
         span: Whose rows the tables have. Earlier nights cost time, so a healthy cluster should not need them.
         labelled: What `{labelled}` stands for in `sql`.
         limit: How the rows are cut, if there can be one for each faulty batch. See `Facts.count_omitted`.
+        views: The parts of a long query, in place of `WITH`. Later parts and `sql` refer to one as `{name}`. Spark
+            analyses each view once, whereas it goes through all of a `WITH` again for each of its parts.
     """
 
     row_type: type[RowT]
@@ -67,6 +69,7 @@ class Query(Generic[RowT]):
     span: Span = Span.RUN
     labelled: Labelled | None = None
     limit: RowLimit | None = None
+    views: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def columns(self) -> list[str]:
@@ -74,16 +77,14 @@ class Query(Generic[RowT]):
 
     @property
     def full_sql(self) -> str:
-        return (
-            self.sql.replace("{labelled}", f"({self.labelled.sql})") if self.labelled else self.sql
-        )
+        sql = "\n".join([*self.views.values(), self.sql])
+        return sql.replace("{labelled}", f"({self.labelled.sql})") if self.labelled else sql
 
     @property
     def table_names(self) -> set[str]:
         """The stored tables that it reads."""
-        return {name for _, name, _, _ in Formatter().parse(self.full_sql) if name} - set(
-            self.inputs
-        )
+        names = {name for _, name, _, _ in Formatter().parse(self.full_sql) if name}
+        return names - {*self.inputs, *self.views}
 
 
 Cuts = dict[Query[Any], list[RowCount]]

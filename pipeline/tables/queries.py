@@ -148,10 +148,13 @@ def fetch_rows(
     spark: SparkSession, query: Query[Any], views: Mapping[str, str], arguments: Arguments
 ) -> pa.Table:
     """Runs a query, given the view of each table that it reads."""
-    # Spark's own parameters stay unbound in a session with Delta's parser.
-    sql = re.sub(
-        r"(?<![\w:']):(\w+)", lambda name: _format_argument(query, name[1], arguments), query.sql
-    )
+
+    def bind(sql: str) -> str:
+        # Spark's own parameters stay unbound in a session with Delta's parser.
+        return re.sub(
+            r"(?<![\w:']):(\w+)", lambda name: _format_argument(query, name[1], arguments), sql
+        ).format(**views, **inputs)
+
     with ExitStack() as stack:
         inputs = {
             name: stack.enter_context(register_view(make_local_frame(spark, arguments[name], ddl)))
@@ -162,8 +165,10 @@ def fetch_rows(
                 spark.sql(labelled.sql.format(**views)), labelled.column, labelled.compute_label
             )
             inputs["labelled"] = stack.enter_context(register_view(rows))
+        for name, sql in query.views.items():
+            inputs[name] = stack.enter_context(register_view(spark.sql(bind(sql))))
         columns = ", ".join(f"`{name}`" for name in query.columns)
-        rows = spark.sql(f"SELECT {columns} FROM ({sql.format(**views, **inputs)}\n)")
+        rows = spark.sql(f"SELECT {columns} FROM ({bind(query.sql)}\n)")
         if any(_holds_struct(field.dataType) for field in rows.schema):
             # Arrow refuses a null struct whose fields are declared not null.
             rows = rows.select(
@@ -172,6 +177,15 @@ def fetch_rows(
         if query.keep is not None:
             rows = rows.mapInArrow(partial(_filter_batches, query), rows.schema)
         return collect_arrow(rows)
+
+
+def chain_views(views: Mapping[str, str], **frames: DataFrame) -> DataFrame:
+    """Returns the last of some views, which are written like `Query.views` and read these frames."""
+    spark = next(iter(frames.values())).sparkSession
+    for name, sql in views.items():
+        used = {key: frame for key, frame in frames.items() if f"{{{key}}}" in sql}
+        frames[name] = spark.sql(sql, args=None, **used)
+    return frames[name]
 
 
 def add_labels(rows: DataFrame, column: str, compute_label: Callable[[str], str]) -> DataFrame:

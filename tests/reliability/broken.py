@@ -17,7 +17,8 @@ def _judge_nothing(*_: Any, **__: Any) -> Judgement:
 
 def no_duplicate() -> None:
     """A repeated sequence never counts as an exact duplicate."""
-    history.SEQUENCE_EVENTS = history.SEQUENCE_EVENTS.replace("'exact'", "'reset'")
+    views = history.SEQUENCE_EVENTS
+    views["event"] = views["event"].replace("'exact'", "'reset'")
 
 
 def no_open_run() -> None:

@@ -23,12 +23,14 @@ ACCOUNTS = {
     "outputs": "copy int, number int, topic string",
 }
 
-COUNTED_STEPS = f"""{STEPS}, written AS (
+COUNTED_STEPS = {
+    **STEPS,
+    "written": """
         SELECT copy, number, producer_id, transaction_key, sum(record_count) AS records, max(marker_ms) AS written_ms,
             max(if(is_exact, NULL, count_reason)) AS written_reason
-        FROM {{transaction_output}} JOIN {{outputs}} USING (copy, topic)
-        WHERE outcome <> 'aborted' GROUP BY copy, number, producer_id, transaction_key
-    ), counted_step AS (
+        FROM {transaction_output} JOIN {outputs} USING (copy, topic)
+        WHERE outcome <> 'aborted' GROUP BY copy, number, producer_id, transaction_key""",
+    "counted_step": f"""
         SELECT *, if(number = {UNDECLARED}, own_records, coalesce(records, 0)) AS output_records,
             CASE
                 WHEN group_count IS NULL THEN 'not_linked'
@@ -39,10 +41,10 @@ COUNTED_STEPS = f"""{STEPS}, written AS (
                 WHEN link <> 'coordinator' OR ledger_reason IN ('undecided', 'not_linked', 'partitions_unknown')
                     THEN ledger_reason
             END AS output_reason
-        FROM step JOIN {{accounts}} USING (copy, group_id)
-            LEFT JOIN written USING (copy, number, producer_id, transaction_key)
-    )"""
-"""Common table expressions. `counted_step` has each `step` once for each account. They need the inputs `ACCOUNTS`."""
+        FROM {{step}} JOIN {{accounts}} USING (copy, group_id)
+            LEFT JOIN {{written}} USING (copy, number, producer_id, transaction_key)""",
+}
+"""Views for a query that has the inputs `ACCOUNTS`. `counted_step` has each `step` once for each account."""
 
 
 def list_accounts(

@@ -156,13 +156,12 @@ def _format_share(condition: str) -> str:
         try_divide(sum(if({condition}, input_records, 0)), sum(input_records)))"""
 
 
-_BALANCES = Query(
-    Balance,
-    f"""
-    WITH {COUNTED_STEPS}, producer AS (
+_VIEWS = {
+    **COUNTED_STEPS,
+    "producer": """
         SELECT DISTINCT copy, group_id, producer_id
-        FROM {{transaction_input}} LEFT SEMI JOIN {{groups}} USING (copy, group_id) WHERE is_transactional
-    ), other AS (
+        FROM {transaction_input} LEFT SEMI JOIN {groups} USING (copy, group_id) WHERE is_transactional""",
+    "other": f"""
         -- Only the coordinator knows of a transaction that was aborted before any record had been sent.
         SELECT copy, group_id, producer_id, transaction_key, min(at_ms) AS at_ms, bool_or(is_abort) AS is_abort,
             max(records) AS records, collect_list(aborted_commit) AS commits
@@ -177,31 +176,31 @@ _BALANCES = Query(
             UNION ALL
             SELECT copy, producer_id, transaction_key, marker_ms, true, 0, struct(topic, partition, committed_offset)
             FROM {{transaction_input}} WHERE outcome = 'aborted'
-        ) JOIN producer USING (copy, producer_id)
-        WHERE at_ms IS NOT NULL GROUP BY copy, group_id, producer_id, transaction_key
-    ), output AS (
+        ) JOIN {{producer}} USING (copy, producer_id)
+        WHERE at_ms IS NOT NULL GROUP BY copy, group_id, producer_id, transaction_key""",
+    "output": f"""
         SELECT copy, producer_id, transaction_key,
             collect_list(struct({", ".join(Output._fields)})) AS outputs
-        FROM {{transaction_output}} LEFT SEMI JOIN producer USING (copy, producer_id)
-        WHERE outcome = 'committed' AND record_count > 0 GROUP BY copy, producer_id, transaction_key
-    ), event AS (
+        FROM {{transaction_output}} LEFT SEMI JOIN {{producer}} USING (copy, producer_id)
+        WHERE outcome = 'committed' AND record_count > 0 GROUP BY copy, producer_id, transaction_key""",
+    "event": f"""
         SELECT copy, group_id, producer_id, transaction_key, append_ms AS at_ms, record_offset AS place,
             struct(number, min_outputs, max_outputs, record_offset, since_ms, since_offset, append_ms, commits,
                 assumed_records AS input_records, output_records, coalesce(outputs, array()) AS outputs,
                 input_records IS NULL AS is_first, has_new_owner, is_handed_over, is_replay, has_plain_commit,
                 started_count, aborted_records, early_records) AS own,
             NULL AS abort, NULL AS loose, NULL AS change
-        FROM counted_step LEFT JOIN output USING (copy, producer_id, transaction_key)
+        FROM {{counted_step}} LEFT JOIN {{output}} USING (copy, producer_id, transaction_key)
         WHERE output_reason IS NULL AND assumed_records IS NOT NULL AND append_ms IS NOT NULL
             AND (number <> {UNDECLARED} OR NOT follows_reset)
         UNION ALL
         SELECT copy, group_id, producer_id, transaction_key, at_ms, NULL, NULL,
             if(is_abort, struct(at_ms, records, commits), NULL), if(is_abort, NULL, records), NULL
-        FROM other
+        FROM {{other}}
         UNION ALL
         SELECT copy, group_id, NULL, NULL, NULL, base_offset, NULL, NULL, NULL, base_offset
-        FROM {GROUP_CHANGES} LEFT SEMI JOIN {{groups}} USING (copy, group_id)
-    ), surrounded AS (
+        FROM {GROUP_CHANGES} LEFT SEMI JOIN {{groups}} USING (copy, group_id)""",
+    "surrounded": f"""
         SELECT copy, group_id, own.*, last(abort, true) OVER by_time AS any_abort,
             last(abort, true) OVER by_producer AS own_abort,
             -- The clocks of two brokers may differ, but the order of one producer's transactions is certain.
@@ -215,10 +214,10 @@ _BALANCES = Query(
             ) AS loose_ms,
             sum(loose) OVER (PARTITION BY copy, group_id) AS loose_records,
             max(change) OVER (PARTITION BY copy, group_id ORDER BY place) AS change_offset
-        FROM (SELECT * FROM event DISTRIBUTE BY copy, group_id)
+        FROM (SELECT * FROM {{event}} DISTRIBUTE BY copy, group_id)
         WINDOW by_time AS (PARTITION BY copy, group_id ORDER BY at_ms),
-            by_producer AS (PARTITION BY copy, group_id, producer_id ORDER BY abs(transaction_key))
-    ), explained AS (
+            by_producer AS (PARTITION BY copy, group_id, producer_id ORDER BY abs(transaction_key))""",
+    "explained": """
         SELECT *, abort IS NULL AND aborted_records = 0
                 AND NOT (is_first OR is_at_restart OR is_replay OR has_plain_commit) AS is_calm,
             try_divide(
@@ -232,9 +231,9 @@ _BALANCES = Query(
                 (loose_ms >= since_ms) IS TRUE AS has_loose_output,
                 CASE WHEN is_next_to_abort OR own_abort.at_ms >= since_ms THEN own_abort
                     WHEN any_abort.at_ms >= since_ms THEN any_abort END AS abort
-            FROM surrounded WHERE number IS NOT NULL
-        )
-    ), compared AS (
+            FROM {surrounded} WHERE number IS NOT NULL
+        )""",
+    "compared": f"""
         SELECT *, least(output_records - input_records * ratio, 0)
                 + greatest(output_records - input_records * if(number = {UNDECLARED}, ratio, max_outputs), 0)
                 AS deviation
@@ -243,9 +242,12 @@ _BALANCES = Query(
                     percentile_approx(if(is_calm, own_ratio, NULL), 0.5) OVER account,
                     percentile_approx(own_ratio, 0.5) OVER account
                 ))) AS ratio
-            FROM explained WINDOW account AS (PARTITION BY copy, group_id, number)
-        )
-    )
+            FROM {{explained}} WINDOW account AS (PARTITION BY copy, group_id, number)
+        )""",
+}
+_BALANCES = Query(
+    Balance,
+    f"""
     SELECT copy, group_id, number, ratio, count_if(deviation <> 0) AS entry_count,
         array_sort(collect_list(
             if(deviation <> 0 AND age <= {MAX_ENTRIES}, struct({", ".join(Entry._fields)}), NULL)
@@ -259,7 +261,7 @@ _BALANCES = Query(
         max(if(early_records > 0 AND deviation >= 0, record_offset, NULL)) AS early_record_offset
     FROM (
         SELECT *, count_if(deviation <> 0) OVER (PARTITION BY copy, group_id, number ORDER BY record_offset DESC) AS age
-        FROM compared
+        FROM {{compared}}
     )
     GROUP BY copy, group_id, number, ratio
     HAVING number <> {UNDECLARED} OR (
@@ -269,6 +271,7 @@ _BALANCES = Query(
         )
         AND count_if(is_calm AND deviation <> 0) <= least({_UNEVEN_SHARE} * count_if(is_calm), {_MAX_UNEVEN})
     )""",
+    views=_VIEWS,
     needs=("groups", "transaction_ledger"),
     inputs=ACCOUNTS,
     span=Span.LEDGER,

@@ -86,17 +86,16 @@ class Tally(NamedTuple):
         return self.short_since_ms is not None
 
 
-_TALLIES = Query(
-    Tally,
-    f"""
-    WITH {COUNTED_STEPS}, source AS (
-        SELECT * FROM {{group_topic}} JOIN {{accounts}} USING (copy, group_id) WHERE role = 'input'
-    ), looped AS (
+_VIEWS = {
+    **COUNTED_STEPS,
+    "source": """
+        SELECT * FROM {group_topic} JOIN {accounts} USING (copy, group_id) WHERE role = 'input'""",
+    "looped": """
         SELECT copy, number, producer_id, transaction_key, sum(output.record_count) AS looped_records
-        FROM source LEFT ANTI JOIN {{outputs}} USING (copy, number, topic)
-            JOIN {{transaction_output}} AS output USING (copy, topic)
-        GROUP BY ALL
-    ), judged AS (
+        FROM {source} LEFT ANTI JOIN {outputs} USING (copy, number, topic)
+            JOIN {transaction_output} AS output USING (copy, topic)
+        GROUP BY ALL""",
+    "judged": """
         SELECT copy, number, group_id, producer_id, record_offset, append_ms, marker_ms, reset_count, input_records,
             output_records, input_records * min_outputs AS least_records,
             input_records * max_outputs AS most_records, input_reason IS NOT NULL AS is_of_input,
@@ -105,9 +104,9 @@ _TALLIES = Query(
             coalesce(found_output_records, 0) - output_records AS side_records,
             output_records - retained_input_records * min_outputs AS retained_surplus,
             coalesce(input_reason, output_reason) AS reason
-        FROM counted_step
-            LEFT JOIN looped USING (copy, number, producer_id, transaction_key)
-    ), compared AS (
+        FROM {counted_step}
+            LEFT JOIN {looped} USING (copy, number, producer_id, transaction_key)""",
+    "compared": """
         SELECT *, greatest(least_records - output_records, 0) AS shortfall,
             greatest(output_records - most_records, 0) AS surplus,
             greatest(sum(least_records - output_records) OVER period, 0) AS period_shortfall,
@@ -116,10 +115,10 @@ _TALLIES = Query(
         FROM (
             SELECT *, max(if(reason IS NULL, record_offset, NULL)) OVER declaration AS last_counted_offset,
                 min(if(output_records > 0, record_offset, NULL)) OVER declaration AS first_output_offset
-            FROM judged WINDOW declaration AS (PARTITION BY copy, number)
+            FROM {judged} WINDOW declaration AS (PARTITION BY copy, number)
         )
-        WINDOW period AS (PARTITION BY copy, number, is_of_input, reason, reset_count)
-    ), tally AS (
+        WINDOW period AS (PARTITION BY copy, number, is_of_input, reason, reset_count)""",
+    "tally": """
         SELECT copy, number, group_id, is_of_input, reason, count(*) AS transaction_count,
             sum(input_records) AS input_records, sum(output_records) AS output_records,
             sum(if(begins_period, period_shortfall, 0)) AS missing_records,
@@ -136,38 +135,42 @@ _TALLIES = Query(
             sum(if(record_offset < first_output_offset, least(shortfall, side_records), 0)) AS diverted_shortfall,
             sum(if(follows_skip, surplus, 0)) AS skip_surplus, sum(if(is_passed, surplus, 0)) AS passed_surplus,
             if(count(retained_surplus) = count(*), sum(retained_surplus), NULL) AS retained_surplus
-        FROM compared GROUP BY copy, number, group_id, is_of_input, reason
-    ), loose AS (
+        FROM {compared} GROUP BY copy, number, group_id, is_of_input, reason""",
+    "loose": """
         SELECT copy, number, sum(records) AS records
-        FROM written
+        FROM {written}
             JOIN (
                 SELECT copy, number, first_ms, last_ms, explode(producers) AS producer_id
-                FROM tally WHERE reason IS NULL
+                FROM {tally} WHERE reason IS NULL
             ) USING (copy, number, producer_id)
-            LEFT SEMI JOIN (SELECT * FROM {{transaction_ledger}} WHERE group_id IS NULL AND outcome = 'committed')
+            LEFT SEMI JOIN (SELECT * FROM {transaction_ledger} WHERE group_id IS NULL AND outcome = 'committed')
                 USING (copy, producer_id, transaction_key)
         WHERE written_ms BETWEEN first_ms AND last_ms
-        GROUP BY copy, number
-    ), unclaimed AS (
+        GROUP BY copy, number""",
+    "unclaimed": f"""
         -- These transactions wrote to a declared output, but nothing shows any more whose offsets they held.
         SELECT copy, number, count_if(input_reason = '{InputReason.COMMITS_COMPACTED}') AS compacted,
             count_if(input_reason = '{InputReason.COMMITS_MISSING}') AS missing
-        FROM written JOIN {{transaction_ledger}} USING (copy, producer_id, transaction_key)
-        WHERE group_id IS NULL AND outcome = 'committed' AND records > 0 GROUP BY copy, number
-    ), plain AS (
+        FROM {{written}} JOIN {{transaction_ledger}} USING (copy, producer_id, transaction_key)
+        WHERE group_id IS NULL AND outcome = 'committed' AND records > 0 GROUP BY copy, number""",
+    "plain": """
         SELECT copy, group_id, count_if(is_reset) AS resets,
             sum(if(group_member_count > 0, record_count, 0)) AS records
-        FROM marked WHERE NOT is_transactional AND first_offset IS NOT NULL GROUP BY copy, group_id
-    ), waiting AS (
+        FROM {marked} WHERE NOT is_transactional AND first_offset IS NOT NULL GROUP BY copy, group_id""",
+    "waiting": """
         SELECT copy, number, if(count(lag_count) = count(*), sum(lag_count), NULL) AS lag_count,
             collect_list(coalesce(record_count, 0)) AS topic_counts
-        FROM source GROUP BY ALL
-    )
+        FROM {source} GROUP BY ALL""",
+}
+_TALLIES = Query(
+    Tally,
+    """
     SELECT tally.*, coalesce(loose.records, 0) AS loose_records, coalesce(resets, 0) AS reset_count,
         coalesce(plain.records, 0) AS plain_records, coalesce(compacted, 0) AS compacted_count,
         coalesce(missing, 0) AS missing_count, lag_count, topic_counts
-    FROM tally LEFT JOIN loose USING (copy, number) LEFT JOIN unclaimed USING (copy, number)
-        LEFT JOIN plain USING (copy, group_id) LEFT JOIN waiting USING (copy, number)""",
+    FROM {tally} AS tally LEFT JOIN {loose} AS loose USING (copy, number) LEFT JOIN {unclaimed} USING (copy, number)
+        LEFT JOIN {plain} AS plain USING (copy, group_id) LEFT JOIN {waiting} USING (copy, number)""",
+    views=_VIEWS,
     needs=("groups", "transaction_ledger"),
     inputs=ACCOUNTS,
     span=Span.LEDGER,

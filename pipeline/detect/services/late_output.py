@@ -60,35 +60,37 @@ class _Delays(NamedTuple):
     backlogs: list[_Backlog]
 
 
-_DELAYS = Query(
-    _Delays,
-    f"""
-    WITH {STEPS}, of_instance AS (
+_VIEWS = {
+    **STEPS,
+    "of_instance": """
         SELECT *, count_if(is_restart OR surplus IS NULL) OVER in_order AS stretch,
             lead(is_restart) OVER in_order AS is_before_restart,
             if(row_number() OVER in_order = 1, record_offset, NULL) AS start_offset
-        FROM (SELECT *, coalesce(member_id, string(producer_id)) AS instance FROM step)
-        WINDOW in_order AS (PARTITION BY copy, group_id, instance ORDER BY record_offset)
-    ), summed AS (
+        FROM (SELECT *, coalesce(member_id, string(producer_id)) AS instance FROM {step})
+        WINDOW in_order AS (PARTITION BY copy, group_id, instance ORDER BY record_offset)""",
+    "summed": """
         SELECT *, sum(-surplus) OVER in_stretch AS shortfall,
             -- Until then, a surplus may belong to a transaction that was not counted.
             bool_or(input_records > 0 AND surplus <= 0) OVER in_stretch AS is_settled,
             coalesce(is_before_restart, record_offset < max(start_offset) OVER (PARTITION BY copy, group_id))
                 AS is_replaced
-        FROM of_instance
-        WINDOW in_stretch AS (PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset)
-    ), owing AS (
-        SELECT *, shortfall - least(min(shortfall) OVER in_stretch, 0) AS owed FROM summed
-        WINDOW in_stretch AS (PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset)
-    ), compared AS (
-        SELECT *, coalesce(lag(owed) OVER in_stretch, 0) AS owed_before FROM owing WHERE surplus IS NOT NULL
-        WINDOW in_stretch AS (PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset)
-    ), dated AS (
+        FROM {of_instance}
+        WINDOW in_stretch AS (PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset)""",
+    "owing": """
+        SELECT *, shortfall - least(min(shortfall) OVER in_stretch, 0) AS owed FROM {summed}
+        WINDOW in_stretch AS (PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset)""",
+    "compared": """
+        SELECT *, coalesce(lag(owed) OVER in_stretch, 0) AS owed_before FROM {owing} WHERE surplus IS NOT NULL
+        WINDOW in_stretch AS (PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset)""",
+    "dated": """
         SELECT *, max(if(owed_before = 0, append_ms, NULL)) OVER (
             PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset
         ) AS owing_ms
-        FROM compared
-    )
+        FROM {compared}""",
+}
+_DELAYS = Query(
+    _Delays,
+    """
     SELECT copy, group_id, count_if(owed_before > 0 AND surplus = owed_before) AS repaid_count,
         sum(if(input_records = 0 AND surplus <= owed_before, surplus, 0)) AS late_records,
         count_if(is_settled AND surplus > owed_before) AS overpaid_count,
@@ -97,7 +99,8 @@ _DELAYS = Query(
         max(if(is_replaced AND owed > 0, record_offset, NULL)) AS lost_record_offset,
         collect_list(if(is_replaced AND owed > 0, struct(owing_ms AS since_ms, append_ms AS until_ms), NULL))
             AS backlogs
-    FROM dated GROUP BY copy, group_id""",
+    FROM {dated} GROUP BY copy, group_id""",
+    views=_VIEWS,
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
     span=Span.LEDGER,

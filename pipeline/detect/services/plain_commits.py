@@ -87,70 +87,69 @@ class _Pair(NamedTuple):
     steps: list[_Step]
 
 
-_PAIRS = Query(
-    _Pair,
-    f"""
-    WITH plain AS (
+_PAIRS_VIEWS = {
+    "plain": """
         SELECT /*+ BROADCAST(chosen) */ copy, group_id, coalesce(owner_member_id, '') AS member_id, append_ms AS at_ms,
             if(count(record_count) = count(*), sum(record_count), NULL) AS consumed
-        FROM {{transaction_input}} LEFT SEMI JOIN {{groups}} AS chosen USING (copy, group_id)
+        FROM {transaction_input} LEFT SEMI JOIN {groups} AS chosen USING (copy, group_id)
         WHERE outcome = 'committed' AND append_ms IS NOT NULL AND NOT committed_offset <=> first_offset
             AND is_carried IS NOT TRUE
-        GROUP BY copy, group_id, owner_member_id, append_ms
-    ), step AS (
+        GROUP BY copy, group_id, owner_member_id, append_ms""",
+    "step": f"""
         SELECT copy, group_id, is_whole_group, if(is_whole_group, '', member_id) AS member_id, at_ms,
             if(count(consumed) = count(*), sum(consumed), NULL) AS consumed, bool_or(is_start) AS is_start
         FROM (
             SELECT *, row_number() OVER (PARTITION BY copy, group_id ORDER BY at_ms DESC, member_id) AS age,
                 at_ms = min(at_ms) OVER (PARTITION BY copy, group_id, member_id) AS is_start
-            FROM plain WHERE NOT consumed <=> 0
+            FROM {{plain}} WHERE NOT consumed <=> 0
         ) LATERAL VIEW explode(array(true, false)) scope AS is_whole_group
-        WHERE age <= {_NEWEST_STEPS} GROUP BY ALL
-    ), reader AS (
+        WHERE age <= {_NEWEST_STEPS} GROUP BY ALL""",
+    "reader": f"""
         SELECT copy, group_id, is_whole_group, member_id, min(at_ms) AS first_ms, max(at_ms) AS last_ms,
             sum(consumed) / (double(max(at_ms)) - min(at_ms) + 1) AS rate
-        FROM step GROUP BY copy, group_id, is_whole_group, member_id HAVING count(consumed) >= {_MIN_STEPS}
-    ), with_offsets AS (
+        FROM {{step}} GROUP BY copy, group_id, is_whole_group, member_id HAVING count(consumed) >= {_MIN_STEPS}""",
+    "with_offsets": f"""
         SELECT copy, producer_id FROM {{transaction_input}} WHERE is_transactional
-        UNION SELECT copy, producer_id FROM {{transaction_output}} WHERE topic = '{OFFSETS_TOPIC}'
-    ), without_offsets AS (
-        SELECT * FROM {{transaction_output}} LEFT ANTI JOIN with_offsets USING (copy, producer_id)
-        WHERE outcome = 'committed' AND record_count > 0
-    ), written AS (
+        UNION SELECT copy, producer_id FROM {{transaction_output}} WHERE topic = '{OFFSETS_TOPIC}'""",
+    "without_offsets": """
+        SELECT * FROM {transaction_output} LEFT ANTI JOIN {with_offsets} USING (copy, producer_id)
+        WHERE outcome = 'committed' AND record_count > 0""",
+    "written": """
         -- commitTransaction returns when the commit is prepared, so a marker may follow the next plain commit.
         SELECT output.copy, topic, is_whole_group, if(is_whole_group, -1, output.producer_id) AS producer_id,
             coalesce(txn.prepare_ms, marker_ms) AS at_ms, record_count
-        FROM without_offsets AS output LEFT JOIN {{transaction}} AS txn
+        FROM {without_offsets} AS output LEFT JOIN {transaction} AS txn
             ON txn.copy = output.copy AND txn.producer_id = output.producer_id
                 AND first_step_offset = transaction_offset
-        LATERAL VIEW explode(array(true, false)) scope AS is_whole_group
-    ), writer AS (
+        LATERAL VIEW explode(array(true, false)) scope AS is_whole_group""",
+    "writer": f"""
         SELECT copy, topic, is_whole_group, producer_id, min(at_ms) AS first_ms, max(at_ms) AS last_ms,
             sum(record_count) / (double(max(at_ms)) - min(at_ms) + 1) AS rate
-        FROM written GROUP BY copy, topic, is_whole_group, producer_id HAVING count(*) >= {_MIN_STEPS}
-    ), producer_topic AS (
-        SELECT DISTINCT copy, producer_id, topic FROM without_offsets
-    ), upstream AS (
+        FROM {{written}} GROUP BY copy, topic, is_whole_group, producer_id HAVING count(*) >= {_MIN_STEPS}""",
+    "producer_topic": """
+        SELECT DISTINCT copy, producer_id, topic FROM {without_offsets}""",
+    "upstream": """
         -- These topics grow with the group's input, because its input is written with them.
-        SELECT input.copy, input.group_id, source FROM {{group_topic}} AS input JOIN (
+        SELECT input.copy, input.group_id, source FROM {group_topic} AS input JOIN (
             SELECT copy, one.topic, other.topic AS source
-            FROM producer_topic AS one JOIN producer_topic AS other USING (copy, producer_id)
+            FROM {producer_topic} AS one JOIN {producer_topic} AS other USING (copy, producer_id)
         ) USING (copy, topic)
-        WHERE role = 'input'
-    ), pair AS (
+        WHERE role = 'input'""",
+    "pair": f"""
         SELECT * FROM (
             SELECT reader.copy, reader.group_id, reader.is_whole_group, member_id, topic, producer_id,
                 row_number() OVER (
                     PARTITION BY reader.copy, reader.group_id, reader.is_whole_group, member_id
                     ORDER BY abs(ln(reader.rate) - ln(writer.rate)), topic, producer_id
                 ) AS nearness
-            FROM reader JOIN writer ON reader.copy = writer.copy AND reader.is_whole_group = writer.is_whole_group
+            FROM {{reader}} AS reader JOIN {{writer}} AS writer
+                ON reader.copy = writer.copy AND reader.is_whole_group = writer.is_whole_group
                 AND reader.first_ms < writer.last_ms AND writer.first_ms < reader.last_ms
-            LEFT ANTI JOIN upstream
+            LEFT ANTI JOIN {{upstream}} AS upstream
                 ON upstream.copy = reader.copy AND upstream.group_id = reader.group_id AND source = topic
         )
-        WHERE nearness <= {_NEAREST_WRITERS}
-    ), timeline AS (
+        WHERE nearness <= {_NEAREST_WRITERS}""",
+    "timeline": """
         SELECT *, sum(record_count) OVER by_time AS total, count(written_ms) OVER by_time AS transactions,
             at_ms - max(written_ms) OVER by_time AS delay_ms,
             min(written_ms) OVER (
@@ -160,24 +159,28 @@ _PAIRS = Query(
         FROM (
             SELECT copy, topic, producer_id, at_ms, group_id, member_id, consumed, is_start, 0 AS record_count,
                 NULL AS written_ms
-            FROM pair JOIN step USING (copy, group_id, is_whole_group, member_id)
+            FROM {pair} JOIN {step} USING (copy, group_id, is_whole_group, member_id)
             UNION ALL
             SELECT copy, topic, producer_id, at_ms, NULL, NULL, NULL, NULL, sum(record_count), at_ms
-            FROM written GROUP BY copy, topic, producer_id, at_ms
+            FROM {written} GROUP BY copy, topic, producer_id, at_ms
         )
-        WINDOW by_time AS (PARTITION BY copy, topic, producer_id ORDER BY at_ms)
-    ), compared AS (
+        WINDOW by_time AS (PARTITION BY copy, topic, producer_id ORDER BY at_ms)""",
+    "compared": """
         SELECT *, total - lag(total) OVER in_order AS written_before,
             transactions - lag(transactions) OVER in_order AS transaction_count,
             (lead(total) OVER in_order) - total AS written_after
-        FROM timeline WHERE group_id IS NOT NULL
-        WINDOW in_order AS (PARTITION BY copy, topic, producer_id, group_id, member_id ORDER BY at_ms)
-    )
+        FROM {timeline} WHERE group_id IS NOT NULL
+        WINDOW in_order AS (PARTITION BY copy, topic, producer_id, group_id, member_id ORDER BY at_ms)""",
+}
+_PAIRS = Query(
+    _Pair,
+    f"""
     SELECT copy, group_id, topic, producer_id = -1 AS is_whole_group,
         array_sort(collect_list(struct({", ".join(_Step._fields)}))) AS steps
-    FROM compared GROUP BY copy, group_id, topic, member_id, producer_id
+    FROM {{compared}} GROUP BY copy, group_id, topic, member_id, producer_id
     HAVING greatest(count_if(written_before > 0 AND written_before % consumed = 0), count_if(consumed = written_after))
         >= {_MATCHING_SHARE} * (count(consumed) - 1)""",
+    views=_PAIRS_VIEWS,
     needs=("groups", "transaction_output"),
     inputs=GROUPS,
     span=Span.LEDGER,

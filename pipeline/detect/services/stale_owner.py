@@ -68,10 +68,9 @@ class _Visit(NamedTuple):
         return Period(self.copy, self.group_id, self.former_ms, self.last_ms and self.last_ms + 1)
 
 
-_VISITS = Query(
-    _Visit,
-    f"""
-    WITH {STEPS}, pair AS (
+_VIEWS = {
+    **STEPS,
+    "pair": """
         SELECT copy, group_id, owner_member_id AS member_id, producer_id, max(transactional_id) AS transactional_id,
             count(DISTINCT transaction_key) AS transaction_count, collect_set(struct(topic, partition)) AS partitions,
             min(struct(owned.record_offset, topic, partition, committed_offset)) AS first,
@@ -80,14 +79,14 @@ _VISITS = Query(
             min(owned.append_ms) AS first_ms, max(owned.append_ms) AS last_ms,
             min_by(previous, owned.record_offset) AS previous,
             min_by(restart_offset, owned.record_offset) AS restart_offset
-        FROM offset_commit AS owned JOIN step USING (copy, group_id, producer_id, transaction_key)
+        FROM {offset_commit} AS owned JOIN {step} USING (copy, group_id, producer_id, transaction_key)
         WHERE ownership = 'owned'
-        GROUP BY copy, group_id, owner_member_id, producer_id
-    ), of_member AS (
+        GROUP BY copy, group_id, owner_member_id, producer_id""",
+    "of_member": """
         SELECT *, sum(transaction_count) OVER member AS member_transaction_count,
             count(*) OVER member AS producer_count, max(last_record_offset) OVER member AS member_record_offset
-        FROM pair WINDOW member AS (PARTITION BY copy, group_id, member_id)
-    ), visit AS (
+        FROM {pair} WINDOW member AS (PARTITION BY copy, group_id, member_id)""",
+    "visit": f"""
         SELECT copy, group_id, producer_id, guest.transactional_id, guest.member_id, guest.first.topic,
             guest.first.partition, guest.first.committed_offset, guest.first.record_offset AS first_record_offset,
             guest.closing_record_offset, guest.first_ms, guest.last_ms, guest.transaction_count,
@@ -95,21 +94,25 @@ _VISITS = Query(
             guest.member_record_offset > guest.last_record_offset AS has_owner_continued,
             former.member_id AS former_member_id, former.transaction_count AS former_transaction_count,
             guest.previous.record_offset AS former_record_offset, guest.previous.append_ms AS former_ms
-        FROM of_member AS guest JOIN of_member AS former USING (copy, group_id, producer_id)
+        FROM {{of_member}} AS guest JOIN {{of_member}} AS former USING (copy, group_id, producer_id)
         WHERE former.member_id = guest.previous.member_id AND former.member_id <> guest.member_id
             AND coalesce(guest.restart_offset <= guest.previous.record_offset, true)
             AND former.transaction_count >= greatest({_MIN_OWN}, 0.9 * former.member_transaction_count)
-            AND guest.producer_count > 1 AND size(array_except(guest.partitions, former.partitions)) = 0
-    ), harm AS (
+            AND guest.producer_count > 1 AND size(array_except(guest.partitions, former.partitions)) = 0""",
+    "harm": """
         SELECT copy, group_id, first_record_offset, count_if(is_rewind) AS rewind_count,
             count_if(surplus > 0 AND input_records = 0) AS idle_count, count_if(surplus > 0) AS surplus_count,
             sum(greatest(surplus, 0)) AS surplus
-        FROM visit JOIN step USING (copy, group_id)
+        FROM {visit} AS visit JOIN {step} AS step USING (copy, group_id)
         WHERE record_offset BETWEEN first_record_offset AND closing_record_offset
             OR (step.producer_id = visit.producer_id AND append_ms = first_ms)
-        GROUP BY copy, group_id, first_record_offset
-    )
-    SELECT * FROM visit JOIN harm USING (copy, group_id, first_record_offset)""",
+        GROUP BY copy, group_id, first_record_offset""",
+}
+_VISITS = Query(
+    _Visit,
+    """
+    SELECT * FROM {visit} JOIN {harm} USING (copy, group_id, first_record_offset)""",
+    views=_VIEWS,
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
     span=Span.LEDGER,

@@ -9,8 +9,8 @@ GROUP_CHANGES = """(
 )"""
 """The offsets of the records that a coordinator writes when the members or assignments of a group change."""
 
-STEPS = """
-    marked AS (
+STEPS = {
+    "marked": """
         SELECT /*+ BROADCAST(chosen) */ copy, group_id, topic, partition, record_offset, append_ms, is_transactional,
             producer_id, transactional_id, transaction_key, marker_offset, outcome, first_offset, committed_offset,
             record_count, rewound_count, retained_count, aborted_count, count_reason, log_start_offset,
@@ -20,8 +20,8 @@ STEPS = """
             outcome = 'committed' AND coalesce(record_count, rewound_count) IS NULL AS is_uncounted,
             outcome = 'committed' AND is_transactional AS is_processed
         FROM {transaction_input} LEFT SEMI JOIN {groups} AS chosen USING (copy, group_id)
-        WHERE outcome IN ('committed', 'superseded') AND is_carried IS NOT TRUE
-    ), numbered AS (
+        WHERE outcome IN ('committed', 'superseded') AND is_carried IS NOT TRUE""",
+    "numbered": """
         SELECT *, count_if(is_reset OR is_uncounted) OVER of_partition AS lap,
             count_if(is_reset) OVER (PARTITION BY copy, group_id ORDER BY record_offset) AS reset_count,
             lag(if(is_processed OR is_reset, append_ms, NULL)) IGNORE NULLS OVER of_partition AS processed_ms,
@@ -32,16 +32,16 @@ STEPS = """
                 IGNORE NULLS OVER of_partition AS plain_record_offset,
             lead(is_new_owner) OVER of_partition AS is_last_of_owner,
             lead(record_offset) OVER of_partition AS next_record_offset
-        FROM marked
-        WINDOW of_partition AS (PARTITION BY copy, group_id, topic, partition ORDER BY record_offset)
-    ), placed AS (
+        FROM {marked}
+        WINDOW of_partition AS (PARTITION BY copy, group_id, topic, partition ORDER BY record_offset)""",
+    "placed": """
         SELECT *,
             sum(if(is_reset, 0, coalesce(record_count, -rewound_count, 0))) OVER in_lap AS position,
             first(struct(is_reset, is_transactional, count_reason, committed_offset, first_offset)) OVER in_lap
                 AS opening
-        FROM numbered
-        WINDOW in_lap AS (PARTITION BY copy, group_id, topic, partition, lap ORDER BY record_offset)
-    ), offset_commit AS (
+        FROM {numbered}
+        WINDOW in_lap AS (PARTITION BY copy, group_id, topic, partition, lap ORDER BY record_offset)""",
+    "offset_commit": """
         SELECT *,
             CASE
                 WHEN is_uncounted OR highest_position IS NULL THEN NULL
@@ -64,14 +64,14 @@ STEPS = """
                 )) AS start_offset,
                 max(if(is_processed, struct(record_offset, position), NULL))
                     OVER (PARTITION BY copy, group_id, topic, partition, lap) AS last_processed
-            FROM placed
+            FROM {placed}
             WINDOW so_far AS (
                 PARTITION BY copy, group_id, topic, partition, lap ORDER BY record_offset
                 ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
             )
         )
-        WHERE is_transactional
-    ), consumed AS (
+        WHERE is_transactional""",
+    "consumed": """
         SELECT copy, group_id, producer_id, transaction_key, min(record_offset) AS record_offset,
             min(append_ms) AS append_ms, max(reset_count) AS reset_count, max(owner_member_id) AS member_id,
             if(count(new_records) = count(*), sum(new_records), NULL) AS input_records,
@@ -101,9 +101,9 @@ STEPS = """
                     AS earlier_records,
                 processed_offset, owner_member_id <> processed_by AS is_new_owner
             )) AS commits
-        FROM (SELECT *, if(count_reason = 'first_commit', retained_count, new_records) AS records FROM offset_commit)
-        GROUP BY copy, group_id, producer_id, transaction_key, if(transaction_key IS NULL, marker_offset, NULL)
-    ), linked AS (
+        FROM (SELECT *, if(count_reason = 'first_commit', retained_count, new_records) AS records FROM {offset_commit})
+        GROUP BY copy, group_id, producer_id, transaction_key, if(transaction_key IS NULL, marker_offset, NULL)""",
+    "linked": """
         SELECT *, own_records - input_records AS surplus,
             max(if(is_restart, record_offset, NULL)) OVER of_producer AS restart_offset,
             least(processed_offset, coalesce(lag(record_offset) OVER of_producer, earlier_offset)) AS since_offset,
@@ -122,15 +122,16 @@ STEPS = """
                     ),
                     member_id IS NULL
                 ) AS is_restart
-            FROM consumed LEFT JOIN {transaction_ledger} AS txn USING (copy, group_id, producer_id, transaction_key)
+            FROM {consumed} AS consumed
+                LEFT JOIN {transaction_ledger} AS txn USING (copy, group_id, producer_id, transaction_key)
         )
-        WINDOW of_producer AS (PARTITION BY copy, group_id, producer_id ORDER BY record_offset)
-    ), step AS (
+        WINDOW of_producer AS (PARTITION BY copy, group_id, producer_id ORDER BY record_offset)""",
+    "step": """
         SELECT *, size(filter(commits, part -> part.is_new_owner OR part.processed_offset < restart_offset))
             AS started_count
-        FROM linked
-    )"""
-"""Common table expressions. The query needs the input `groups`.
+        FROM {linked}""",
+}
+"""Views for a query that has the input `groups`.
 
 `offset_commit` has the transactional commits, and `step` has the committed transactions.
 * A reset is a plain commit that moves the offset of a group without known members. Counting begins again there, and

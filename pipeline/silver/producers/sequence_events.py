@@ -12,6 +12,7 @@ from pyspark.sql import functions as F
 from pipeline.silver.facts import Facts
 from pipeline.silver.producers import sequence_windows as history
 from pipeline.silver.totals import PARTITION_TOTALS
+from pipeline.tables.queries import chain_views
 from schemas.codes import OFFSETS_TOPIC
 
 OVERLAPS = "segment_id bigint, keep_from bigint"
@@ -64,7 +65,7 @@ def derive_sequence_event(
 def find_steps(batches: DataFrame) -> DataFrame:
     """Runs `history.SEQUENCE_EVENTS` and collects what each step repeats into one list."""
     columns = (*history.REPLICA_COLUMNS, *history.BATCH_COLUMNS)
-    rows = batches.sparkSession.sql(history.SEQUENCE_EVENTS, batches=batches.select(*columns))
+    rows = chain_views(history.SEQUENCE_EVENTS, batches=batches.select(*columns))
     repeat = F.struct(*(F.col(column).alias(name) for name, column in history.REPEATED.items()))
     repeats = F.collect_list(F.when(F.col("other_offset").isNotNull(), repeat))
     step_columns = [name for name in rows.columns if name not in history.REPEATED.values()]
