@@ -17,7 +17,7 @@ FETCH_SETTINGS = ALLOCATOR_SETTINGS | {
 """A fetch reuses its buffers of 1 MiB, which the system would otherwise map and clear for every answer."""
 
 _WORKER_SETTINGS = ALLOCATOR_SETTINGS | {
-    "MALLOC_TRIM_THRESHOLD_": str(32 << 20),
+    "MALLOC_TRIM_THRESHOLD_": str(128 << 20),
     "MALLOC_MMAP_THRESHOLD_": str(8 << 20),
     "GLIBC_TUNABLES": "glibc.malloc.hugetlb=1",
 }

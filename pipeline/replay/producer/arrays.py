@@ -10,9 +10,6 @@ few batches.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
-
 import numpy as np
 
 from pipeline.replay.columns import Longs, Mask
@@ -43,6 +40,7 @@ INPUT = (
 """Columns of `bronze.batch` that a partition transaction is made of."""
 
 _MIN, _MAX, _SUM = np.minimum, np.maximum, np.add
+_OF_NO_ROWS: dict[np.ufunc, int] = {_MIN: HIGH, _MAX: LOW, _SUM: 0}
 AGGREGATES: dict[str, np.ufunc] = {
     "is_transactional": _MAX,
     "has_marker": _MAX,
@@ -127,9 +125,7 @@ class PartitionTransactionBuilder:
             {name: values[order] for name, values in batches.items()}, self.states
         )
         irregular = step.find_irregular(self.history_start_offset, self.is_offsets)
-        facts = step.build_facts(irregular, self.is_offsets)
-        ids, numbers = facts["producer_id"], facts["run_number"]
-        self.pieces.append(_reduce_rows(ids, numbers, facts.__getitem__))
+        self.pieces.append(step.build_txns(irregular, self.is_offsets))
 
     def save(self, producer_ids: Longs) -> dict[str, Longs]:
         """Returns the epochs, sequences and counts of some producers, as `_SortedBatches` names them."""
@@ -155,7 +151,14 @@ class PartitionTransactionBuilder:
         # Each column frees its pieces, because a busy partition has millions of partition transactions.
         ids, numbers = (self._take_column(name) for name in _KEYS)
         order = sort_rows(ids)  # The pieces are in the order of their offsets.
-        return _reduce_rows(ids[order], numbers[order], lambda name: self._take_column(name)[order])
+        is_first = _flag_first_rows(ids[order], numbers[order])
+        first, later, groups = order[is_first], order[~is_first], np.cumsum(is_first)[~is_first] - 1
+        txns = {"producer_id": ids[first], "run_number": numbers[first]}
+        for name, function in AGGREGATES.items():
+            values = self._take_column(name)
+            txns[name] = values[first]
+            function.at(txns[name], groups, values[later])  # `reduceat` is slow on short groups.
+        return txns
 
     def _take_column(self, name: str) -> Longs:
         return np.concatenate([piece.pop(name) for piece in self.pieces])
@@ -167,8 +170,8 @@ class _SortedBatches:
     def __init__(self, batches: dict[str, Longs], states: _ProducerStates) -> None:
         self.batches, self.states = batches, states
         producer = batches["producer_id"]
-        is_first = np.append(True, producer[1:] != producer[:-1])
-        self.starts, self.group = np.flatnonzero(is_first), np.cumsum(is_first) - 1
+        self.is_first = np.append(True, producer[1:] != producer[:-1])
+        self.starts = np.flatnonzero(self.is_first)
         self.state_rows = states.assign_rows(producer[self.starts])
         self.ends = np.append(self.starts[1:], len(producer)) - 1
         self.is_control: Mask = batches["is_control"] > 0
@@ -188,6 +191,10 @@ class _SortedBatches:
         coordinator = np.where(self.is_control, batches["coordinator_epoch"], LOW)
         self.coordinator_epoch_before = self._find_highest(coordinator, "coordinator_epoch")
         self.reached = self._find_highest(self._pack(unwrapped_last), "reached")
+
+    def _spread(self, of_producers: Longs) -> Longs:
+        """Repeats the value of each producer for its batches."""
+        return np.repeat(of_producers, self.ends - self.starts + 1)
 
     def _pack(self, sequences: Longs) -> Longs:
         """Packs epoch and sequence of data into one number that grows with both; a null sequence is the lowest."""
@@ -221,31 +228,30 @@ class _SortedBatches:
         """Returns the producer's sum up to and including each batch."""
         state = self.states.get_column(name, 0)
         if not values.any():  # Sequences hardly ever wrap.
-            return np.asarray(state[self.state_rows][self.group])
+            return self._spread(state[self.state_rows])
         sums = np.cumsum(values, dtype=np.int64)
-        sums += (state[self.state_rows] - sums[self.starts] + values[self.starts])[self.group]
+        sums += self._spread(state[self.state_rows] - sums[self.starts] + values[self.starts])
         state[self.state_rows] = sums[self.ends]
         return sums
 
     def _find_highest(self, values: Longs, name: str) -> Longs:
         """Returns the producer's highest value before each batch, or `LOW`."""
         state = self.states.get_column(name, LOW)
-        is_kept = values != LOW
-        is_kept[self.starts] = True
+        is_kept = (values != LOW) | self.is_first
         highest = values[np.maximum.accumulate(np.arange(len(values)) * is_kept)]
         # So far that is the newest value. It is the highest too, unless some value went back.
-        if ((highest[1:] < highest[:-1]) & (self.group[1:] == self.group[:-1])).any():
+        if ((highest[1:] < highest[:-1]) & ~self.is_first[1:]).any():
             distinct, ranks = rank_values(values)
             # Each producer's ranks lie above those of the producer before, so one running maximum serves all.
-            floor = self.group * np.int64(len(distinct))
+            floor = np.cumsum(self.is_first) * len(distinct)
             highest = distinct[np.maximum.accumulate(ranks + floor) - floor]
-        return self._shift(np.maximum(highest, state[self.state_rows][self.group]), state)
+        return self._shift(np.maximum(highest, self._spread(state[self.state_rows])), state)
 
     def _find_previous(self, values: Longs, name: str) -> Longs:
         """Returns the value of the producer's last data batch before each batch, or `LOW`."""
         state = self.states.get_column(name, LOW)
-        is_in_step = self.last_data >= self.starts[self.group]
-        newest = np.where(is_in_step, values[self.last_data], state[self.state_rows][self.group])
+        is_in_step = self.last_data >= self._spread(self.starts)
+        newest = np.where(is_in_step, values[self.last_data], self._spread(state[self.state_rows]))
         return self._shift(newest, state)
 
     def _shift(self, values: Longs, state: Longs) -> Longs:
@@ -274,63 +280,64 @@ class _SortedBatches:
         )
         return result
 
-    def build_facts(self, irregular: Mask, is_offsets: bool) -> dict[str, Longs]:
-        """Describes each batch as a partition transaction of its own."""
+    def build_txns(self, irregular: Mask, is_offsets: bool) -> dict[str, Longs]:
+        """Sums up the partition transactions. Each column looks only at the batches that count for it."""
         batches = self.batches
+        offsets, epochs = batches["base_offset"], batches["producer_epoch"]
         has_records = self.is_data & (batches["records_count"] > 0)
-        is_txn = has_records & (batches["is_transactional"] > 0)
         is_stamped = is_offsets | (batches["timestamp_type"] == 1)
-        is_append = has_records & is_stamped & (batches["max_timestamp_ms"] != LOW)
-        records = np.maximum(batches["records_count"], 0)
-
-        def keep_for_min(condition: Mask, values: Longs) -> Longs:
-            return np.where(condition & (values != LOW), values, HIGH)
-
-        def keep_for_max(condition: Mask, values: Longs) -> Longs:
-            return np.where(condition, values, LOW)
-
-        return {
-            "producer_id": batches["producer_id"],
-            "run_number": self.controls,
-            "is_transactional": is_txn.astype(np.int64),
-            "has_marker": self.is_control.astype(np.int64),
-            "txn_first_offset": keep_for_min(is_txn, batches["base_offset"]),
-            "data_first_offset": keep_for_min(has_records, batches["base_offset"]),
-            "last_offset": keep_for_max(has_records, batches["last_offset"]),
-            "batch_count": has_records.astype(np.int64),
-            "record_count": np.where(self.is_data, records, 0),
-            "size_bytes": np.where(has_records, np.maximum(batches["size_bytes"], 0), 0),
-            "min_epoch": keep_for_min(has_records, batches["producer_epoch"]),
-            "max_epoch": keep_for_max(has_records, batches["producer_epoch"]),
-            "max_epoch_before": np.maximum(self.epoch_before, -1),
-            "first_sequence": keep_for_min(self.is_data, self.first_sequence),
-            "first_append_ms": keep_for_min(is_append, batches["max_timestamp_ms"]),
-            "irregular_count": irregular.astype(np.int64),
-            "last_irregular_offset": keep_for_max(irregular, batches["base_offset"]),
-            "marker_offset": keep_for_max(self.is_control, batches["base_offset"]),
-            "marker_type": keep_for_max(self.is_control, batches["control_type"]),
-            "marker_epoch": keep_for_max(self.is_control, batches["producer_epoch"]),
-            "marker_coordinator_epoch": keep_for_max(self.is_control, batches["coordinator_epoch"]),
-            "marker_leader_epoch": keep_for_max(self.is_control, batches["partition_leader_epoch"]),
-            "marker_ms": keep_for_max(self.is_control, batches["max_timestamp_ms"]),
-            "coordinator_epoch_before": self.coordinator_epoch_before,
+        is_first = _flag_first_rows(batches["producer_id"], self.controls)
+        starts, txn_of_batch = np.flatnonzero(is_first), np.cumsum(is_first) - 1
+        ends = np.append(starts[1:], len(is_first)) - 1
+        txns = {
+            "producer_id": batches["producer_id"][starts],
+            "run_number": self.controls[starts],
+            # These two never fall within a producer.
+            "max_epoch_before": np.maximum(self.epoch_before[starts], -1),
+            "coordinator_epoch_before": self.coordinator_epoch_before[ends],
         }
 
+        def aggregate(condition: Mask, count_as: str | None = None, **columns: Longs) -> None:
+            rows = np.flatnonzero(condition)
+            groups = txn_of_batch[rows]
+            if count_as:
+                txns[count_as] = np.bincount(groups, minlength=len(starts))
+            for name, column in columns.items():
+                function, values = AGGREGATES[name], column[rows]
+                if function is _MIN:
+                    values[values == LOW] = HIGH
+                txns[name] = np.full(len(starts), _OF_NO_ROWS[function])
+                function.at(txns[name], groups, values)
 
-def _reduce_rows(ids: Longs, numbers: Longs, column: Callable[[str], Longs]) -> dict[str, Longs]:
-    """Makes one row for each partition transaction, from rows sorted by producer and number."""
-    changes = np.empty(len(ids), np.bool_)
-    changes[0] = True
-    changes[1:] = (ids[1:] != ids[:-1]) | (numbers[1:] != numbers[:-1])
-    starts = np.flatnonzero(changes)
-    result: dict[str, Any] = {"producer_id": ids[starts], "run_number": numbers[starts]}
-    ends = np.append(starts[1:], len(ids)) - 1
-    others = np.flatnonzero(~changes[1:])
-    groups = others - np.arange(len(others))
-    for name, ufunc in AGGREGATES.items():
-        values = column(name)
-        result[name] = values[ends]
-        # Only the last row of a partition transaction can be a marker.
-        if not name.startswith("marker_") and name != "has_marker":
-            ufunc.at(result[name], groups, values[others])  # `reduceat` is slow on short groups.
-    return result
+        aggregate(
+            has_records,
+            count_as="batch_count",
+            data_first_offset=offsets,
+            last_offset=batches["last_offset"],
+            record_count=batches["records_count"],
+            size_bytes=np.maximum(batches["size_bytes"], 0),
+            min_epoch=epochs,
+            max_epoch=epochs,
+        )
+        is_txn = has_records & (batches["is_transactional"] > 0)
+        aggregate(is_txn, count_as="is_transactional", txn_first_offset=offsets)
+        txns["is_transactional"] = np.sign(txns["is_transactional"])
+        aggregate(has_records & is_stamped, first_append_ms=batches["max_timestamp_ms"])
+        aggregate(self.is_data, first_sequence=self.first_sequence)
+        aggregate(irregular, count_as="irregular_count", last_irregular_offset=offsets)
+        aggregate(
+            self.is_control,
+            count_as="has_marker",
+            marker_offset=offsets,
+            marker_type=batches["control_type"],
+            marker_epoch=epochs,
+            marker_coordinator_epoch=batches["coordinator_epoch"],
+            marker_leader_epoch=batches["partition_leader_epoch"],
+            marker_ms=batches["max_timestamp_ms"],
+        )
+        return {name: txns[name] for name in (*_KEYS, *AGGREGATES)}
+
+
+def _flag_first_rows(ids: Longs, numbers: Longs) -> Mask:
+    """Flags the first row of each partition transaction, in rows sorted by producer and number."""
+    return np.append(True, (ids[1:] != ids[:-1]) | (numbers[1:] != numbers[:-1]))
