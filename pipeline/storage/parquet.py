@@ -9,6 +9,7 @@ from __future__ import annotations
 import gc
 import json
 import os
+import re
 import sys
 import uuid
 from collections import Counter
@@ -44,6 +45,8 @@ _CHECKED_ROWS = 256
 _MAX_BOUND_LENGTH = 256
 """Longer texts are shortened in the statistics, which every reader of the table loads."""
 _LAST_CHARACTER = chr(sys.maxunicode)
+_GROWING = re.compile(r"(?!.*(leader|coordinator)).*_(epoch|sequence).*")
+"""The sequences and epochs of producers. With transaction version 2, each transaction has a new epoch."""
 RUN = "run_id"
 KIND = "kind"
 WRITTEN = "path string, kind string, size_bytes bigint, statistics string"
@@ -299,7 +302,8 @@ def _choose_encodings(schema: pa.Schema) -> dict[str, Any]:
     numbers = [
         leaf.path
         for leaf in columns
-        if leaf.physical_type == "INT64" and not leaf.path.endswith(("_id", "_count"))
+        if (leaf.physical_type == "INT64" and not leaf.path.endswith(("_id", "_count")))
+        or (leaf.physical_type == "INT32" and _GROWING.fullmatch(leaf.path))
     ]
     return {
         "use_dictionary": [leaf.path for leaf in columns if leaf.path not in numbers],
