@@ -184,6 +184,10 @@ def _install_packages(level: Level, log: Path) -> None:
         pip = [str(Path(folder, "bin", "python")), "-m", "pip", "--python", str(PYTHON)]
         pip += ["--quiet", "--disable-pip-version-check", "--no-input"]
         options = ("--no-compile", "--constraint", str(ROOT / "constraints.txt"))
+        # pip builds a wheel of PySpark, which is mostly JARs. They are compressed already.
+        settings = Path(folder, "setuptools.cfg")
+        settings.write_text("[bdist_wheel]\ncompression = stored\n")
+        pip = ["env", f"DIST_EXTRA_CONFIG={settings}", *pip]
         _run("pip", [*pip, "install", *options, *_choose_packages(level)], log)
 
 

@@ -11,6 +11,7 @@ import filecmp
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
@@ -169,3 +170,8 @@ def _write_settings(scratch: Path) -> Path:
     settings_file = scratch / "ivysettings.xml"
     settings_file.write_text(_SETTINGS.format(root=quoteattr(root)))
     return settings_file
+
+
+if __name__ == "__main__":
+    for wanted_version in sys.argv[1:]:
+        fetch_broker(wanted_version)
