@@ -89,17 +89,22 @@ def test_two_copies_find_all(fleet: Fleet, starts: dict[str, int | None], way: s
     assert set(select_aborts(audit(fleet, way, starts[way]).findings)) == list_hangs(fleet)
 
 
-@pytest.mark.usefixtures("starts")
 def test_the_advice_of_two_plain_copies_frees_every_consumer(
     fleet: Fleet, spark: SparkSession, tmp_path: Path
 ) -> None:
-    first = run_audit(spark, fleet.cluster.folder / "cp" / "1", tmp_path)
+    def copy_after(moment: float, name: str) -> tuple[Path, float]:
+        time.sleep(max(moment + SETTLED_S - time.monotonic(), 0))
+        fleet.copy(fleet.cluster.folder / name, "cp")
+        return fleet.cluster.folder / name, time.monotonic()
+
+    logs, copied_at = copy_after(fleet.planted_at, "first")
+    first = run_audit(spark, logs, tmp_path)
     assert first.exit_code != 0
     (copy,) = open_copies(RunTables(str(tmp_path), first.run_id), first.summary, first.findings)
     for topic, partition, _ in list_hangs(fleet):
         assert next(answer_partition(copy, copy.partitions[topic, partition]))[0] == "BLOCKED"
 
-    second = run_audit(spark, fleet.cluster.folder / "cp" / "2", tmp_path)
+    second = run_audit(spark, copy_after(copied_at, "second")[0], tmp_path)
     aborts = select_aborts(list_findings(second))
     assert (second.exit_code, set(aborts)) == (1, list_hangs(fleet))
     ends = {place[:2]: fleet.ask.fetch_ends(*place[:2]) for place in aborts}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 import time
 from collections.abc import Iterator
 
@@ -28,6 +29,7 @@ from tests.lab.copying import copy
 from tests.lab.lab import Fault, Lab, predict_hang, wait_until
 from tests.lab.questions import find_commands
 from tests.lab.raw import RawProducer, Refused, check, retry
+from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 
@@ -239,12 +241,14 @@ def test_what_hangs_is_found_where_nothing_follows(lab: Lab) -> None:
     end = lab.ask.fetch_ends(QUIET, 0).read_uncommitted
     wait_until(lambda: f"{QUIET} 0 {end}" in checkpoint.read_text().splitlines())
 
-    folder, expected_faults = lab.cluster.folder / "twice", []
+    folder, copies, expected_faults = lab.cluster.folder / "twice", [], []
     for night in ("first", "second"):
         lab.settle()
         lab.settle()  # The longest pause between two copies does not count as proven time.
         started_ms = copy(lab.cluster, folder / "logs" / night)
-        copied = lab.audit(folder, started_ms if night == "first" else None)
+        so_far = shutil.copytree(folder, folder.with_name(f"until-{night}"))
+        copies.append((so_far, started_ms if night == "first" else None))
+    for copied in map_together(lambda taken: lab.audit(*taken), copies):
         critical = {
             finding["topic"]: finding
             for finding in copied.findings

@@ -1,6 +1,5 @@
 """Every planted fault is found, and nothing else causes an alarm."""
 
-import shutil
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -27,6 +26,8 @@ SHORTER = {"code": "committed_offset", "class": "beyond_end"}
 """A batch that was taken out leaves groups with offsets beyond the end."""
 OTHER = {"lost_tail": [{"code": "replica_divergence", "class": "same_offset_other_bytes"}]}
 """The new leader continued where the tail was lost, so both classes are true."""
+_expected = {}
+"""What has to be found of each fault that was planted so far."""
 
 
 @cache
@@ -35,6 +36,7 @@ def audit_plant(name):
     with TemporaryDirectory() as root:
         logs = Path(root, "logs")
         planted = plant(name, recording(PLANTS[name].recording) / "logs", logs)
+        _expected[name] = planted.must
         deep = IS_FULL or planted.must["code"] in (
             "content_duplicate",
             "duplicate_batch",
@@ -129,10 +131,12 @@ def test_only_an_old_offset_deleted_at_a_join_is_reported(findings_of_deleted_of
 def test_each_class_has_a_plant(tmp_path):
     has_plant = set()
     for name, fault in PLANTS.items():
-        must = plant(name, recording(fault.recording) / "logs", tmp_path / name).must
+        must = (
+            _expected.get(name)
+            or plant(name, recording(fault.recording) / "logs", tmp_path / name).must
+        )
         labels = must["class"] if isinstance(must["class"], list) else [must["class"]]
         has_plant |= {(must["code"], label) for label in labels}
-        shutil.rmtree(tmp_path / name)
     # The faults of applications are not planted: `tests/applications` has recordings of real ones.
     of_brokers = [detector for detector in DETECTORS if not detector.is_about_applications]
     listed = {(detector.code, entry.name) for detector in of_brokers for entry in detector.classes}

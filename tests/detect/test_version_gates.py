@@ -148,15 +148,14 @@ def _read_times(logs):
 @shared_fixture
 def races_with_proof(root, name, proof):
     planted = _plant(name, root / "logs")
-    logs = root / "logs"
-    if proof != "none":
-        logs = _prove_cluster(logs, root / "proven", is_before=proof == "before")
+    logs = _prove_cluster(root / "logs", root / "proven", is_before=proof == "before")
     return _find_planted(planted, logs)
 
 
-@pytest.mark.parametrize("proof", ["none", "before", "after"])
+@pytest.mark.parametrize("proof", ["before", "after"])
 @pytest.mark.parametrize("name", RACES)
 def test_a_race_of_old_brokers(races_with_proof, proof):
+    """`test_plants.py` finds each of them in logs without any proof."""
     assert bool(races_with_proof) == (proof != "before")
 
 

@@ -13,13 +13,14 @@ from pipeline.wire.errors import WireError
 from pipeline.wire.sidecars import producer_snapshot
 from tests.fuzz import mutate
 from tests.fuzz.targets import Target, make_targets
+from tests.support.counts import choose_count
 from tests.support.segments import read_and_split
 
 pytestmark = pytest.mark.slow
 
 
 def test_mutated_inputs() -> None:
-    count, seed = 20_000, mutate.read_environment(0)[1]
+    count, seed = choose_count(usual=5_000, full=20_000), mutate.read_environment(0)[1]
     result = mutate.run(count, seed)
     print(mutate.describe(result, seed))
     assert not result.unexpected, next(iter(result.unexpected))

@@ -1,10 +1,11 @@
-"""A run's name is known before the ingest, and holds the newest broker time of its logs."""
+"""A run's name is known before the ingest, and holds the newest broker time of its logs.
+
+`detect/test_recordings.py` compares that time with the ingest's for each recording.
+"""
 
 import re
 from dataclasses import replace
 from pathlib import Path
-
-import pytest
 
 from jobs.run import DEFAULTS
 from jobs.self_check import SAMPLE
@@ -12,23 +13,7 @@ from pipeline.run.run_name import find_newest_ms, run_name
 from pipeline.settings.config import Config, load
 from pipeline.settings.values import parse_time
 from tests.inputs.reading import plan_inputs
-from tests.support import harness
-from tests.support.recordings import all_recordings, recording
-from tests.support.shared_fixtures import shared_fixture
-
-pytestmark = [pytest.mark.spark, pytest.mark.slow]
-
-
-@shared_fixture
-def audit(folder):
-    return harness.read(folder / "logs")
-
-
-@pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
-def test_the_log_ends_give_the_same_time_as_the_ingest(audit, folder):
-    times = [replica.read_until_ms for replica in audit.replicas]
-    newest = max(time_ms for time_ms in times if time_ms is not None)
-    assert find_newest_ms(plan_inputs(folder / "logs").files) == newest
+from tests.support.recordings import recording
 
 
 def test_the_same_input_and_settings_have_the_same_name():

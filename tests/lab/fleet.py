@@ -130,6 +130,7 @@ class Fleet(Lab):
         self.hangs["offsets"] = self._commit_offset(billing, "billing")
         self._plant_legal()
         self._delete_first_batches()
+        self.planted_at = time.monotonic()
 
     def start_producer(
         self, stem: str, fits: Callable[[list[int]], bool] = lambda nodes: nodes[0] != LAST

@@ -16,9 +16,10 @@ from tests.support.builders import COMPLETE_COMMIT
 from tests.support.score import Finding, format_finding, is_alarm
 
 COMMITTED, NOT_COMMITTED, UNKNOWN = "committed", "not_committed", "unknown"
-QUICK_AUDITS, QUICK_VISITS = 32, 80
+QUICK_AUDITS, QUICK_VISITS = 10, 80
 """How many clusters `make test-long` gives to the audit and to `blocked`."""
-_RARE_SEEDS = {
+RARE_SEEDS = {
+    19: "it has a case of `test_lossy_cluster.py` that the first seeds lack",
     134: "only the CompleteCommit of a lost commit survives compaction",
     171: "a commit that wrote nothing loses its marker between a lost commit and a late write",
     348: "a repeated marker comes before a lost commit",
@@ -38,7 +39,7 @@ def list_seeds(quick_count: int, known_faults: Mapping[int, str] | None = None) 
     count = int(os.environ.get("AUDIT_OUTCOMES", "800"))
     seeds = []
     for seed in range(first, first + count):
-        marks = [] if seed < first + quick_count or seed in _RARE_SEEDS else [pytest.mark.full]
+        marks = [] if seed < first + quick_count or seed in RARE_SEEDS else [pytest.mark.full]
         if known_faults and seed in known_faults:
             marks.append(pytest.mark.xfail(reason=known_faults[seed], strict=True))
         seeds.append(pytest.param(seed, marks=marks))

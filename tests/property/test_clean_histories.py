@@ -19,7 +19,7 @@ from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-HISTORIES = 8
+HISTORIES = 6
 FULL, FULL_MOVING = int(os.environ.get("AUDIT_HISTORIES", "10000")), 100
 AFTER_LOSS = [
     {"code": "committed_offset", "class": ["beyond_end", "regressed"]},

@@ -4,13 +4,13 @@ import pytest
 
 from schemas.codes import OFFSETS_TOPIC
 from tests.property.aged_cluster import HARDSHIPS, AgedCluster
-from tests.property.outcome_properties import QUICK_AUDITS, Proof, Way, find_proof
+from tests.property.outcome_properties import QUICK_AUDITS, RARE_SEEDS, Proof, Way, find_proof
 from tests.support.builders import ABORT, COMMIT
 
 
 @pytest.fixture(scope="module")
 def clusters():
-    return [AgedCluster(seed) for seed in range(QUICK_AUDITS)]
+    return [AgedCluster(seed) for seed in (*range(QUICK_AUDITS), *RARE_SEEDS)]
 
 
 def list_hangs(clusters):

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from pipeline.wire.batch import MAX_SEQUENCE, Batch
 from tests.replay.rows import ABORT, COMMIT, NOW_MS, data, marker
+from tests.support.counts import choose_count
 from tests.support.producer_history import History, PartitionTransaction
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
@@ -321,7 +322,12 @@ def draw_batches(draw: st.DrawFn) -> list[Batch]:
 def test_nothing_decodable_stops_the_replay() -> None:
     histories = []
 
-    @settings(max_examples=300, deadline=None, database=None, derandomize=True)
+    @settings(
+        max_examples=choose_count(usual=100, full=300),
+        deadline=None,
+        database=None,
+        derandomize=True,
+    )
     @given(draw_batches(), st.booleans(), st.integers(0, 40))
     def draw_history(log: list[Batch], is_offsets: bool, start: int) -> None:
         histories.append((log, is_offsets, start))

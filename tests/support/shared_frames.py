@@ -13,11 +13,12 @@ import re
 from concurrent.futures import Executor, Future
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import partial
+from functools import cache, partial
 from importlib import import_module
 from typing import NamedTuple
 
 import pyarrow as pa
+from pyspark.sql import functions
 from pyspark.sql.pandas.types import from_arrow_schema, to_arrow_schema
 
 from pipeline import stages
@@ -199,6 +200,7 @@ def _replace(module, name, replacement):
 
 
 _replace(spark_reader, "_read_files", lambda session, scan: _Frame(session, scan.read()))
+_replace(functions, "expr", cache(functions.expr))  # Each call would go to the JVM several times.
 _replace(stateful, "count_tasks", lambda *_: 1)
 _replace(log_reader, "join_into_steps", _cut_into_steps)
 for _module in pkgutil.iter_modules(stages.__path__, "pipeline.stages."):

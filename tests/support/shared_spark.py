@@ -71,7 +71,11 @@ def get_spark():
     )
     # Each scan compresses and broadcasts all of Hadoop's defaults, one by one. Most are for services that no test has.
     hadoop = spark.sparkContext._jsc.hadoopConfiguration()
-    for name in hadoop.getValByRegex(r"^(yarn|mapreduce|ipc|ha|ftp|fs\.(azure|adl|viewfs))\."):
+    unused = (
+        r"^(yarn|mapreduce|ipc|ha|ftp|tfile|fs\.(azure|adl|viewfs|s3a|ftp)"
+        r"|hadoop\.(http|ssl|registry|zk|security\.(kms|crypto|group\.mapping)))\."
+    )
+    for name in hadoop.getValByRegex(unused):
         hadoop.unset(name)
     return spark
 
