@@ -46,7 +46,7 @@ reliability: setup
 lint: setup
 	$(PYTHON) -m ruff check .
 	$(PYTHON) -m ruff format --check .
-	$(PYTHON) -m mypy
+	$(PYTHON) -m mypy --num-workers 2
 	.venv/bin/lint-imports
 
 format: setup

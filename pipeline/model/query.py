@@ -48,7 +48,7 @@ class Query(Generic[RowT]):
 
     Attributes:
         row_type: A `NamedTuple`. Its fields name the columns to fetch; a struct is a `NamedTuple` too.
-        sql: `{name}` is this run's part of a table, or one of the `inputs`. `:name` is a number, or for an input
+        sql: `{name}` is this run's part of a table, an input or a view. `:name` is a number, or for an input
             a condition that holds for all its `replica_id`s, by which Spark skips most of a large table.
             Names from the logs belong in inputs, never in this text.
         needs: Tables and inputs without whose rows there is no result, so that Spark need not be asked.
@@ -77,6 +77,7 @@ class Query(Generic[RowT]):
 
     @property
     def full_sql(self) -> str:
+        """The text of all parts, in which to search for names."""
         sql = "\n".join([*self.views.values(), self.sql])
         return sql.replace("{labelled}", f"({self.labelled.sql})") if self.labelled else sql
 

@@ -1,5 +1,6 @@
 """Every planted fault is found, and nothing else causes an alarm."""
 
+import shutil
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -137,6 +138,7 @@ def test_each_class_has_a_plant(tmp_path):
         )
         labels = must["class"] if isinstance(must["class"], list) else [must["class"]]
         has_plant |= {(must["code"], label) for label in labels}
+        shutil.rmtree(tmp_path / name, ignore_errors=True)
     # The faults of applications are not planted: `tests/applications` has recordings of real ones.
     of_brokers = [detector for detector in DETECTORS if not detector.is_about_applications]
     listed = {(detector.code, entry.name) for detector in of_brokers for entry in detector.classes}

@@ -164,5 +164,5 @@ def test_spark_can_cut_every_query_that_has_a_limit(spark, runs):
         mock.patch.object(row_limit, "MAX_ROWS", -1),
     ):
         for query in limited:
-            numbers = dict.fromkeys(re.findall(r" :(\w+)", query.sql), 1)
+            numbers = dict.fromkeys(re.findall(r" :(\w+)", query.full_sql), 1)
             queries.select(replace(query, needs=()), **numbers | dict.fromkeys(query.inputs, ()))

@@ -79,7 +79,7 @@ _VIEWS = {
             min(owned.append_ms) AS first_ms, max(owned.append_ms) AS last_ms,
             min_by(previous, owned.record_offset) AS previous,
             min_by(restart_offset, owned.record_offset) AS restart_offset
-        FROM {offset_commit} AS owned JOIN {step} USING (copy, group_id, producer_id, transaction_key)
+        FROM {txn_commit} AS owned JOIN {step} USING (copy, group_id, producer_id, transaction_key)
         WHERE ownership = 'owned'
         GROUP BY copy, group_id, owner_member_id, producer_id""",
     "of_member": """

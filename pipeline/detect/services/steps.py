@@ -41,7 +41,7 @@ STEPS = {
                 AS opening
         FROM {numbered}
         WINDOW in_lap AS (PARTITION BY copy, group_id, topic, partition, lap ORDER BY record_offset)""",
-    "offset_commit": """
+    "txn_commit": """
         SELECT *,
             CASE
                 WHEN is_uncounted OR highest_position IS NULL THEN NULL
@@ -101,7 +101,7 @@ STEPS = {
                     AS earlier_records,
                 processed_offset, owner_member_id <> processed_by AS is_new_owner
             )) AS commits
-        FROM (SELECT *, if(count_reason = 'first_commit', retained_count, new_records) AS records FROM {offset_commit})
+        FROM (SELECT *, if(count_reason = 'first_commit', retained_count, new_records) AS records FROM {txn_commit})
         GROUP BY copy, group_id, producer_id, transaction_key, if(transaction_key IS NULL, marker_offset, NULL)""",
     "linked": """
         SELECT *, own_records - input_records AS surplus,
@@ -133,7 +133,7 @@ STEPS = {
 }
 """Views for a query that has the input `groups`.
 
-`offset_commit` has the transactional commits, and `step` has the committed transactions.
+`txn_commit` has the transactional commits, and `step` has the committed transactions.
 * A reset is a plain commit that moves the offset of a group without known members. Counting begins again there, and
   after a range that was not counted. `position` is the number of records from that beginning to a commit.
 * A member's plain commit is no reset. The records that it passes are input of the transaction that passes them next.
