@@ -290,7 +290,7 @@ def _shorten_bounds(lowest: str, highest: str) -> tuple[str, str]:
 
 @cache
 def _choose_encodings(schema: pa.Schema) -> dict[str, Any]:
-    """Offsets, times and `_GROWING` as differences, for they hardly repeat: no dictionary is tried first.
+    """Stores offsets, positions, times, sequences and producer epochs as differences, because they rarely repeat.
 
     On 500,000 batches that takes a third of the processor time and a quarter of the bytes of Parquet's defaults.
     Ids and counts do repeat, and Spark reads a dictionary faster than differences.

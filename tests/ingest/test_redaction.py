@@ -1,7 +1,6 @@
 """A redacted audit has the same findings, and no name reaches its tables."""
 
 import json
-import re
 from collections import Counter
 
 import pytest
@@ -58,11 +57,10 @@ def test_the_findings_are_the_same_without_names(plain_and_redacted):
     tables = [other.tables.stored.read(table).to_pylist() for table in TABLES]
     all_text = str([tables, other.replicas, other.segments, other.unreadable, other.findings])
     assert len(ids) > 4
-    distinct = "'".join(dict.fromkeys(all_text.split("'")))
-    quoted = "".join(
-        re.findall(r"'[^:'][^']*", distinct)
-    )  # What follows a key begins with a colon.
-    assert [name for name in [*sorted(ids), "of-host-7", "broker-1"] if f"'{name}" in quoted] == []
+    names = [*sorted(ids), "of-host-7", "broker-1"]
+    assert "'" not in "".join(names)
+    without_repeats = "'".join(dict.fromkeys(all_text.split("'")))  # This is faster to search.
+    assert [name for name in names if f"'{name}" in without_repeats] == []
 
 
 def test_a_failure_shows_only_its_type():

@@ -292,7 +292,7 @@ class _SortedBatches:
         txns = {
             "producer_id": batches["producer_id"][starts],
             "run_number": self.controls[starts],
-            # These two never fall within a producer.
+            # These two never decrease, so the first batch has the lowest value and the last one the highest.
             "max_epoch_before": np.maximum(self.epoch_before[starts], -1),
             "coordinator_epoch_before": self.coordinator_epoch_before[ends],
         }
