@@ -250,6 +250,34 @@ def test_removed_history_causes_no_false_alarm_and_no_miss(shrinking_series):
     assert reasons <= {None, FullRead.NO_STATE, FullRead.NEW, FullRead.HOLE, FullRead.RETENTION_GAP}
 
 
+@shared_fixture
+def series_with_absences(root, seed, can_lack_internal_topics):
+    """The last night and a full audit of its copy. Each night between the first and the last lacks some partitions."""
+    model, rng = BusyCluster(seed, 0.1 * bool(seed % 4), moving=False).live(), random.Random(seed)
+    copies = list(cut_nights(model, rng))
+    names = model.partitions if can_lack_internal_topics else model.data_partitions
+    for logs, _ in copies[1:-1]:
+        for name in names:
+            if rng.random() < (0.1 if name[0] == TXN_TOPIC else 0.5):
+                del logs[name]
+    tonight = replay_series(root, copies)[-1]
+    full = replay(root / "full", *copies[-1])
+    return compare(model, tonight, full), tonight, full
+
+
+@pytest.mark.parametrize("can_lack_internal_topics", [False, True])
+@pytest.mark.parametrize(
+    "seed", [2, *(pytest.param(seed, marks=pytest.mark.full) for seed in (4, 7))]
+)
+def test_returned_partitions_give_the_results_of_a_full_audit(series_with_absences):
+    mistakes, tonight, full = series_with_absences
+    assert mistakes == ([], [])
+    reasons = {log.reason for log in tonight.run.night.logs.values()}
+    assert reasons <= {None, FullRead.NEW, FullRead.COORDINATOR_RESTARTED}
+    for table in (silver.PARTITION_TXN, silver.TRANSACTION_PARTITION, silver.COMMITTED_OFFSET):
+        assert count_keys(tonight, table) == count_keys(full, table), table.name
+
+
 def compare(
     model: BusyCluster,
     tonight: Replayed,
