@@ -5,16 +5,18 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from itertools import product
 from pathlib import Path
 
 import pytest
 
 from jobs import cli
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
+from tests.lab.clients import consume_offsets
 from tests.lab.lab import AUDIT_SETTINGS, Finding, Lab
 from tests.lab.questions import Hanging, find_commands
 from tests.lab.raw import RawProducer
-from tests.support.score import read_findings
+from tests.support.score import is_alarm, read_findings
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark]
 
@@ -60,17 +62,29 @@ def test_what_the_broker_finds_is_found_and_our_advice_ends_it(lab: Lab, tmp_pat
     lab.settle()
 
     by_kafka = lab.ask.find_hanging()
-    by_audit = select_hanging(audit(tmp_path, *lab.take_copy(), status=1), "new")
+    before = audit(tmp_path, *lab.take_copy(), status=1)
+    assert {(row["code"], row["partition"]) for row in before if is_alarm(row)} == {
+        *product(("hanging_transaction", "lso_pinned"), (0, 1)),
+        ("write_outside_transaction", 1),
+    }
+    by_audit = select_hanging(before, "new")
     assert set(by_audit) == by_kafka
     assert {finding["class"] for finding in by_audit.values()} == {
         "not_in_transaction",
         "orphan_producer",
     }
-    assert {finding["certainty"] for finding in by_audit.values()} == {"proven"}
-
-    for finding in by_audit.values():
-        (line,) = (line for line in find_commands(finding["advice"]) if " abort " in line)
-        lab.ask.run_line(line)
+    for hang, finding in by_audit.items():
+        assert (finding["severity"], finding["certainty"]) == ("critical", "proven")
+        describe, abort, *_ = find_commands(finding["advice"])
+        if finding["transactional_id"]:
+            description = lab.ask.run_line(describe)
+            assert late.transactional_id in description
+            assert f"{topic}-{hang.partition}" not in description
+        assert lab.ask.fetch_ends(topic, hang.partition).read_committed == hang.start_offset
+        lab.ask.run_line(abort)
+        offsets = consume_offsets(lab, topic, hang.partition)
+        assert hang.start_offset not in offsets
+        assert offsets[-1] > hang.start_offset
     assert lab.ask.find_hanging() == set()
     lab.stop()
     stopped, _ = lab.take_copy()

@@ -57,6 +57,7 @@ def test_copies_taken_while_clients_write_are_silent(lab: Lab) -> None:
     lab.commit(slow)
 
 
+@pytest.mark.full  # In CI, `test_advice.py` causes these two hangs and follows their advice.
 def test_data_outside_any_transaction_hangs(lab: Lab) -> None:
     """KIP-890's first case: Produce without AddPartitionsToTxn, and a producer nobody knows."""
     topic = lab.create_topic("hanging")

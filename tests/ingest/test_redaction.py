@@ -24,10 +24,8 @@ pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 NAMES = Pseudonyms(b"a key of the tests, long enough", None, (4,))
 SAME = ("code", "class", "severity", "topic", "partition", "producer_id", "first_offset")
-PLANTED = (
-    "storm", "idle_expired", "regressed", "producer_id_shared", "wrong_partition", "unbounded_ids",
-    "torn", "orphan_producer",
-)  # fmt: skip
+PLANTED = ("unbounded_ids", "torn", "orphan_producer")
+"""`tests/stages/test_audit_redacted.py` checks five other faults in the same way, with a whole audit."""
 
 
 def count_alarms(result):
