@@ -16,6 +16,7 @@ NO_VERIFICATION = ("-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationR
 """Java starts sooner if it does not verify the released classes of Kafka and Spark."""
 _JVM = (
     "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-PrintWarnings", *NO_VERIFICATION,
+    "-XX:MetaspaceSize=128m",
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
     "-Dorg.slf4j.simpleLogger.log.kafka.coordinator.transaction.TransactionMarkerChannelManager=info",
 )  # fmt: skip

@@ -45,9 +45,9 @@ def get_spark():
     """The session of all tests: that of a small audit, with one shuffle partition."""
     from pipeline.spark import session
 
-    options = []
+    options, is_long = [], bool(os.environ.get("AUDIT_LONG"))
     for setting in (
-        "spark.driver.memory=2g",
+        f"spark.driver.memory={3 if is_long else 2}g",
         "spark.buffer.pageSize=1m",
         "spark.sql.shuffle.partitions=1",
         "spark.databricks.delta.snapshotPartitions=1",
@@ -60,11 +60,18 @@ def get_spark():
     # Two test processes share the cores, so parallel collection would only spin.
     # Spark takes a stack trace for each RDD, so traces are kept short. Raise the depth to debug a Java error.
     flags = ["-XX:ParallelGCThreads=1", "-XX:MaxJavaStackTraceDepth=20", *NO_VERIFICATION]
-    if os.environ.get("AUDIT_LONG"):  # The optimising compiler pays off only after some minutes.
+    if is_long:  # The optimising compiler pays off only after some minutes.
         flags += [
             "-XX:TieredStopAtLevel=4",
-            "-XX:ReservedCodeCacheSize=400m",
+            "-XX:ReservedCodeCacheSize=600m",
             *session.LIGHT_OPTIMISATION,
+            # Only the hottest methods are optimised, and code that a later module needs again is kept.
+            "-XX:Tier4InvocationThreshold=30000",
+            "-XX:Tier4MinInvocationThreshold=4000",
+            "-XX:Tier4CompileThreshold=80000",
+            "-XX:-UseCodeCacheFlushing",
+            "-XX:SweeperThreshold=20",
+            "-XX:NewRatio=1",
         ]
     spark = session.build(
         options=options, input_bytes=0, log=_make_folder() / "spark.log", java_flags=flags
