@@ -20,11 +20,18 @@ setup:
 	  "$$python" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null && \
 	  exec "$$python" -m jobs.set_up --dev; done; echo "Python 3.11 to 3.14 is needed" >&2; exit 2
 
+# `make test test-long` is one run of pytest, so that the two share their Spark sessions and audits.
+ifeq ($(sort $(filter test test-long,$(MAKECMDGOALS))),test test-long)
+test: test-long
+test-long: setup
+	AUDIT_LONG=1 $(PYTEST) -rsfE -m "not full"
+else
 test: setup
 	$(PYTEST) -rsfE -m "not slow and not full"
 
 test-long: setup
 	AUDIT_LONG=1 $(PYTEST) -rsfE -m "slow and not full"
+endif
 
 test-fast: setup
 	$(PYTEST) -m "not spark and not broker and not slow and not full"
