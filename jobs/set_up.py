@@ -194,10 +194,10 @@ def _install_packages(level: Level, log: Path) -> None:
 def _compile_packages() -> None:
     """Writes the bytecode of all packages, because other users of the clone may have no permission to write it.
 
-    Some packages have files that do not compile and are never imported. Like pip, this ignores them.
+    This skips the packages' own tests. Like pip, it ignores files that do not compile, which are never imported.
     """
-    command = [str(PYTHON), "-m", "compileall", "-qq", "-j", "0", str(VENV / "lib")]
-    subprocess.run(command, capture_output=True, check=False)
+    command = [str(PYTHON), "-m", "compileall", "-qq", "-j", "0", "-x", "/site-packages/.*/tests/"]
+    subprocess.run([*command, str(VENV / "lib")], capture_output=True, check=False)
 
 
 def _complete_in_new_process(level: Level) -> None:
