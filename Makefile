@@ -22,9 +22,11 @@ setup:
 
 # `make test test-long` is one run of pytest, so that the two share their Spark sessions and audits.
 ifeq ($(sort $(filter test test-long,$(MAKECMDGOALS))),test test-long)
-test: test-long
-test-long: setup
+test: setup
 	AUDIT_LONG=1 $(PYTEST) -rsfE -m "not full"
+
+test-long: test
+	@true
 else
 test: setup
 	$(PYTEST) -rsfE -m "not slow and not full"

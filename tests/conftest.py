@@ -31,17 +31,25 @@ def pytest_collection():
 def pytest_collection_modifyitems(items):
     """Marks the tests whose fixtures need Spark, and orders the modules.
 
-    Those without a JVM are short and come last, so that the workers end together. The order by name mixes the folders,
+    The quick ones without a JVM come last, so that the workers end together. The order by name mixes the folders,
     so that one worker usually computes while the other waits for brokers.
     """
     for test in items:
         if {"spark", "shared_values"} & {*test.fixturenames}:
             test.add_marker("spark")
     yield
-    with_jvm = {
-        test.path for test in items if any(map(test.get_closest_marker, ("spark", "broker")))
-    }
-    items.sort(key=lambda test: (test.path not in with_jvm, test.path.name, test.path))
+    with_jvm, slow = (
+        {test.path for test in items if any(map(test.get_closest_marker, marks))}
+        for marks in (["spark", "broker"], ["spark", "broker", "slow"])
+    )
+    items.sort(
+        key=lambda test: (
+            test.path not in with_jvm,
+            test.path not in slow,
+            test.path.name,
+            test.path,
+        )
+    )
 
 
 @pytest.fixture(scope="session")
