@@ -25,7 +25,8 @@ pytestmark = [pytest.mark.spark, pytest.mark.slow]
 NAMES = Pseudonyms(b"a key of the tests, long enough", None, (4,))
 SAME = ("code", "class", "severity", "topic", "partition", "producer_id", "first_offset")
 PLANTED = ("unbounded_ids", "torn", "orphan_producer")
-"""`tests/stages/test_audit_redacted.py` checks five other faults in the same way, with a whole audit."""
+ONLY_FULL = ("storm", "idle_expired", "regressed", "producer_id_shared", "wrong_partition")
+"""In CI, `tests/stages/test_audit_redacted.py` checks these faults with a whole audit."""
 
 
 def count_alarms(result):
@@ -48,7 +49,9 @@ def plain_and_redacted(root, name):
     return plain, other, ids | {row["group_id"] for row in plain.offsets}
 
 
-@pytest.mark.parametrize("name", PLANTED)
+@pytest.mark.parametrize(
+    "name", [*PLANTED, *(pytest.param(name, marks=pytest.mark.full) for name in ONLY_FULL)]
+)
 def test_the_findings_are_the_same_without_names(plain_and_redacted):
     plain, other, ids = plain_and_redacted
     assert count_alarms(other) == count_alarms(plain)
