@@ -34,6 +34,8 @@ VENV = ROOT / ".venv"
 PYTHON = VENV / "bin" / "python"
 STAMP = VENV / "ready"
 _FOR, _ONLY = "--for=", " only "
+_NEWER_PIP = "pip<=26.3.1"
+"""It resolves many packages faster than the pip of Python 3.11. There is no lower bound, as a mirror may lack pip."""
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -181,13 +183,15 @@ def _install_packages(level: Level, log: Path) -> None:
     """Installs a level with a pip that lives in a temporary environment."""
     with tempfile.TemporaryDirectory(prefix="audit-pip-") as folder:
         _run("python", [str(PYTHON), "-m", "venv", folder], log)
-        pip = [str(Path(folder, "bin", "python")), "-m", "pip", "--python", str(PYTHON)]
+        pip = [str(Path(folder, "bin", "python")), "-m", "pip"]
         pip += ["--quiet", "--disable-pip-version-check", "--no-input"]
+        if level >= Level.SPARK:
+            _run("pip", [*pip, "install", "--upgrade", _NEWER_PIP], log)
         options = ("--no-compile", "--constraint", str(ROOT / "constraints.txt"))
         # pip builds a wheel of PySpark, which is mostly JARs. They are compressed already.
         settings = Path(folder, "setuptools.cfg")
         settings.write_text("[bdist_wheel]\ncompression = stored\n")
-        pip = ["env", f"DIST_EXTRA_CONFIG={settings}", *pip]
+        pip = ["env", f"DIST_EXTRA_CONFIG={settings}", *pip, "--python", str(PYTHON)]
         _run("pip", [*pip, "install", *options, *_choose_packages(level)], log)
 
 

@@ -109,7 +109,9 @@ def installs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """
     calls = tmp_path / "calls"
     script = f'{_MAKE_VENV}; [ "$1" != -m ] || echo "$2" >> "{tmp_path}/modules"; '
-    script += f'[ "$2" = pip ] || exit 0; echo "$*" >> "{calls}"; [ ! -e "{tmp_path}/offline" ]'
+    script += f'[ "$2" = pip ] || exit 0; echo "$*" >> "{calls}"; '
+    # An upgrade succeeds without an index, because the installed version fits.
+    script += f'case "$*" in *--upgrade*) exit 0;; esac; [ ! -e "{tmp_path}/offline" ]'
     for name in ("setup.cfg", "constraints.txt"):
         (tmp_path / name).write_bytes((set_up.ROOT / name).read_bytes())
     monkeypatch.setattr(set_up, "ROOT", tmp_path)
@@ -128,7 +130,8 @@ def test_spark_is_installed_by_the_first_audit_and_never_removed(installs: Path)
     for command in ("--input", "show", "audit"):
         assert set_up.main([f"--for={command}"]) == 0
     assert (set_up.is_partial(), set_up.has_reached(set_up.Level.SPARK)) == (False, True)
-    small, whole = installs.read_text().splitlines()
+    small, upgrade, whole = installs.read_text().splitlines()
+    assert ("--upgrade pip" in upgrade, "--python" in upgrade) == (True, False)
     assert ("kafka-python==" in small, "pyspark" in small, "pyspark" in whole) == (
         True,
         False,
@@ -177,7 +180,7 @@ def test_other_versions_make_every_level_outdated(installs: Path) -> None:
     assert set_up.main([]) == 0
     installs.with_name("constraints.txt").write_text("click==9\n")
     assert set_up.main(["--for=blocked"]) == 0
-    assert len(installs.read_text().splitlines()) == 2
+    assert installs.read_text().count("--constraint") == 2
     assert not set_up.has_reached(set_up.Level.SPARK)
 
 
