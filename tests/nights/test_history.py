@@ -7,6 +7,7 @@ import random
 import re
 import shutil
 from collections import Counter
+from functools import cache
 from pathlib import Path
 from unittest import mock
 
@@ -56,6 +57,8 @@ SPREAD = (
     silver.TRANSACTION_PARTITION,
     silver.COMMITTED_OFFSET,
 )
+open_tables = cache(RunTables)
+"""For outputs that no longer change. Finding the history of a run reads the logs of most tables."""
 
 
 def cut_shop(target: Path, share: float) -> Path:
@@ -99,14 +102,12 @@ def expired(request, spark, last_night, tmp_path_factory) -> kta.Run:
 
 
 def open_copy(run: kta.Run) -> CopyTables:
-    (copy,) = open_copies(
-        RunTables(run.output, run.run_id),
-        run.summary,
-        read_findings(RunTables(run.output, run.run_id)),
-    )
+    tables = open_tables(run.output, run.run_id)
+    (copy,) = open_copies(tables, run.summary, read_findings(tables))
     return copy
 
 
+@commits.remember_listings()
 def list_facts(copy: CopyTables, question: str) -> list[tuple[str, str]]:
     (answer,) = questions.answer([copy], question)
     return [(fact.label, fact.kind) for fact in answer.facts]
@@ -117,7 +118,7 @@ def count_rows(rows, names) -> Counter:
 
 
 def count_stored(run: kta.Run, table, names) -> Counter:
-    pieces = RunTables(run.output, run.run_id).scan(table, Span.HISTORY, names).pieces()
+    pieces = open_tables(run.output, run.run_id).scan(table, Span.HISTORY, names).pieces()
     return count_rows((row for piece in pieces for row in piece.to_pylist()), names)
 
 
@@ -192,6 +193,7 @@ def test_the_recipe_of_the_manual_gives_the_same_rows(spark, last_night, full):
         *("checkout-service-1", "stock-service-1", "payment-service-2", "invoicing", "shipping"),
     ],
 )
+@commits.remember_listings()
 def test_show_gives_the_answers_of_a_full_audit(last_night, full, question):
     assert questions.answer([open_copy(last_night)], question) == questions.answer(
         [open_copy(full)], question
@@ -284,6 +286,7 @@ def test_an_answer_says_that_its_history_has_expired(expired, question):
     assert ("History", EXPIRED) in list_facts(open_copy(expired), question)
 
 
+@commits.remember_listings()
 def test_blocked_readers_and_committed_offsets_do_not_expire(expired, full):
     def list_positions(run: kta.Run) -> list[str]:
         copy = open_copy(run)
@@ -303,6 +306,7 @@ def test_blocked_readers_and_committed_offsets_do_not_expire(expired, full):
     assert set(counts.values()) == {1}
 
 
+@commits.remember_listings()
 def test_expired_rows_neither_prove_nor_refute_a_cause(expired, last_night):
     def list_causes(run: kta.Run) -> set[str]:
         answers = answer_text([open_copy(run)], "transactionalId=unseen-1 failed")

@@ -20,7 +20,7 @@ from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from schemas.applications import GROUP_TOPIC, TRANSACTION_INPUT, TRANSACTION_OUTPUT
-from tests.nights.test_history import BRIEF, SHOP, cut_in_half, cut_shop
+from tests.nights.test_history import BRIEF, SHOP, cut_in_half, cut_shop, open_tables
 from tests.planting.copied import split
 from tests.spark.audits import run_audit
 from tests.support import cuts, log_layout
@@ -91,7 +91,7 @@ def output(spark, tmp_path_factory) -> str:
 
 
 def count_rows(output: str, run_id: str, table) -> Counter:
-    rows = RunTables(output, run_id).scan(table, Span.HISTORY, COMPARED[table]).read()
+    rows = open_tables(output, run_id).scan(table, Span.HISTORY, COMPARED[table]).read()
     return Counter(zip(*rows.to_pydict().values()))
 
 
@@ -135,7 +135,7 @@ def test_the_history_has_each_row_of_a_full_audit_once(output, run_id, table):
 
 @for_each_table
 def test_arrow_and_spark_agree_behind_a_full_read(spark, output, table):
-    assert_engines_agree(spark, RunTables(output, "last").scan(table, Span.HISTORY))
+    assert_engines_agree(spark, open_tables(output, "last").scan(table, Span.HISTORY))
 
 
 def test_a_full_read_stands_in_for_the_nights_that_have_expired(output, tmp_path):

@@ -44,6 +44,11 @@ def series(tmp_path_factory):
     return unpack(tmp_path_factory.mktemp("series"), SERIES)
 
 
+@pytest.fixture(scope="module")
+def newest(series):
+    return RunTables(series, NEWEST)
+
+
 @pytest.fixture
 def remove(series, tmp_path):
     """Takes the folder of a table away until the test ends."""
@@ -88,8 +93,8 @@ def ask(output, capsys, *words):
 
 @pytest.mark.spark
 @for_each(schemas.TABLES)
-def test_arrow_and_spark_return_the_same_rows(spark, series, table):
-    scan = RunTables(series, NEWEST).scan(table, Span.HISTORY, with_run(table).names)
+def test_arrow_and_spark_return_the_same_rows(spark, newest, table):
+    scan = newest.scan(table, Span.HISTORY, with_run(table).names)
     assert_engines_agree(spark, scan)
 
 
@@ -121,8 +126,8 @@ def test_a_column_that_the_nights_lack_is_null(spark, series):
 
 
 @for_each([table for table in SPREAD if table is not bronze.SIDECAR])
-def test_each_row_of_the_history_comes_once(series, table):
-    rows = RunTables(series, NEWEST).scan(table, Span.HISTORY, table.key).read()
+def test_each_row_of_the_history_comes_once(newest, table):
+    rows = newest.scan(table, Span.HISTORY, table.key).read()
     assert set(count_rows(rows).values()) == {1}
 
 
