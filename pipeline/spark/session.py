@@ -81,7 +81,6 @@ _DELTA_CATALOG = "org.apache.spark.sql.delta.catalog.DeltaCatalog"
 _LOCAL_SETTINGS = {
     "spark.driver.host": "127.0.0.1",
     "spark.driver.bindAddress": "127.0.0.1",
-    "spark.broadcast.blockSize": "256k",  # Every stage allocates at least one block.
     # With isolation, tasks ask the driver for each class name that generated code might mean.
     "spark.sql.artifact.isolation.enabled": "false",
     # These hash every shuffled row, in case a stage is repeated after an executor was lost.
@@ -137,13 +136,17 @@ def build(
             if hasattr(os, "sched_getaffinity")
             else os.cpu_count() or 2
         )
+        is_small = input_bytes <= PLANNED_ONCE_BYTES
         settings |= _LOCAL_SETTINGS | {
+            # Every stage allocates at least one block.
+            "spark.broadcast.blockSize": "64k" if is_small else "256k",
             "spark.sql.shuffle.partitions": cores,
             "spark.default.parallelism": cores,
         }
         if not conf.contains("spark.driver.memory"):
-            # Each small join takes a whole page, which burdens a small heap. A task may have only 8,192 pages.
-            settings["spark.buffer.pageSize"] = "1m"
+            # Each small join takes a whole page, which burdens a small heap. A task may have only 8,192 pages,
+            # and so many of the smaller ones still fill the default heap.
+            settings["spark.buffer.pageSize"] = "128k" if is_small else "1m"
     # The user's settings are not repeated: at DEBUG, Spark logs the settings of a session, including secrets.
     own: dict[str, Any] = {k: v for k, v in settings.items() if not conf.contains(k)}
     if jars:
