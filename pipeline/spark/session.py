@@ -145,7 +145,7 @@ def build(
         }
         if not conf.contains("spark.driver.memory"):
             # Each small join takes a whole page, which burdens a small heap. A task may have only 8,192 pages,
-            # and so many of the smaller ones still fill the default heap.
+            # but even at 128 KiB that is the whole default heap of 1 GiB.
             settings["spark.buffer.pageSize"] = "128k" if is_small else "1m"
     # The user's settings are not repeated: at DEBUG, Spark logs the settings of a session, including secrets.
     own: dict[str, Any] = {k: v for k, v in settings.items() if not conf.contains(k)}

@@ -28,7 +28,6 @@ from tests.nights.series_copies import cut_log, write_copy
 from tests.nights.series_lives import LIFE_MS, BusyCluster, Fault, run_steadily
 from tests.nights.series_replays import Replayed
 from tests.property.broker_model import PARTITIONS, START_MS
-from tests.support.counts import choose_count
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
@@ -351,7 +350,7 @@ def steady_series(root, version):
     model.version = version
     for number in range(2):
         model.spawn(run_steadily(model, f"steady-{number}", model.data_partitions, 1_500))
-    for number in range(choose_count(usual=7, full=9)):
+    for number in range(9):
         model.run(night_ms)
         logs = {
             name: cut_log(model, name, model.now)._replace(brokers=[1]) for name in model.partitions
