@@ -57,7 +57,7 @@ def update_readme(text: str) -> str:
         f"{len(_list_reproduced())} of {len(read_defects())} [known defects of Kafka](docs/reference/defects.md), "
         "reproduced on real releases"
     )
-    text, count = _README_ROW.subn(f"| {subject} | {_count_results()} |", text)
+    text, count = _README_ROW.subn(f"| {subject} | {_count_first_tries()} |", text)
     if count != 1:
         raise ValueError(
             "README.md must have one table row that links to docs/reference/defects.md"
@@ -70,14 +70,20 @@ def _list_reproduced() -> list[Defect]:
 
 
 def _count_results() -> str:
-    defects = _list_reproduced()
-    now = Counter(defect.audit for defect in defects)
-    first = Counter(defect.reproduced.first_try for defect in defects if defect.reproduced)
+    counts = Counter(defect.audit for defect in _list_reproduced())
     return (
-        f"{now[Detection.FINDS]} found, {now[Detection.FINDS_WITH_DECLARATION]} found with a declaration, and "
-        f"{now[Detection.CANNOT_SEE]} not visible. At the first try, {first[FirstTry.FOUND]} found, "
-        f"{first[FirstTry.FOUND_WITH_DECLARATION]} found with a declaration, {first[FirstTry.PARTLY_FOUND]} found in "
-        f"part, and {first[FirstTry.MISSED]} missed"
+        f"{counts[Detection.FINDS]} found, {counts[Detection.FINDS_WITH_DECLARATION]} found with a declaration, and "
+        f"{counts[Detection.CANNOT_SEE]} not visible. At the first try, {_count_first_tries()}"
+    )
+
+
+def _count_first_tries() -> str:
+    counts = Counter(
+        defect.reproduced.first_try for defect in _list_reproduced() if defect.reproduced
+    )
+    return (
+        f"{counts[FirstTry.FOUND]} found, {counts[FirstTry.FOUND_WITH_DECLARATION]} found with a declaration, "
+        f"{counts[FirstTry.PARTLY_FOUND]} found in part, and {counts[FirstTry.MISSED]} missed"
     )
 
 
