@@ -430,8 +430,9 @@ def _with_spark(
                 output = executors.make_absolute(config.output)
                 config = config.model_copy(update={"output": output})
                 inputs = config.inputs + config.state_dirs
+                copy = config.cluster.copy_folder if config.cluster.bootstrap_server else None
                 access.enter_context(
-                    executors.ensure_access(running, inputs, output, is_shared=is_shared)
+                    executors.ensure_access(running, inputs, output, is_shared=is_shared, copy=copy)
                 )
             if any("/" in table for table in tables):
                 running = stack.enter_context(session.add_delta(running))

@@ -1563,8 +1563,11 @@ def main(arguments: Sequence[str], program: str = "collect.py") -> int:
     parser = build_parser(program)
     try:
         options = parser.parse_args(arguments)
-        if not options.output or "://" in options.output:
-            raise WrongUsage("--output must be a local folder, or - for standard output.")
+        # This file runs alone, so it cannot ask pipeline/model/address.py.
+        if not options.output or re.match(r"[A-Za-z][A-Za-z0-9+.-]+:/|.*://", options.output):
+            raise WrongUsage(
+                "--output must be the path of a local folder, or - for standard output."
+            )
         rate = options.max_bytes_per_second
         return collect(options.log_dirs, options.output, rate, options.only_coordinators)
     except SystemExit:  # argparse has printed the help.

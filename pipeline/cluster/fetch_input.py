@@ -35,6 +35,7 @@ def check_cluster(config: Config) -> str:
                 "a copy, or --bootstrap-server to audit a running cluster."
             )
     if config.cluster.copy_folder:
+        store.check_address(config.cluster.copy_folder, "--copy")
         if store.join(config.cluster.copy_folder) == store.join(config.output):
             raise UsageError("--copy and --output name the same folder. Give each its own folder.")
         CopyFolder(config.cluster.copy_folder)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TypeVar
@@ -43,9 +43,14 @@ _USERS_VARIABLE = re.compile(r"spark\.(executorEnv|kubernetes\.executor\.secretK
 
 @contextmanager
 def ensure_access(
-    spark: SparkSession, inputs: Sequence[str], output: str, *, is_shared: bool
+    spark: SparkSession,
+    inputs: Sequence[str],
+    output: str,
+    *,
+    is_shared: bool,
+    copy: str | None = None,
 ) -> Iterator[None]:
-    """Raises `StorageError` unless an executor sees the same inputs and output as the driver.
+    """Raises `StorageError` unless an executor sees the same inputs, output and fetched copy as the driver.
 
     Without this check, it would report every file as unreadable, or write the tables to its own disk.
 
@@ -53,18 +58,21 @@ def ensure_access(
     credentials and fail without them. The variables travel with the tasks, because Spark's settings are written to
     logs and to the definitions of pods. A shared session gets nothing, because its Python workers outlive the audit.
     """
+    folders = {"--output": output}
+    if copy:
+        folders["--copy"] = make_absolute(copy)
     keys = {}
     can_send = not is_shared and not session.is_connect(spark)
-    if can_send and _should_send_variables(spark.sparkContext, [*inputs, output]):
+    if can_send and _should_send_variables(spark.sparkContext, [*inputs, *folders.values()]):
         missing = _call_on_executor(spark, _list_missing_variables)
         variables = {name: os.environ[name] for name in missing if os.environ.get(name)}
         keys = {name: variables.pop(name) for name in _KEYS if name in variables}
         spark.sparkContext.environment |= variables
     with ExitStack() as stack:
-        problem = _probe_access(spark, inputs, output)
+        problem = _probe_access(spark, inputs, folders)
         if problem and keys:
             stack.enter_context(_send_keys(spark, keys))
-            problem = _probe_access(spark, inputs, output)
+            problem = _probe_access(spark, inputs, folders)
         if problem:
             raise StorageError(
                 f"{sanitise(problem).rstrip('.')}. Executors need the same folders as the driver, "
@@ -119,15 +127,18 @@ def _logs_network_traffic(spark: SparkSession) -> bool:
     return any(re.search(r":(TRACE|ALL)\b", logger) for logger in (on_driver, on_executor))
 
 
-def _probe_access(spark: SparkSession, inputs: Sequence[str], output: str) -> str | None:
+def _probe_access(
+    spark: SparkSession, inputs: Sequence[str], folders: Mapping[str, str]
+) -> str | None:
     """Returns what an executor cannot reach. An input that the driver cannot see either is left to the planning."""
     inputs = [make_absolute(path) for path in inputs if _find_obstacle(path) is None]
-    probe = store.join(output, ".executor-probe")  # The caller holds the lock of the output.
-    store.write_bytes(probe, b"")
-    try:
-        return _call_on_executor(spark, partial(_find_problem, inputs, probe))
-    finally:
-        store.remove(probe)
+    # The caller holds the locks of these folders.
+    probes = {option: store.join(folder, ".executor-probe") for option, folder in folders.items()}
+    with ExitStack() as stack:
+        for probe in probes.values():
+            store.write_bytes(probe, b"")
+            stack.callback(store.remove, probe)
+        return _call_on_executor(spark, partial(_find_problem, inputs, probes))
 
 
 def _call_on_executor(spark: SparkSession, function: Callable[[], Result]) -> Result:
@@ -139,18 +150,19 @@ def make_absolute(address: str) -> str:
     return address if store.is_remote(address) else resolve_local_path(store.normalise(address))
 
 
-def _find_problem(inputs: Sequence[str], probe: str) -> str | None:
-    """Runs on an executor. The probe is a file that the driver has just written into the output."""
-    output = store.parent(probe)
-    try:
-        if not store.exists(probe):
-            return f"an executor does not see the driver's files in --output {output}"
-        if store.is_remote(probe):
-            store.write_bytes(probe, b"")  # The executor's credentials may only allow reading.
-    except UsageError as error:
-        return f"an executor cannot reach --output {output}: {error}"
-    except StorageError as error:
-        return f"an executor cannot reach --output {str(error).replace(probe, output)}"
+def _find_problem(inputs: Sequence[str], probes: Mapping[str, str]) -> str | None:
+    """Runs on an executor. A probe is a file that the driver has just written into the folder of an option."""
+    for option, probe in probes.items():
+        folder = store.parent(probe)
+        try:
+            if not store.exists(probe):
+                return f"an executor does not see the driver's files in {option} {folder}"
+            if store.is_remote(probe):
+                store.write_bytes(probe, b"")  # The executor's credentials may only allow reading.
+        except UsageError as error:
+            return f"an executor cannot reach {option} {folder}: {error}"
+        except StorageError as error:
+            return f"an executor cannot reach {option} {str(error).replace(probe, folder)}"
     for path in inputs:
         if obstacle := _find_obstacle(path):
             return f"an executor cannot reach --input {redact(path)}: {obstacle}"

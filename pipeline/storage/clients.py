@@ -110,6 +110,7 @@ def _connect_hdfs(root: Address) -> fs.FileSystem:
 @lru_cache(maxsize=8)
 def _connect_delta(root: Address, _variables: _Variables) -> DeltaFileSystemHandler:
     # The public wrapper, DeltaStorageHandler, cannot write: it passes buffers where bytes are expected.
+    # setup.cfg allows only one version of the library, and the contract test covers each use of this class.
     from deltalake._internal import DeltaFileSystemHandler
 
     return DeltaFileSystemHandler(root.format(), make_delta_options(root))

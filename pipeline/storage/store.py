@@ -73,26 +73,26 @@ def parent(address: str) -> str:
     return posixpath.dirname(address) if is_remote(address) else str(Path(address).parent)
 
 
-def check_address(text: str) -> None:
+def check_address(text: str, option: str = "--output") -> None:
     """Raises `UsageError` for an address that cannot be an output. The message repeats no secret."""
     address = parse_address(text)
     if not address.is_remote:
         return
     if address.store is Store.OTHER:
         raise UsageError(
-            f"--output: the audit cannot write to {address.scheme}:/. {address.suggest_other_scheme()}"
+            f"{option}: the audit cannot write to {address.scheme}:/. {address.suggest_other_scheme()}"
         )
     # In Azure's addresses, the name before the @ is the container.
     login = r":.*@" if address.store is Store.AZURE else "@"
     if address.options or re.search(login, address.authority + address.path):
         raise UsageError(
-            "--output: the address must not contain credentials or options, because reports print it. Put "
+            f"{option}: the address must not contain credentials or options, because reports print it. Put "
             "them into the environment variables that docs/guides/storage.md lists"
         )
     if not _has_valid_authority(address) or not _FOLDERS.fullmatch(address.path):
         form = f"{address.scheme}://{_AUTHORITY_FORMS.get(address.store, 'BUCKET')}/FOLDER"
         raise UsageError(
-            f"--output {sanitise(text)}: the address must have the form {form}. The names may contain only "
+            f"{option} {sanitise(text)}: the address must have the form {form}. The names may contain only "
             "letters, digits, '_', '.', '=' and '-'"
         )
 

@@ -88,3 +88,23 @@ def test_nothing_is_sent_to_a_shared_session_without_s3_or_against_the_users_set
     spark.sparkContext.getConf().getAll.return_value = [("spark.executorEnv.AWS_REGION", "own")]
     assert_refused(spark)
     assert spark.sparkContext.environment == {}
+
+
+def test_keys_are_sent_if_only_the_copy_is_in_s3(spark):
+    with executors.ensure_access(spark, [], "/audits", is_shared=False, copy="s3://audits/copy"):
+        assert spark.sparkContext.environment == DRIVER
+
+
+def test_a_copy_that_an_executor_does_not_see_is_named(tmp_path, monkeypatch):
+    copy = tmp_path / "copy"
+
+    def call_without_copy(spark, function):
+        copy.rename(tmp_path / "hidden")
+        return function()
+
+    monkeypatch.setattr(executors, "_call_on_executor", call_without_copy)
+    access = executors.ensure_access(
+        None, [], str(tmp_path / "out"), is_shared=True, copy=str(copy)
+    )
+    with pytest.raises(StorageError, match="--copy"), access:
+        pass

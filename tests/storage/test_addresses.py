@@ -3,6 +3,7 @@
 import pytest
 
 from jobs import cli, doctor
+from pipeline import collect
 from pipeline.inputs.plan import build_plan
 from pipeline.inputs.spark_checkpoint import (
     CheckpointProblem,
@@ -11,6 +12,7 @@ from pipeline.inputs.spark_checkpoint import (
 )
 from pipeline.model.address import parse_address
 from pipeline.model.errors import UsageError
+from pipeline.model.installation import SAMPLE
 from pipeline.storage import azure, store
 from pipeline.storage.failures import describe_failure
 from tests.storage.servers import reserve_closed_port
@@ -28,6 +30,18 @@ def test_an_unknown_scheme_is_no_local_output(job, tmp_path, monkeypatch, capsys
         assert cli.run([job, *source, "--output", "dbfs:/audits"]) == 2
     assert "abfss://" in "".join(capsys.readouterr())
     assert not any(tmp_path.iterdir())
+
+
+def test_an_unknown_scheme_is_no_local_copy(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    with reserve_closed_port() as url:
+        source = ["--bootstrap-server", url.removeprefix("http://")]
+        assert cli.run([*source, "--output", "out", "--copy", "dbfs:/copies"]) == 2
+    assert "--copy" in capsys.readouterr().err
+    log_dir = next(SAMPLE.glob("logs/**/meta.properties")).parent
+    assert collect.main([str(log_dir), "--output", "dbfs:/copies"]) == 2
+    assert "--output" in capsys.readouterr().err
+    assert not (tmp_path / "dbfs:").exists()
 
 
 def test_an_unknown_scheme_is_not_called_missing():
