@@ -41,7 +41,6 @@ nav:
           - guides/repair.md
           - guides/faq.md
       - Get the logs:
-          - guides/connecting.md
           - guides/fetch.md
           - guides/copying.md
       - Check an application:
@@ -84,6 +83,7 @@ nav:
       - reference/configuration.md
       - reference/permissions.md
       - reference/inputs.md
+      - reference/operations.md
       - reference/python.md
       - Detectors: detectors/README.md
       - reference/assumptions.md

@@ -53,7 +53,7 @@ gate:
 
 A setting that you leave out, or write without a value, has its default. `conf/audit.yaml` lists all defaults, so you
 can start from a copy of it. Options on the command line override the file. For Spark's own settings, see
-[Run on a Spark cluster](../guides/cluster.md#your-spark-settings).
+[Your Spark settings](operations.md#your-spark-settings).
 
 The audit checks the file before it reads any log. If a key is unknown, or a value has the wrong type or is out of
 range, the audit names the file and the line, and exits with 2.

@@ -1,6 +1,6 @@
 """What `ingest` and `replay` leave for the next step in the folder `steps` of the output.
 
-docs/guides/steps.md has the format.
+docs/reference/operations.md has the format.
 
 A step removes its record and that of the later step before it changes a table, and writes its record last. So a record
 always describes tables that belong together. None of this needs Spark.
