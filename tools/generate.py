@@ -226,6 +226,11 @@ def render_client_errors_page() -> str:
         "./spark-submit.sh explain ProducerFencedException",
         "```",
         "",
+        "If an error can come from a write, **Records written** says `yes`, `no` or `unknown`. Aborted records count "
+        "as not written. Most errors leave it unknown, because a client retries by itself and reports only its last "
+        "attempt. The steps under **Sending records again** follow from that value. They do not apply to an "
+        "application that only reads.",
+        "",
         "You can also describe a symptom in your own words, as in `explain consumer keeps rebalancing`. If the text "
         "is no known error and states no single symptom, the command says so and lists the closest symptoms. If none "
         "is close, it exits with 2.",

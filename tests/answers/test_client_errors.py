@@ -26,6 +26,7 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
         ("broker 2 is FENCED, state FATAL, TimeoutError, requestTimeout: 30", []),
         ("FENCED_LEADER_EPOCH", ["Leader has changed"]),
         ("data loss", []),
+        ("Timestamp 5 of message with offset 0 is out of range.", []),
         ("Kafka data loss", []),
         ("we saw OutOfOrderSequence twice", ["OutOfOrderSequenceException"]),
         ("the job warns of possible data loss", ["Flink: possible data loss"]),

@@ -14,6 +14,8 @@ LINES = {
     "Offset commit failed on partition a-1 at offset 3: something new": "Offset commit failed",
     "Offset commit failed: Local: No offset stored": "Nothing to commit",
     "INFO auto-commit of offsets done\nERROR send: Local: Timed out": "TimeoutException",
+    "GroupIdNotFoundException: Cannot upgrade classic group g to consumer group": "Group has another protocol",
+    "GroupIdNotFoundException: Group g is not a consumer group.": "Group has another protocol",
     "Found no committed offset for partition a-1": "No committed offset",
     "Member with unknown member id joins group g": "MemberIdRequiredException",
     "store_offsets: Local: Erroneous state": "Partition is not assigned",

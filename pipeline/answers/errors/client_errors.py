@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from pipeline.answers.answer import Cause, Explanation, WeighedCause, weigh
 from pipeline.answers.errors.entries import Clues, build_fields, read_catalogue
+from pipeline.answers.errors.resending import Sender, Written, list_resend_steps
 from pipeline.answers.texts.mentions import clean_text
 from pipeline.model.installation import LAUNCHER
 
@@ -26,6 +27,7 @@ class ClientError(NamedTuple):
     Attributes:
         names: The exception's class or a title first, then its names in the protocol and in other clients.
         happened: What the error itself proves. It names no cause.
+        written: Whether the records were written. With `sender`, it decides the steps about sending again.
         data: What it means for the records.
         log: What the copied logs show of it, and what they cannot show.
         steps: What to do, whatever the cause is.
@@ -38,9 +40,11 @@ class ClientError(NamedTuple):
     family: Family
     names: tuple[str, ...]
     happened: str
+    written: Written
     data: str
     log: str
     steps: tuple[str, ...]
+    sender: Sender = Sender.ANY_PRODUCER
     messages: tuple[str, ...] = ()
     fallbacks: tuple[str, ...] = ()
     causes: tuple[Cause[Clues], ...] = ()
@@ -53,8 +57,16 @@ class ClientError(NamedTuple):
         return weigh("the error occurred", self.causes, clues._replace(shown=shown))
 
 
+def _build_error(family: Family, entry: dict[str, Any]) -> ClientError:
+    fields = build_fields(entry)
+    fields["written"] = Written(entry["written"])
+    if "sender" in entry:
+        fields["sender"] = Sender(entry["sender"])
+    return ClientError(family, **fields)
+
+
 ERRORS = tuple(
-    ClientError(Family(**content["family"]), **build_fields(entry))
+    _build_error(Family(**content["family"]), entry)
     for content in map(read_catalogue, ("producers", "consumers", "clients", "connect", "spark"))
     for entry in content["errors"]
 )
@@ -172,12 +184,15 @@ def render_page(error: ClientError, text: str = "") -> str:
     """Returns what `explain` prints for an error. It leaves out the causes that the text of the error refutes."""
     others = f" ({', '.join(error.names[1:])})" if error.names[1:] else ""
     causes = error.explain(Clues(text.lower())).causes or error.causes
+    resend_steps = list_resend_steps(error.written, error.sender)
     paragraphs = (
         f"{error.names[0]}{others}",
         f"What happened: {error.happened}",
+        "" if error.written is Written.NOT_A_WRITE else f"Records written: {error.written.value}",
         f"Your records: {error.data}",
         f"Kafka's logs: {error.log}",
         render_causes(causes) if causes else "",
         _render_steps("What to do in any case" if causes else "What to do", error.steps),
+        _render_steps("Sending records again", resend_steps) if resend_steps else "",
     )
     return "\n\n".join(filter(None, paragraphs))

@@ -15,18 +15,14 @@ errors:
       - 'request \w+\(key: \d+, version: \d+\) timed out'
       - 'timed out waiting for operation to finish'
     happened: No answer came in time. The error alone does not say which call timed out, or what the broker did.
+    written: unknown
     data: A send or a commit that timed out may still have been carried out.
     log: They show whether a transaction was committed, was aborted or is still open, and which offsets were stored.
     steps:
       - Find the call in the stack trace.
-      - If it was a send in a transaction, abort the transaction and repeat its work.
-      - If the aborted transaction processed records from Kafka, seek back to the committed offsets,
-        unless your framework does that, and do not also resend its output. If its input did not come from Kafka,
-        send all records of the aborted transaction again.
       - If it was initTransactions, a commit or an abort, repeat the same call.
-      - If it was a consumer's offset commit, the offsets may have been stored. If they were not, records can
-        be processed twice.
-      - If the application has restarted since, find out how the transaction ended before you send anything again.
+      - If it was a consumer's offset commit, the offsets may have been stored. If they were not, records can be
+        processed twice.
 
   - names: [CoordinatorNotAvailableException, NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS, GROUP_COORDINATOR_NOT_AVAILABLE,
       ErrConsumerCoordinatorNotAvailable, KafkaJSGroupCoordinatorNotFound, _WAIT_COORD, NotCoordinatorForGroupError,
@@ -50,7 +46,10 @@ errors:
       - 'not coordinator'
     replaces: [Offset commit failed]
     happened: The client found no working coordinator for its transactional id or group. Clients retry by themselves.
-    data: Nothing is lost by this error alone.
+    written: unknown
+    sender: transactional_producer
+    data: Nothing is lost by this error alone. A commit that got it may still take effect, because a coordinator
+      also reports it after a write that too few replicas confirmed.
     log: They show which offsets were stored, and how a transaction ended if one had begun.
     causes:
       - name: moving
@@ -80,7 +79,9 @@ errors:
       - 'middle of a leadership election'
     happened: The client and the broker disagree about the partition's leader, or the leader is not ready. Clients
       retry by themselves.
-    data: This error does not show a loss. Without idempotence, a producer's retry can write records twice.
+    written: unknown
+    data: This error does not show a loss. A broker can also report it after it has appended a batch, and the new
+      leader may have that batch. Without idempotence, the producer's retry then writes it twice.
     log: &stored They show which records and offsets were stored.
     steps:
       - If the error lasts, check that the partition has a leader, and whether its topic was created again.
@@ -94,6 +95,7 @@ errors:
       - 'topic or partition .{0,260}does not exist'
       - 'local: unknown topic'
     happened: The broker does not know this topic or partition. Shortly after a topic was created, that is normal.
+    written: unknown
     data: If the topic was deleted, its records and the groups' offsets are gone. Offsets that are stored elsewhere
       do not fit a new topic of the same name.
     log: *stored
@@ -107,7 +109,9 @@ errors:
       - '(group|topic) authorization fail'
       - 'not authorized to (access (group|topic)|commit|read from)'
     happened: The client's user has no permission for this group or topic.
-    data: The request was refused. If it was an offset commit, records can be processed twice.
+    written: unknown
+    data: The request was refused. If the permission was removed between two attempts of a send, the first one may
+      have been written. After a refused offset commit, records can be processed twice.
     log: They show nothing of the refused request.
     steps:
       - A consumer needs Read on its group and its topics, and a producer needs Write on its topics. Spark generates
@@ -123,6 +127,7 @@ errors:
       - 'error in attempt \d+ getting kafka offsets'
     replaces: [TimeoutException]
     happened: The client could not find out which partitions a topic has, or where they start and end.
+    written: not_a_write
     data: The lookup changes nothing. The reader cannot start or continue without it.
     log: They show nothing of the lookup.
     steps:
@@ -134,6 +139,7 @@ errors:
       - 'fetch session (id was not found|epoch is invalid)'
     happened: The broker's cache of a reader's partitions is gone or outdated. The reader starts a new fetch session.
       This is not the session of a group.
+    written: not_a_write
     data: Nothing is lost or duplicated.
     log: They show nothing of fetch sessions.
     steps:
@@ -153,6 +159,7 @@ errors:
       - 'nobrokersavailable'
       - 'node \S+ connection failed'
     happened: The client could not connect to a broker, or lost its connection.
+    written: unknown
     data: A send or a commit that was on its way may have been carried out. If the outage lasts longer than session.timeout.ms,
       a consumer loses its partitions.
     log: *stored

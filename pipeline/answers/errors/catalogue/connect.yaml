@@ -10,6 +10,8 @@ errors:
     messages:
       - 'ignoring invalid task provided offset'
     happened: A sink task asked Connect to commit an offset, and Connect left that offset out.
+    written: unknown
+    sender: framework
     data: What the task has written since the last commit can be delivered again, which causes duplicates unless
       the sink removes them.
     log: &sink_log For a sink, they show the commits and rebalances of its group. They do not show what the other
@@ -34,6 +36,8 @@ errors:
     replaces: [TimeoutException, Timeout of an offset commit]
     happened: A sink task did not finish its flush and its offset commit within offset.flush.timeout.ms. The task
       keeps running.
+    written: unknown
+    sender: framework
     data: The offsets may have been stored all the same. If they were not, records are delivered again after a
       restart or a rebalance.
     log: *sink_log
@@ -48,6 +52,8 @@ errors:
       - 'offset commit failed during close'
       - 'commit of (\S+ )?offsets threw an unexpected exception'
     happened: A sink task could not flush its records or commit its offsets.
+    written: unknown
+    sender: framework
     data: After a failed flush, a restart or a rebalance, Connect delivers the records since the last commit again.
       Those that were already written are duplicated, unless the sink removes duplicates.
     log: *sink_log
@@ -63,6 +69,8 @@ errors:
       - 'offsetstoragewriter is already flushing'
     replaces: [TimeoutException, Timeout of an offset commit]
     happened: A source task could not confirm that its position in the source system was stored.
+    written: unknown
+    sender: framework
     data: Without exactly-once support, a task that restarts now sends the records since its last stored position
       again.
     log: They show the records that arrived. A source has no consumer group.
@@ -77,6 +85,8 @@ errors:
       - 'exiting workersinktask due to'
       - 'unrecoverable exception (from producer send|trying to send)'
     happened: A task has failed. Connect does not restart it, although the connector may still be listed as RUNNING.
+    written: unknown
+    sender: framework
     data: After a restart, the task continues at its stored offsets, so it can deliver records again. Input that
       retention deletes in the meantime is lost.
     log: *sink_log
@@ -89,18 +99,24 @@ errors:
       - 'tolerance exceeded in error handler'
       - 'error encountered in task \S+ executing stage'
       - 'error converting message (key|value)'
-    happened: A converter, a transformation or the task failed on a record.
-    data: With errors.tolerance=none, the task stops at this record. With all, it skips the record, which is then
-      missing in the target.
+    happened: A converter, a transformation or the task failed on a record, or a source could not send it.
+    written: not_a_write
+    data: With errors.tolerance=none, the task stops at this record. With all, it skips the record, which can then
+      be missing in the target. At the stage KAFKA_PRODUCE, a send that timed out may have been written.
     log: *sink_log
     steps:
-      - Check that the converter fits the format of the topic, and restart the task.
-      - Before you set errors.tolerance=all for a sink, set errors.deadletterqueue.topic.name.
+      - Read the stage and the exception in the log. If a converter failed, check that it fits the format of the
+        topic.
+      - If the task has stopped, remove the cause and restart it. A restart does not bring back skipped records.
+      - Before you set errors.tolerance=all for a sink, set errors.deadletterqueue.topic.name. A source has no dead
+        letter queue.
 
   - names: ['Connect: sink retries a batch']
     messages:
       - 'retriableexception from sinktask'
     happened: The sink could not write a batch. Connect pauses its partitions and delivers the same batch again.
+    written: unknown
+    sender: framework
     data: Nothing is skipped. A part of the batch that was already written can be written twice.
     log: *sink_log
     steps:
@@ -110,6 +126,8 @@ errors:
     messages:
       - 'graceful stop of task \S+ failed'
     happened: A task did not stop within task.shutdown.graceful.timeout.ms.
+    written: unknown
+    sender: framework
     data: Its last offsets may not be committed, and it may still write while its successor runs. Both can cause
       duplicates.
     log: *sink_log
@@ -129,6 +147,7 @@ errors:
       - '\[worker clientid.{0,200}(rebalance started|joining group)'
     replaces: [TimeoutException]
     happened: The workers are distributing their tasks, or one of them has not caught up with the others.
+    written: not_a_write
     data: A task that moves continues at its stored offsets, so it can deliver records again.
     log: *sink_log
     steps:

@@ -12,6 +12,7 @@ errors:
       - 'failed to fetch committed offset.{0,300}timed out'
     replaces: [TimeoutException]
     happened: The consumer could not fetch its offset in time.
+    written: not_a_write
     data: Nothing is lost. The consumer does not read this partition yet.
     log: The class `blocked` of `committed_offset` shows a pending commit and its transaction.
     causes:
@@ -58,8 +59,10 @@ errors:
     replaces: [Offset commit failed]
     happened: The group is in a rebalance, or continues without this consumer. Until the consumer has joined again,
       the coordinator can refuse its offsets.
-    data: The input is read again from the last committed offsets. If the transaction is aborted, nothing is lost
-      or duplicated. Without a transaction, that input is processed twice.
+    written: not_a_write
+    data: A new owner of a partition starts at its committed offset. Without a transaction, the input since then is
+      processed twice. A consumer that keeps a partition also keeps its position, so it skips the input of an
+      aborted transaction unless it seeks back.
     log: They show the rebalances and the committed offsets of the group. A refused commit leaves no trace.
     causes:
       - name: membership_changed
@@ -85,6 +88,7 @@ errors:
       - 'fenced by its group instance id'
     replaces: [CommitFailedException]
     happened: Another consumer joined the group with the same group.instance.id, and now has this consumer's partitions.
+    written: not_a_write
     data: This consumer's offsets are refused. The other consumer reads the input again from the committed offsets.
     log: &group_log They show the rebalances and the committed offsets of the group.
     steps:
@@ -97,9 +101,10 @@ errors:
       - 'offsets? out of range'
       - 'is out of range( for (topic-)?partition|, resetting)'
       - 'the range of offsets maintained by the server'
-      - 'offset \d+ .{0,200}out of range'
+      - '(?<!of message with )offset \d+ .{0,200}out of range'
       - 'requested offset not available on the broker'
     happened: The consumer asked for an offset that is below the start of the log or beyond its end.
+    written: not_a_write
     data: Records that were removed before the group read them are lost to it. auto.offset.reset decides where
       the group continues. With latest, it also skips all records that are still in the log.
     log: They show the group's committed offsets, and the start and the end of the log.
@@ -119,9 +124,10 @@ errors:
     codes: [88]
     messages:
       - '(there are|still have) unstable offsets'
-    happened: Offsets of the group were sent in a transaction that is still open. A consumer that starts waits
-      until that transaction ends.
-    data: Nothing is lost. The group makes no progress until the transaction is committed or aborted.
+    happened: The group has an offset commit that is not complete. It belongs to an open transaction, or waits for
+      the replicas of `__consumer_offsets`. A consumer that starts waits for it.
+    written: not_a_write
+    data: Nothing is lost. The consumer does not read these partitions until that commit has ended.
     log: The class `blocked` of `committed_offset` names the transaction, and `hanging_transaction` shows whether
       it hangs. If no transaction is open, an audit of the running cluster reports the class `unstable`.
     steps:
@@ -137,6 +143,7 @@ errors:
       - '\boffset ?commits? (timeout|time[sd] out)'
     replaces: [TimeoutException, RetriableCommitFailedException]
     happened: The group's coordinator did not confirm an offset commit in time.
+    written: not_a_write
     data: The offsets may have been stored all the same. If they were not, and the consumer restarts or loses
       the partition before its next commit, records are processed twice. The timeout skips nothing.
     log: They show whether the commit was stored.
@@ -155,6 +162,7 @@ errors:
       - 'commit of offsets .{0,600}failed (due to retriable|with retryable)'
     happened: An offset commit failed for a reason that can pass, such as a lost connection or a coordinator that
       moved.
+    written: not_a_write
     data: The offsets may or may not have been stored. The next owner of a partition starts at its committed offset.
       So it reads again what was processed but not committed, and that can cause duplicates.
     log: *group_log
@@ -168,6 +176,7 @@ errors:
       - 'non-fatal commit failure'
       - 'timeout waiting for commit response'
     happened: An offset commit was not confirmed. The reason is not one that this command recognises.
+    written: not_a_write
     data: &read_again The next owner of a partition starts at its committed offset. So it reads again what was
       processed but not committed, and that can cause duplicates.
     log: *group_log
@@ -186,6 +195,7 @@ errors:
     replaces: [TimeoutException]
     happened: A consumer and its coordinator had no successful heartbeat for session.timeout.ms. The coordinator
       removes such a member, and the group rebalances.
+    written: not_a_write
     data: *read_again
     log: *group_log
     steps:
@@ -210,6 +220,7 @@ errors:
       - 'finished assignment for group'
       - 'member .{0,300}has left (the )?group'
     happened: The group distributes its partitions anew. That alone is no error.
+    written: not_a_write
     data: *read_again
     log: *group_log
     causes:
@@ -233,6 +244,7 @@ errors:
       - 'member with unknown member id joins'
     happened: The coordinator gave a new member its id, and the client joins again with that id. This is a normal
       part of joining a group.
+    written: not_a_write
     data: Nothing is lost or duplicated.
     log: *group_log
     steps:
@@ -250,6 +262,7 @@ errors:
       - 'instance id is still used by another member'
       - 'assignor or its version range is not supported'
     happened: The consumer cannot join, because its settings do not fit the group or the brokers.
+    written: not_a_write
     data: This consumer reads nothing. The committed offsets do not change.
     log: *group_log
     steps:
@@ -266,6 +279,7 @@ errors:
       - 'has no committed offset'
     happened: The group has no committed offset for this partition, so auto.offset.reset decides where the consumer
       starts.
+    written: not_a_write
     data: With latest, which is the default, the consumer skips all records that are already there. With earliest,
       it reads them all, perhaps for the second time. With none, it fails. A framework that stores its own offsets
       seeks to those instead.
@@ -275,7 +289,7 @@ errors:
         text: The group or the partition is new, the group.id has changed, or the application never commits.
       - name: offsets_expired
         text: The group was empty for longer than offsets.retention.minutes (7 days by default), so its offsets
-          expired.
+          expired. Without a subscription to the topic, as with assign(), that time counts from the last commit.
       - name: offsets_deleted
         text: The group, its offsets or the topic were deleted.
     steps:
@@ -289,6 +303,7 @@ errors:
       - 'no offset to automatically reset to'
       - '(err_|\b)_auto_offset_reset\b'
     happened: The consumer set its position without using a committed offset, or tried to.
+    written: not_a_write
     data: If the new position is higher than the old one, records are skipped. If it is lower, they are read again.
       This line alone does not say which.
     log: *group_log
@@ -308,6 +323,7 @@ errors:
       - '\(__no_offset\)'
     happened: librdkafka was asked to commit, but no new offset was stored since the last commit. That is normal
       for an idle consumer.
+    written: not_a_write
     data: Nothing is lost. The committed offsets do not change.
     log: *group_log
     steps:
@@ -323,6 +339,7 @@ errors:
       - 'lost records; the client consumed to offset'
     happened: The partition's leader does not have the last records that this consumer has read. Its log was truncated
       or replaced.
+    written: not_a_write
     data: The consumer has processed records that are no longer in the log. New records reuse their offsets, so
       a sink that removes duplicates by offset drops the new ones.
     log: They show the changes of leader. The detector `replica_divergence` reports records that a new leader
@@ -335,7 +352,9 @@ errors:
         text: A broker lost data on its disk, or the topic was created again.
     steps:
       - Copy the log directory of the former leader before that broker starts again, if you still can.
-      - Continue at the offset where the logs diverge, and check the other groups of this partition.
+      - Check where the consumer continued. It should be the offset where the logs diverge. If the client cannot
+        find that offset, it follows auto.offset.reset, which can skip records.
+      - Check the other groups of this partition.
 
   - names: [Partition is not assigned]
     messages:
@@ -347,6 +366,7 @@ errors:
     replaces: [Call in the wrong state]
     happened: The consumer was used for a partition that it does not own. Either a rebalance took the partition
       away, or it is not assigned yet.
+    written: not_a_write
     data: *read_again
     log: *group_log
     steps:
@@ -358,6 +378,7 @@ errors:
       - 'user provided listener .{0,300}failed on'
       - 'user rebalance callback throws'
     happened: The application's own code failed while partitions were assigned or revoked.
+    written: not_a_write
     data: If that code commits offsets, records can be processed twice. If it seeks, the consumer can start at
       the wrong offset.
     log: *group_log
@@ -368,6 +389,7 @@ errors:
     messages:
       - 'not safe for multi-threaded access'
     happened: Two threads used one Java consumer at the same time, and it refused the second call.
+    written: not_a_write
     data: If the refused call was a commit, its records can be processed twice.
     log: *group_log
     steps:
@@ -380,6 +402,7 @@ errors:
       - 'group is (actively )?subscribed to it'
       - 'can only be reset if the group'
     happened: A tool tried to reset or delete offsets of a group that still has members.
+    written: not_a_write
     data: Those offsets did not change.
     log: *group_log
     steps:
@@ -394,11 +417,41 @@ errors:
       - 'must provide a valid group\.id'
       - 'local: unknown group'
       - 'group_id is none'
-    happened: The client has no valid group.id, or the coordinator does not know this group.
+    happened: The client has no valid group.id, or the coordinator has no group of the requested type with this id.
+    written: not_a_write
     data: A consumer without committed offsets starts where auto.offset.reset says.
     log: *group_log
     steps:
       - Check the group.id and the cluster. An empty group is removed when its offsets expire.
+      - Before you change the group.id, check whether the group exists with another protocol. A new group.id has
+        none of its offsets.
+
+  - names: [Group has another protocol]
+    messages:
+      - 'cannot upgrade classic group'
+      - 'is not a (consumer|classic|share|streams) group'
+    replaces: [GroupIdNotFoundException]
+    happened: The group exists, but it has another type or protocol than the request needs.
+    written: not_a_write
+    data: The group keeps its committed offsets. A new group.id would have none, so its consumers would skip records
+      or read them again.
+    log: *group_log
+    causes:
+      - name: migration_disabled
+        text: The brokers' group.consumer.migration.policy does not let a classic group with members change its
+          protocol.
+        remedy: Set group.protocol=classic, or stop all members before you start them with the new protocol.
+        unless: 'custom assignor|embedded protocol'
+      - name: not_convertible
+        text: The members of the classic group use an assignor or a protocol that the coordinator cannot convert.
+        remedy: Set group.protocol=classic until all members are consumers with one of Kafka's own assignors.
+        unless: 'upgrade is disabled'
+      - name: other_type
+        text: The id belongs to another type of group, such as a share group or a streams group.
+        unless: 'cannot upgrade'
+    steps:
+      - List the groups and their types with kafka-groups.sh --list. If the group is your application's, keep its
+        group.id.
 
   - names: [OffsetMetadataTooLarge, INVALID_COMMIT_OFFSET_SIZE]
     codes: [12, 28]
@@ -407,6 +460,7 @@ errors:
       - 'offset data size is not valid'
       - 'metadata field of the offset request was too large'
     happened: The coordinator refused an offset commit because of its size.
+    written: not_a_write
     data: *read_again
     log: *group_log
     steps:
@@ -418,10 +472,28 @@ errors:
       - 'error deserializing \S+ for partition'
       - 'seek past the record to continue'
     happened: The consumer could not decode a record.
+    written: not_a_write
     data: The Java consumer stays at this offset. If you seek past it, the application never processes that record.
     log: They show who wrote the record. The detector `damaged_log` reports batches with a wrong checksum.
     steps:
+      - Read the exception after "Caused by". The client also suggests a seek if a batch is damaged.
       - Check the deserializer and its schema registry. Save the record before you skip it.
+
+  - names: [Record is too large to fetch]
+    messages:
+      - 'larger than the fetch size'
+      - 'might be too large to fetch'
+      - 'larger than consumer\.fetch\.max'
+      - '\b(errmessagetoolarge|recordtoolargeerror)\b'
+    replaces: [RecordTooLargeException]
+    happened: A consumer could not fetch a batch within its size limit.
+    written: not_a_write
+    data: The records are in the log, but this consumer has not received them. Sarama skips the offset.
+    log: They show the batch at this offset.
+    steps:
+      - Raise the consumer's limit. That is max.partition.fetch.bytes in Java, receive.message.max.bytes in
+        librdkafka, and Consumer.Fetch.Max in Sarama.
+      - Check whether the consumer has moved past the offset.
 
   - names: [Request to the group failed]
     fallbacks:
@@ -430,6 +502,7 @@ errors:
       - 'heartbeat failed for group'
     happened: A consumer could not join its group, or could not confirm that it is still a member. The reason
       is not one that this command recognises.
+    written: not_a_write
     data: If this lasts, the consumer loses its partitions, and what it has not committed is read again.
     log: *group_log
     steps:
@@ -441,7 +514,10 @@ errors:
       - 'backoff .{0,200}exhausted for'
       - 'seek to current after exception'
     happened: The listener or its commit failed, and the error handler of Spring for Apache Kafka took over.
-    data: The record is delivered again until the backoff is exhausted. By default, it is then logged and skipped.
+    written: not_a_write
+    data: By default, the record is delivered up to ten times, and then logged and skipped. After an error of
+      deserialization or conversion, it is skipped at once. A line with "exhausted for" names a record that was
+      skipped.
     log: *group_log
     steps:
       - Read the nested exception. To keep skipped records, configure a DeadLetterPublishingRecoverer.

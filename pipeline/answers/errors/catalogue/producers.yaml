@@ -17,9 +17,12 @@ errors:
       - '\bfenced producer'
     happened: The coordinator has raised the epoch of this transactional id, so this producer may not write any
       more. The message mentions a newer producer even if there is none, also with clients of version 4.
-    data: If a transaction was open, it is aborted, and read_committed consumers never see its records. They are
-      lost unless the application sends them again. Kafka Streams does that. A Flink job that was restored from
-      a checkpoint that includes them does not. Earlier commits are not affected.
+    written: unknown
+    sender: transactional_producer
+    data: If a commit got this error, an earlier attempt of that commit may have succeeded. A transaction that was
+      still open is aborted, and its records are lost unless the application repeats its work. Kafka Streams does
+      that. A Flink job that was restored from a checkpoint that includes them does not. Earlier commits are not
+      affected.
     log: They show each change of the epoch with its time, and whether the client, a timeout or a fence ended
       the transaction. They do not show the host of a newer producer. The detector `fencing_storm` reports ids
       whose producers fence each other again and again.
@@ -42,7 +45,6 @@ errors:
         is_traced: true
     steps:
       - Close this producer. It cannot be used any more.
-      - &check_outcome Before you send anything again, find out how the transaction ended.
 
   - names: [InvalidProducerEpochException, INVALID_PRODUCER_EPOCH]
     codes: [47]
@@ -52,25 +54,26 @@ errors:
     fallbacks:
       - 'invalid producer epoch'
     happened: The broker refused a request, because the producer's epoch is no longer the current one.
-    data: If a transaction was open, it is aborted, and read_committed consumers never see its records. Earlier
-      commits are not affected.
+    written: unknown
+    sender: transactional_producer
+    data: If a transaction was still open, it is aborted, and read_committed consumers never see its records. Older
+      clients and brokers also report this error for a commit, and an earlier attempt of that commit may have
+      succeeded. Earlier commits are not affected.
     log: They show why and when the epoch changed, and which records were aborted. The detector `slow_transaction`
       reports transactions that a timeout ended.
     causes:
       - *timeout
       - *fence
     steps:
-      - Abort the transaction. If the abort fails with ProducerFencedException, close the producer.
-      - Otherwise repeat its work in a new transaction.
-      - &repeat_aborted If the aborted transaction processed records from Kafka, seek back to the committed offsets,
-        unless your framework does that, and do not also resend its output. If its input did not come from Kafka,
-        send all records of the aborted transaction again.
+      - Abort the transaction. If the error is fatal, as in librdkafka, or if the abort fails, close the producer.
 
   - names: [Transaction aborted at its timeout]
     messages:
       - 'completed rollback (of )?ongoing transaction'
     happened: A transaction of this id was open for longer than the producer's transaction.timeout.ms, so its
       coordinator aborted it. The producer's next call fails, usually with InvalidProducerEpochException or ProducerFencedException.
+    written: 'no'
+    sender: transactional_producer
     data: read_committed consumers never see the records of this transaction. They are lost unless the application
       sends them again. Kafka Streams does that. A Flink job that is restored from a checkpoint that includes
       them does not.
@@ -84,7 +87,7 @@ errors:
         remedy: Shorten its transactions, or raise transaction.timeout.ms. The brokers' transaction.max.timeout.ms
           is the limit.
     steps:
-      - Check that the application sent the records again.
+      - Check whether the application has repeated the work of this transaction.
 
   - names: [OutOfOrderSequenceException, OUT_OF_ORDER_SEQUENCE_NUMBER]
     codes: [45]
@@ -98,7 +101,9 @@ errors:
       - 'out of order sequence'
     happened: The leader of the partition refused a batch, because its sequence number does not follow the last
       one that the leader knows of this producer.
-    data: This request wrote nothing. Records that were acknowledged before it may be lost.
+    written: unknown
+    data: The refused request wrote nothing, but an earlier attempt may have written the same batch. Records that
+      were acknowledged before it may be lost.
     log: The detector `replica_divergence` reports records that a new leader did not have, and `sequence_gap`
       reports missing sequence numbers. A refused batch leaves no trace.
     causes:
@@ -118,17 +123,18 @@ errors:
       - name: old_retry
         text: The batch repeats a sequence number that was already stored. A broker recognises a retry only among the
           producer's last five batches.
-        remedy: Compare the stored records with the refused ones before you send anything again.
+        remedy: Compare the stored records with the refused ones.
     steps:
-      - In a transaction, abort it and repeat its work.
-      - *repeat_aborted
-      - Without a transaction, send those records again whose future or callback reported an error.
+      - Check in the producer's log whether it recovered. Without a transaction, the Java client retries the batch
+        by itself. librdkafka retries after skipped sequence numbers, and otherwise reports a fatal error.
 
   - names: [InvalidPidMappingException, INVALID_PRODUCER_ID_MAPPING]
     codes: [49]
     messages:
       - 'producer id which is not currently assigned to its transactional id'
     happened: The producer used a producer id that the coordinator does not connect with its transactional id.
+    written: unknown
+    sender: transactional_producer
     data: Nothing that was committed is lost. The broker refuses what this producer sends from now on.
     log: They show a new producer id and the removal of an id from `__transaction_state`, until that topic is
       compacted. The detector `id_hygiene` reports ids that expired.
@@ -141,15 +147,14 @@ errors:
       - name: epoch_exhausted
         text: The epochs of the old producer id ran out, so the coordinator gave the transactional id a new one.
           A restored job that repeats its last commit still uses the old producer id.
-        remedy: If that transaction is COMMITTED, do not write its records again.
+        remedy: Check whether that transaction is COMMITTED. If it is, nothing is lost.
         is_traced: true
       - name: unknown_to_coordinator
         text: The coordinator never had this producer id. For example, the job was restored against another cluster.
         is_traced: true
     steps:
-      - *check_outcome
       - Create a new producer and call initTransactions. Java clients from 2.5 to 3.9 let you abort and continue
-        instead, but a fenced instance can then repeat the work of its successor (KAFKA-18019).
+        instead, but a fenced instance can then duplicate the work of its successor (KAFKA-18019).
       - Continue from the committed offsets, because another producer may have done the same work in the meantime.
 
   - names: [ConcurrentTransactionsException, CONCURRENT_TRANSACTIONS]
@@ -158,6 +163,7 @@ errors:
       - 'another concurrent operation on the same transaction was ongoing'
     happened: The coordinator is still ending the previous transaction of this id, or is busy with another request
       for it. Clients retry by themselves. For some milliseconds, this is normal.
+    written: not_a_write
     data: Nothing is lost. read_committed consumers wait in the partitions whose marker is missing.
     log: The detector `slow_transaction` shows how long each transaction took from its decision to its end. The
       class `prepare_stuck` of `hanging_transaction` names the partition whose marker is missing.
@@ -173,8 +179,10 @@ errors:
     fallbacks:
       - 'invalid (txn|transaction) state'
     happened: The broker refused a request that does not fit the state of the transaction.
-    data: A refused write is not in the log. This error does not say whether the transaction was committed or
-      aborted.
+    written: unknown
+    sender: transactional_producer
+    data: The refused request changed nothing, but an earlier attempt may have been carried out. This error does not
+      say whether the transaction was committed or aborted.
     log: They show how and when the transaction ended, and who ended it.
     causes:
       - name: send_after_timeout
@@ -194,7 +202,6 @@ errors:
           on.
         unless: 'endtxn|(failed|unable) to commit|trying to commit|kafkacommitter'
     steps:
-      - *check_outcome
       - Create a new producer.
 
   - names: [TransactionAbortableException, TRANSACTION_ABORTABLE]
@@ -202,49 +209,103 @@ errors:
     messages:
       - 'the client can abort the transaction to continue'
       - 'server encountered an error with the transaction'
-    happened: The broker could not verify that a partition belongs to the transaction, or could not add the partition
-      to it.
-    data: The refused write is not in the log. What the transaction wrote before must be aborted.
-    log: They show the transaction and its abort. The refused write leaves no trace.
+      - 'request was aborted after exhausting retries'
+    happened: A request of the transaction failed, and the client asks for an abort.
+    written: unknown
+    sender: transactional_producer
+    data: The failed batch may be in the log, for example after a timeout. After an abort, read_committed consumers
+      see no record of the transaction.
+    log: They show the batches that arrived, and how the transaction ended.
+    causes:
+      - name: not_verified
+        text: The broker could not verify that a partition belongs to the transaction, or could not add the
+          partition to it.
+        unless: 'after exhausting retries'
+      - name: client_gave_up
+        text: The Java client made this exception from another one, such as a timeout, another retriable error or
+          InvalidTxnStateException.
+        remedy: Run explain for the exception after "Caused by".
     steps:
-      - Abort the transaction.
-      - Send all its records again. You can keep using the producer.
+      - Abort the transaction. If the abort succeeds, you can keep using the producer.
 
   - names: [NotEnoughReplicasException, NOT_ENOUGH_REPLICAS_AFTER_APPEND]
     codes: [19, 20]
     messages:
       - 'fewer in-sync replicas than required'
       - '(not enough|insufficient number of) in-sync replicas'
-    happened: The partition has fewer replicas in sync than min.insync.replicas. Clients retry. The markers of
-      transactions must wait too.
-    data: The batch was not acknowledged. If the error came after the append, the batch is in the leader's log.
+      - 'unable to verify the partition has been added'
+    happened: The leader did not acknowledge a batch. Clients retry by themselves.
+    written: unknown
+    data: The batch is in the leader's log if the error came after the append, or if an earlier attempt wrote it.
+      Without idempotence, each retry can write it once more.
     log: They show the batches that arrived, and transactions that wait for a marker (class `prepare_stuck`).
+    causes:
+      - name: few_replicas
+        text: The partition has fewer replicas in sync than min.insync.replicas. The markers of transactions must
+          wait too.
+        remedy: Bring the replicas back in sync.
+      - name: not_verified
+        text: The leader could not verify a transactional write, because the coordinator was busy, moving or
+          unreachable. Brokers report that with this error too, even if all replicas are in sync.
+        remedy: If this lasts, check the leaders of `__transaction_state`.
     steps:
-      - Bring the replicas back in sync.
-      - If a send in a transaction failed permanently, abort the transaction and repeat its work.
-      - *repeat_aborted
+      - Check how many replicas of the partition are in sync.
 
-  - names: [TransactionAbortedException, _PURGE_QUEUE, _PURGE_INFLIGHT, ErrAborting]
-    codes: [-152, -151]
+  - names: [TransactionAbortedException]
     messages:
       - 'failing batch since transaction was aborted'
-      - 'local: purged in'
-      - 'client is aborting buffered records'
-    happened: The client dropped records that it had not sent yet. It does that when their transaction is aborted,
-      or when the application empties the queue.
+    happened: The application aborted its transaction, so the client dropped the records that it had not sent yet.
+    written: 'no'
+    sender: transactional_producer
     data: read_committed consumers see no record of an aborted transaction.
     log: They show the abort, and the records that had arrived before it.
     steps:
-      - Look for an earlier error that led to the abort.
-      - Send the records again in a new transaction.
+      - Find out why the application aborted the transaction.
+
+  - names: [Purged records, _PURGE_QUEUE, _PURGE_INFLIGHT, ErrAborting]
+    codes: [-152, -151]
+    messages:
+      - 'local: purged in'
+      - 'client is aborting buffered records'
+    happened: The client gave up on records that were not acknowledged yet. It does that at an abort, after a fatal
+      error, or when the application purges its queue.
+    written: unknown
+    data: Records that were purged in flight had been sent, and the purge does not stop the broker from writing
+      them. Records in the queue may have been sent too, because they return there to wait for a retry.
+    log: They show the batches that arrived, and how a transaction ended.
+    steps:
+      - Look for an earlier error of this producer, or for a call that purges the queue.
+
+  - names: [RecordTooLargeException, MESSAGE_TOO_LARGE, MSG_SIZE_TOO_LARGE, MessageSizeTooLargeError,
+      RecordBatchTooLargeException, RECORD_LIST_TOO_LARGE]
+    codes: [10, 18]
+    messages:
+      - 'message size too large'
+      - 'when serialized which is larger than'
+      - 'larger than the max message size the server'
+      - 'message was too large, server rejected'
+      - 'batch larger than (the )?configured (server )?segment size'
+    happened: The producer or the broker refused a record or a batch because of its size.
+    written: 'no'
+    data: The record is not in the log, unless the limit was lowered between two attempts. It is lost if the
+      application ignores the result of the send. If the Java client logs "splitting and retrying", it has not given
+      up yet.
+    log: They show nothing of the refused record.
+    steps:
+      - Make the record smaller, or raise the limit that refused it. The Java producer has max.request.size and
+        buffer.memory, and librdkafka has message.max.bytes. The topic has max.message.bytes and segment.bytes.
+      - Check that the application reads the result of every send.
 
   - names: [TransactionalIdAuthorizationException, TRANSACTIONAL_ID_AUTHORIZATION_FAILED]
     codes: [53]
     messages:
       - 'transactional id authorization failed'
     happened: The client's user has no permission to use this transactional id.
-    data: The request was refused. A transaction that was open stays open until its timeout, or until the next
-      producer starts.
+    written: unknown
+    sender: transactional_producer
+    data: The request was refused. If the permission was removed between two attempts of a commit, the first one may
+      have succeeded. A transaction that is still open stays open until its timeout, or until the next producer
+      starts.
     log: They show nothing of the refused request.
     steps:
       - Add ACLs that allow Write and Describe on the transactional id.
@@ -256,6 +317,7 @@ errors:
     messages:
       - 'sending a writetxnmarker is no longer the current coordinator'
     happened: A partition refused a marker, because it has already seen a newer coordinator epoch for this producer.
+    written: not_a_write
     data: The marker was not written. If the coordinator has just changed, the new coordinator writes it.
     log: The detector `hanging_transaction` shows whether the transaction stayed open.
     steps:
@@ -276,7 +338,9 @@ errors:
       - 'send offsets if a transaction is not in progress'
     happened: The client itself refused a call that does not fit its state, such as a send outside a transaction
       or a second begin.
-    data: This call sent nothing. A transaction that was open may still be open.
+    written: unknown
+    sender: transactional_producer
+    data: This call sent nothing. The transaction before it may be committed, aborted or still open.
     log: They show how the last transaction ended.
     causes:
       - name: earlier_error
@@ -296,8 +360,9 @@ errors:
     fallbacks:
       - 'unknown producer id'
     happened: The leader of the partition has no state for this producer.
-    data: The refused batch is not in the log. This error removes no earlier record. But if the topic was created
-      again or a new leader lacked the records, acknowledged records are lost.
+    written: unknown
+    data: The refused request wrote nothing, but an earlier attempt may have written the same batch. If the topic
+      was created again or a new leader lacked the records, acknowledged records are lost.
     log: They show where the log begins, and which producers the newest snapshot still knows.
     causes:
       - name: records_removed
@@ -307,16 +372,16 @@ errors:
       - name: log_lost
         text: The topic was created again, or a new leader did not have the producer's records.
     steps:
-      - In a transaction, abort it and repeat its work.
-      - *repeat_aborted
-      - Without transactions, clients and brokers from 2.5 on recover by themselves.
+      - Check in the producer's log whether it recovered. Without a transaction, Java clients from 2.5 on retry by
+        themselves. librdkafka reports a fatal error if it had already retried the batch.
 
   - names: [DuplicateSequenceException, DuplicateSequenceNumberException, DUPLICATE_SEQUENCE_NUMBER]
     codes: [46]
     messages:
       - 'received a duplicate sequence number'
     happened: The broker had already received this batch, and did not write it a second time.
-    data: The batch is in the log once. Nothing is duplicated and nothing is lost.
+    written: 'yes'
+    data: The client counts the batch as delivered. In a transaction, it still needs the commit.
     log: The detector `duplicate_batch` reports batches that really were written twice.
     steps:
       - You do not have to do anything.
@@ -327,7 +392,8 @@ errors:
       - 'transaction timeout is larger than the maximum'
     happened: The producer's transaction.timeout.ms is longer than the brokers' transaction.max.timeout.ms, which
       is 15 minutes by default. Flink's sink asks for 1 hour unless you set another value.
-    data: Nothing was written.
+    written: not_a_write
+    data: The producer could not start, so it has sent nothing.
     log: They show the timeouts of the producers that the brokers accepted.
     steps:
       - For a Flink job, raise the brokers' limit. The job needs that time to be restored, and a shorter timeout
@@ -339,7 +405,10 @@ errors:
       - 'are corrupted and hence need to be re-initialized'
       - 'are corrupted and hence needs to be re-initialized'
     happened: Kafka Streams discarded the state of a task. It rebuilds the state from the changelog.
-    data: With exactly-once, the open transaction is aborted and its input is read again. Nothing is lost or duplicated.
+    written: unknown
+    sender: framework
+    data: A commit that timed out may still succeed. Otherwise the open transaction is aborted, and its input is
+      read again. Without exactly-once, that can write the output twice.
     log: They show how the transaction ended, and whether the changelog lost its last records (`replica_divergence`).
     causes:
       - name: request_timed_out
@@ -357,7 +426,10 @@ errors:
       - 'means all tasks belonging to this thread should be migrated'
     happened: A thread of Kafka Streams may no longer write or commit for its tasks. It gives them up and joins
       the group again.
-    data: With exactly-once, the open transaction is aborted. The next owner of the task reads its input again.
+    written: unknown
+    sender: framework
+    data: The next owner of the task continues at the committed offsets. With exactly-once, a transaction that is
+      still open is aborted. Without it, the output since the last commit is written twice.
     log: They show how the transaction ended, and the rebalances of the group.
     causes:
       - *timeout
@@ -365,6 +437,11 @@ errors:
         text: A rebalance gave the tasks to another instance, for example because this one did not poll in time.
         remedy: If this repeats, compare the time between two polls with max.poll.interval.ms.
       - *fence
+      - name: send_refused
+        text: A broker refused the producer's id or a sequence number. Kafka Streams reports that as a fenced
+          producer too.
+        remedy: Run explain for the exception after "Caused by".
+        unless: 'producerfenced|invalidproducerepoch|commitfailed'
     steps:
       - If this happens once, you do not have to do anything.
 
@@ -377,8 +454,11 @@ errors:
       - 'because it''s in an invalid state. most likely the transaction has been aborted'
       - '\b(flink|job)\b.{0,200}possible data loss'
     happened: Flink could not commit a transaction that belongs to a finished checkpoint.
-    data: If the transaction was committed, nothing is lost. If it was aborted, its records are lost. Flink does
-      not write them again, because its checkpoint counts them as written.
+    written: unknown
+    sender: flink_committer
+    data: If the transaction was committed, nothing is lost. If it is still open, a restored job can commit it. If
+      it was aborted, its records are lost. Flink does not write them again, because its checkpoint counts them as
+      written.
     log: They show whether the transaction was committed or aborted, and the partitions and offsets of its records.
       See the class `timed_out` of `slow_transaction`.
     causes:
@@ -396,22 +476,20 @@ errors:
         remedy: Give each job and each sink its own transactional id prefix.
         is_traced: true
     steps:
-      - Find out how the transaction ended. Flink can reuse an id, so ask for the epoch that the error names.
-        The command show --from does that for you.
-      - Only if that transaction was aborted, write its records again. You can also restore the job from an earlier
-        checkpoint, but then everything that was committed since is written twice.
+      - Flink can reuse an id, so ask for the epoch that the error names. The command show --from does that for you.
 
   - names: ['Flink: transaction close to its timeout']
     messages:
       - 'close to or even exceeding the transaction timeout'
     happened: Flink was about to commit the transaction of a checkpoint, and most or all of its transaction.timeout.ms
       had passed. The line gives both times.
+    written: unknown
+    sender: flink_committer
     data: If the commit succeeded, nothing is lost. If the coordinator had already aborted the transaction, its records
       are lost. A restored job does not write them again, because its checkpoint counts them as written.
     log: They show whether the transaction was committed or aborted, and the partitions and offsets of its records.
       See the classes `timed_out` and `near_timeout` of `slow_transaction`.
     steps:
-      - *check_outcome
       - Set transaction.timeout.ms above the checkpoint interval plus the longest time that the job may be down. Raise
         the brokers' transaction.max.timeout.ms with it.
 
@@ -422,6 +500,8 @@ errors:
     fallbacks:
       - 'unhandled error in endtxnresponse'
     happened: The coordinator answered a commit or an abort with an error that the client cannot handle.
+    written: unknown
+    sender: transactional_producer
     data: The outcome is unknown. The records may be committed or aborted, or they may still be open and block
       read_committed consumers.
     log: They show whether the transaction was committed, was aborted or is still open, and its producer epoch.
@@ -434,7 +514,6 @@ errors:
     steps:
       - Read the log of the coordinator's broker at that time, and run explain for its exception.
       - Run the command blocked, to see whether the transaction is still open.
-      - *check_outcome
 
   - names: [Cannot execute transactional method because we are in an error state, _FATAL]
     messages:
@@ -444,6 +523,7 @@ errors:
       - 'because of previous invalid state transition'
       - 'not valid in state (fatal|abortable)error'
     happened: The producer has failed before, and this line only repeats that.
+    written: unknown
     data: That depends on the first exception.
     log: They show how the transaction ended.
     steps:
@@ -457,13 +537,14 @@ errors:
       - 'failed to flush all outstanding messages within the api timeout'
     replaces: [TimeoutException]
     happened: The end of the transaction was not confirmed in time. It may still have been carried out.
+    written: unknown
+    sender: transactional_producer
     data: After a commit that timed out, the application cannot know whether the records are committed, aborted
       or still open.
     log: They show whether the transaction was committed, was aborted or is still open.
     steps:
-      - Repeat the same call, or close the producer. It is safe to call commitTransaction again. After a commit
-        that timed out, the producer cannot abort any more.
-      - If the application has restarted since, find out how the transaction ended before you send anything again.
+      - Repeat the same call, or close the producer. It is safe to call commitTransaction again. After a commit that
+        timed out, the producer cannot abort any more.
 
   - names: [Timeout of initTransactions]
     messages:
@@ -475,6 +556,7 @@ errors:
       - 'unable to initialize a producer id due to request failures'
     replaces: [TimeoutException]
     happened: The producer got no producer id in time.
+    written: not_a_write
     data: A producer that is starting has sent nothing yet, so nothing is lost.
     log: The class `prepare_stuck` of `hanging_transaction` shows whether the previous transaction is stuck.
     causes:
@@ -503,10 +585,12 @@ errors:
       - 'offsets to transaction.{0,200}timed out'
     replaces: [TimeoutException]
     happened: The coordinator of the transaction or of the group did not confirm the offsets in time.
+    written: unknown
+    sender: transactional_producer
     data: Nothing of this transaction is committed yet.
     log: They show whether the offsets arrived, and how the transaction ended.
     steps:
-      - Repeat the call. You can also abort, and read the input again from the group's committed offsets.
+      - Repeat the call, or abort the transaction. Do not commit until the call has succeeded.
       - If the error lasts, check the leaders of `__consumer_offsets`.
 
   - names: [Expired records, _MSG_TIMED_OUT, ErrRecordTimeout, ErrRecordRetries]
@@ -519,14 +603,13 @@ errors:
       - 'records have timed out before they were able'
       - 'record failed after being retried too many times'
     replaces: [TimeoutException]
-    happened: The producer gave up on records that were not acknowledged within delivery.timeout.ms. In librdkafka,
-      that setting is message.timeout.ms.
+    happened: The producer gave up on records that were not acknowledged. Usually delivery.timeout.ms has passed,
+      which is message.timeout.ms in librdkafka, or the client has used all its retries.
+    written: unknown
     data: The records may or may not be in the log. Their transaction cannot be committed any more.
     log: They show the batches that arrived, and how the transaction ended.
     steps:
-      - Abort the transaction, and repeat its work in a new one. Without a transaction, sending again can write
-        the records twice.
-      - *repeat_aborted
+      - If librdkafka says "failed delivery", read the delivery reports, because any error can cause that.
       - If this repeats, check the partition's leader and its replicas in sync.
 
   - names: [Timeout before a send]
@@ -536,7 +619,8 @@ errors:
       - 'within the configured max blocking time'
     replaces: [TimeoutException]
     happened: The producer could not accept a record within max.block.ms.
-    data: This record was not sent.
+    written: 'no'
+    data: This record was not sent. It is lost if the application ignores the result of the send.
     log: They show nothing of this record.
     causes:
       - name: no_partition
@@ -550,4 +634,4 @@ errors:
         text: The producer's buffer is full, because the application sends faster than the brokers accept.
         unless: 'metadata after'
     steps:
-      - In a transaction, abort it and send all its records again.
+      - Check that the application reads the result of every send.

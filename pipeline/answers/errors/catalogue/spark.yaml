@@ -16,6 +16,7 @@ errors:
     replaces: [TimeoutException]
     happened: A reader, such as Spark's Kafka source, asked for the record at a certain offset and did not get
       it. In a topic with transactions or compaction, many offsets hold no readable record.
+    written: not_a_write
     data: This error does not show that a record is lost. Nothing has to be sent again.
     log: They show what the offset holds, and where the next readable record is.
     causes:
@@ -57,6 +58,7 @@ errors:
       - '(spark|streamingquery|lost task \d).{0,600}(offsetoutofrange|offsets? out of range)'
     replaces: [OffsetOutOfRangeException]
     happened: The job needs offsets that the partition does not have.
+    written: not_a_write
     data: Records that were removed before the job read them are lost to it. With failOnDataLoss=false, Spark
       skips them and only logs a warning.
     log: &job_log They show the start and the end of the log. Structured Streaming keeps its offsets in the checkpoint,
@@ -85,6 +87,7 @@ errors:
     replaces: ['Spark: offsets are not available', OffsetOutOfRangeException]
     happened: Kafka reported an end of the log that is lower than the offset in the job's checkpoint or options.
       Retention does not cause that.
+    written: not_a_write
     data: If the log was replaced or truncated, new records reuse offsets that the job counts as read, and it
       can miss them.
     log: *job_log
@@ -110,6 +113,7 @@ errors:
       - 'previously tracked partitions .{0,600}been revoked'
     replaces: ['Spark: offsets are not available']
     happened: The partitions that the job sees differ from those in its checkpoint or options.
+    written: not_a_write
     data: The job does not read the remaining records of a partition that it no longer sees.
     log: *job_log
     causes:
@@ -127,11 +131,16 @@ errors:
       - 'concurrent update to the (commit )?log'
       - 'another query with same id is already active'
     happened: Two running queries use the same checkpoint, or the same transaction id of a Delta table.
+    written: unknown
+    sender: framework
     data: If they are different queries, one can skip what the other has read. Two instances of one query can
       write a batch twice.
     log: *job_log
     steps:
-      - Stop the surplus instance, or give each query its own checkpointLocation and txnAppId.
+      - If one query runs twice, stop the surplus instance and keep the checkpoint.
+      - If the queries differ, give each its own checkpointLocation and txnAppId. A new checkpoint has no state, and
+        starts at latest unless startingOffsets is set. So set it to the first offsets that the query has not
+        processed.
 
   - names: ['Spark: checkpoint cannot be used']
     messages:
@@ -140,6 +149,7 @@ errors:
       - 'incomplete log file'
       - 'error reading (delta|snapshot|streaming state) file'
     happened: The checkpoint lacks a file, has a damaged one, or was written by a query with other sources.
+    written: not_a_write
     data: The job reads nothing. With a new checkpoint, it starts at startingOffsets without its state, and can
       skip or repeat records.
     log: *job_log
@@ -153,6 +163,7 @@ errors:
       - 'kafka option ''\S+'' is not supported'
       - 'overriding (auto.offset.reset|enable.auto.commit) to'
     happened: Spark manages offsets itself, so it refuses or overrides some settings of the consumer.
+    written: not_a_write
     data: Nothing is lost or duplicated.
     log: *job_log
     steps:
@@ -162,6 +173,7 @@ errors:
     messages:
       - 'current batch is falling behind'
     happened: A batch took longer than the trigger interval.
+    written: not_a_write
     data: Nothing is lost, unless the job falls so far behind that retention overtakes it.
     log: *job_log
     steps:
@@ -172,6 +184,8 @@ errors:
       - 'streamingqueryexception'
       - 'query .{0,200}runid.{0,60}terminated with'
     happened: A streaming query has failed. The reason is not one that this command recognises.
+    written: unknown
+    sender: framework
     data: A restart with the same checkpoint repeats the unfinished batch. A sink that is not idempotent, such
       as Kafka or a plain foreachBatch, can then write its records twice.
     log: *job_log

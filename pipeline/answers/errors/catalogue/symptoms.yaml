@@ -340,7 +340,7 @@ symptoms:
         text: The group or the partition is new, the group.id has changed, or the application never commits.
       - name: offsets_expired
         text: The group was empty for longer than offsets.retention.minutes (7 days by default), so its offsets
-          expired.
+          expired. Without a subscription to the topic, as with assign(), that time counts from the last commit.
       - name: offsets_deleted
         text: The group, its offsets or the topic were deleted.
       - name: out_of_range

@@ -1,0 +1,73 @@
+"""The advice to send records again follows from whether they were written, and from nothing else."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from pipeline.answers.errors import resending
+from pipeline.answers.errors.client_errors import ERRORS, find_errors, render_page
+from pipeline.answers.errors.resending import Sender, Written, list_resend_steps
+
+LINES = {
+    'KafkaError{code=_PURGE_INFLIGHT,val=-151,str="Local: Purged in flight"}': Written.UNKNOWN,
+    "Local: Purged in queue": Written.UNKNOWN,
+    "Transaction Request was aborted after exhausting retries.": Written.UNKNOWN,
+    "OUT_OF_ORDER_SEQUENCE_NUMBER": Written.UNKNOWN,
+    "UNKNOWN_PRODUCER_ID": Written.UNKNOWN,
+    "NOT_ENOUGH_REPLICAS": Written.UNKNOWN,
+    "NOT_LEADER_OR_FOLLOWER": Written.UNKNOWN,
+    "PRODUCER_FENCED": Written.UNKNOWN,
+    "DUPLICATE_SEQUENCE_NUMBER": Written.YES,
+    "Failing batch since transaction was aborted": Written.NO,
+    "Completed rollback of ongoing transaction for transactionalId a": Written.NO,
+    "TimeoutException: Topic a not present in metadata after 5 ms.": Written.NO,
+    "org.apache.kafka.common.errors.RecordTooLargeException": Written.NO,
+    "RecordTooLargeError: a-0=5 whose size is larger than the fetch size 9": Written.NOT_A_WRITE,
+    "sarama.ErrMessageTooLarge": Written.NOT_A_WRITE,
+    "MSG_SIZE_TOO_LARGE: Message at offset 5 might be too large to fetch": Written.NOT_A_WRITE,
+}
+
+
+@pytest.mark.parametrize(("line", "written"), LINES.items())
+def test_a_line_says_whether_its_records_were_written(line, written):
+    assert [error.written for error in find_errors(line)] == [written]
+
+
+def test_each_certain_entry_has_a_line_above():
+    certain = {error for error in ERRORS if error.written in (Written.YES, Written.NO)}
+    assert certain <= {error for line in LINES for error in find_errors(line)}
+
+
+@pytest.mark.parametrize("sender", Sender)
+def test_records_that_may_be_written_are_not_sent_without_a_check(sender):
+    assert list_resend_steps(Written.YES, sender) == [resending.ALREADY_WRITTEN]
+    assert list_resend_steps(Written.NOT_A_WRITE, sender) == []
+    steps = list_resend_steps(Written.UNKNOWN, sender)
+    assert resending.SEND_AGAIN not in steps
+    for repeat in {resending.REPEAT_ABORTED, resending.REPEAT_CHECKPOINTED}.intersection(steps):
+        assert steps.index(resending.CHECK_OUTCOME) < steps.index(repeat)
+
+
+@pytest.mark.parametrize(
+    ("name", "written", "step"),
+    [
+        ("_PURGE_INFLIGHT", "unknown", resending.SEND_ONLY_MISSING),
+        ("RecordTooLargeException", "no", resending.SEND_AGAIN),
+        ("TransactionAbortedException", "no", resending.REPEAT_ABORTED),
+        ("TaskMigratedException", "unknown", resending.LEAVE_TO_FRAMEWORK),
+        ("Flink: possible data loss", "unknown", resending.REPEAT_CHECKPOINTED),
+    ],
+)
+def test_a_page_has_the_value_and_its_step(name, written, step):
+    page = render_page(*find_errors(name))
+    assert f"Records written: {written}\n" in page
+    assert step in page
+
+
+def test_no_entry_advises_on_sending_again_itself():
+    advice = re.compile(r"(?i)\bresend|\b(send|write|produce) [^.]*\bagain|repeat (its|the) work")
+    for error in ERRORS:
+        for text in (*error.steps, *(cause.remedy for cause in error.causes)):
+            assert not advice.search(text), error.names[0]
