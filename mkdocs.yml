@@ -46,20 +46,16 @@ nav:
       - Check an application:
           - guides/applications.md
           - guides/declared-applications.md
-          - guides/running-pipelines.md
-          - guides/records.md
           - guides/lake-tables.md
-          - guides/table-recipes.md
+          - guides/ci.md
           - guides/streams-state.md
-          - guides/spark-jobs.md
           - examples/delta-table/README.md
+          - examples/eos-test/README.md
       - Automate:
           - guides/nightly.md
           - Read only what is new: guides/incremental.md
           - guides/publish.md
           - guides/steps.md
-          - guides/ci.md
-          - examples/eos-test/README.md
       - Investigate:
           - guides/notebooks.md
           - guides/sql.md
@@ -72,10 +68,7 @@ nav:
       - concepts/how-it-works.md
       - concepts/concepts.md
       - What stays proven: concepts/proofs.md
-      - Why a row is missing: concepts/missing-rows.md
       - Replicas of compacted logs: concepts/compacted-replicas.md
-      - concepts/balance.md
-      - concepts/consumers.md
       - concepts/limits.md
       - concepts/privacy.md
   - Reference:
@@ -86,6 +79,8 @@ nav:
       - reference/operations.md
       - reference/python.md
       - Detectors: detectors/README.md
+      - reference/application-checks.md
+      - reference/gate.md
       - reference/assumptions.md
       - reference/client-errors.md
       - reference/defects.md

@@ -19,7 +19,7 @@ class DeliveryObstacle(StrEnum):
 
 
 class MissingCause(StrEnum):
-    """Why an output lacks a record. `docs/concepts/missing-rows.md` explains the values."""
+    """Why an output lacks a record. `docs/reference/application-checks.md` explains the values."""
 
     NEVER_ARRIVED = "never_arrived"
     MAYBE_REMOVED = "maybe_removed"
@@ -216,7 +216,10 @@ DELIVERY_RANGE = Table(
             "False if other records with the same ids may be the affected ones.",
         ),
         Column(
-            "cause", "string", "[Why the records are missing](../concepts/missing-rows.md).", True
+            "cause",
+            "string",
+            "[Why the records are missing](../reference/application-checks.md#why-a-row-is-missing).",
+            True,
         ),
         Column(
             "operations",

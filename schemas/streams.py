@@ -195,8 +195,8 @@ CHANGELOG = Table(
         Column(
             "is_confirmed",
             "boolean",
-            "Whether [more than its name](../guides/streams-state.md#which-topics-are-changelogs) shows that the topic "
-            "is a changelog of this application.",
+            "Whether [more than its name](../reference/application-checks.md#which-topics-are-changelogs) shows "
+            "that the topic is a changelog of this application.",
             True,
         ),
         Column(

@@ -79,7 +79,7 @@ _TAIL = """\
 ## Suppressions
 
 The setting `suppressions` names a file of findings that you have accepted.
-[Accept a known finding](../guides/ci.md#accept-a-known-finding) has an example. Each entry needs all five keys:
+[Accept a known finding](../reference/gate.md#accept-a-known-finding) has an example. Each entry needs all five keys:
 
 | Key | Meaning |
 |---|---|
@@ -93,7 +93,7 @@ The setting `suppressions` names a file of findings that you have accepted.
 `finding_id`. Two further keys of an entry are optional:
 
 * `max_extent` accepts a finding only [up to a size](../concepts/proofs.md#pass-again-after-a-repair).
-* `skips_on_purpose` accepts [all skips of a group](../guides/ci.md#accept-a-group-that-skips-on-purpose).
+* `skips_on_purpose` accepts [all skips of a group](../reference/gate.md#accept-a-group-that-skips-on-purpose).
 
 ## Options without a setting
 

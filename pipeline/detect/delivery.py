@@ -1,12 +1,13 @@
 """`delivery`: a record did not arrive exactly once in the topic or table that a pipeline writes.
 
-Promise: You have [declared a pipeline](../guides/running-pipelines.md) with `by` or with a table.
+Promise: You have [declared a pipeline](../guides/declared-applications.md) with `by` or with a table.
 
 Rule: The audit compares the readable input records with the output, one by one. It decides only the records that are
 *due*: the group's commit or the checkpoint has passed them, and `max_delay` was over at the time of the copy. There is
 one finding for each pipeline, class and topic. Missing records that differ in severity or certainty get separate ones.
 * `lost`: A due record has fewer outputs than declared.
-* `removed`: A record had arrived in a table, and [its rows are gone](../concepts/missing-rows.md). This is minor after
+* `removed`: A record had arrived in a table, and
+  [its rows are gone](../reference/application-checks.md#why-a-row-is-missing). This is minor after
   a DELETE with a condition or a MERGE. With `deletes: allowed`, such rows are only counted.
 * `repeated`: A record has more outputs than declared. With `delivery: at_least_once`, this is only a note.
 * `aborted`: A record of an aborted transaction is in the output.

@@ -137,7 +137,8 @@ def test_thousands_of_applications_are_accepted():
 
 def test_the_example_of_the_manual_loads(tmp_path):
     page = (Path(__file__).parents[2] / "docs" / "guides/declared-applications.md").read_text()
-    config = load_text(tmp_path, page.split("```yaml\n")[1].split("```")[0])
+    section = page.split("## Count instead of comparing\n")[1]
+    config = load_text(tmp_path, section.split("```yaml\n")[1].split("```")[0])
     assert [
         (entry.outputs, entry.outputs_per_input.min, entry.outputs_per_input.max)
         for entry in config.applications

@@ -1,4 +1,4 @@
-"""Runs the jobs, settings and repairs of docs/guides/table-recipes.md, with only their paths and ports replaced."""
+"""Runs the jobs, settings and repairs of docs/guides/lake-tables.md, with only their paths and ports replaced."""
 
 import json
 import os
@@ -25,7 +25,8 @@ from tests.lab.lab import AUDIT_SETTINGS
 
 pytestmark = [pytest.mark.broker, pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
 
-GUIDE = (ROOT / "docs/guides/table-recipes.md").read_text()
+GUIDE = (ROOT / "docs/guides/lake-tables.md").read_text()
+DECLARATION_TITLES = {"Delta": "A job that appends", "Upserts into Delta": "A job that upserts"}
 ICEBERG_SPARK = "3.5.10"
 
 
@@ -51,6 +52,10 @@ class Recipe:
     def quote(self, title, language):
         section = self.guide.split(f"# {title}\n")[1].split("\n##")[0]
         return "".join(re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL))
+
+    def read_declarations(self, title):
+        text = self.quote(DECLARATION_TITLES.get(title, title), "yaml")
+        return yaml.safe_load(text)["applications"]
 
     @contextmanager
     def start_spark(self, *options):
@@ -104,7 +109,7 @@ class Recipe:
         jobs = [
             job | {"max_delay": "0s"}
             for title in (self.title, *titles)
-            for job in yaml.safe_load(self.quote(title, "yaml"))["applications"]
+            for job in self.read_declarations(title)
         ]
         settings, output = self.folder / "audit.yaml", self.folder / "output"
         settings.write_text(json.dumps(AUDIT_SETTINGS | {"applications": jobs}))

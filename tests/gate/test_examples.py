@@ -29,8 +29,10 @@ def _read_block(page: str, language: str, word: str) -> str:
 @pytest.mark.parametrize("suppression", ["after_fence", "skips_on_purpose"])
 def test_the_policy_is_accepted(tmp_path: Path, suppression: str) -> None:
     codes = list(explain.PAGES)
-    (tmp_path / "audit.yaml").write_text(_read_block("guides/ci.md", "yaml", "require:"))
-    (tmp_path / "suppressions.yaml").write_text(_read_block("guides/ci.md", "yaml", suppression))
+    (tmp_path / "audit.yaml").write_text(_read_block("reference/gate.md", "yaml", "require:"))
+    (tmp_path / "suppressions.yaml").write_text(
+        _read_block("reference/gate.md", "yaml", suppression)
+    )
     config = load(str(tmp_path / "audit.yaml"), {}, codes)
     assert len(config.gate.rules) == 2
     assert config.suppressions == load_suppressions(str(tmp_path / "suppressions.yaml"), codes)
@@ -52,8 +54,13 @@ def test_cron_calls_a_script_of_the_repository() -> None:
 
 
 def test_the_rules_on_records_are_accepted(tmp_path: Path) -> None:
-    for word, count in (("unique: invoices", 3), ("fan_out:", 8), ("formats:", 1), ("suites:", 0)):
-        (tmp_path / "audit.yaml").write_text(_read_block("guides/records.md", "yaml", word))
+    for page, word, count in (
+        ("guides/ci.md", "unique: invoices", 3),
+        ("reference/application-checks.md", "fan_out:", 8),
+        ("reference/application-checks.md", "formats:", 1),
+        ("reference/gate.md", "suites:", 0),
+    ):
+        (tmp_path / "audit.yaml").write_text(_read_block(page, "yaml", word))
         assert len(load(str(tmp_path / "audit.yaml"), {}).gate.records.rules) == count
 
 
@@ -79,7 +86,7 @@ def test_the_nightly_set_up_creates_all_that_the_page_uses(tmp_path: Path) -> No
 
 
 def test_every_expectation_is_explained() -> None:
-    text = (DOCS / "guides/ci.md").read_text(encoding="utf-8")
+    text = (DOCS / "reference/gate.md").read_text(encoding="utf-8")
     for expected in build_suites(Gate()):
         assert f"| `{expected.name}` | " in text
 
@@ -88,4 +95,6 @@ def test_the_count_of_faults_is_true() -> None:
     from tests.gate.test_never_open import FAULTS
 
     assert len(FAULTS) >= 30
-    assert f"\n{len(FAULTS)} induced faults" in (DOCS / "guides/ci.md").read_text(encoding="utf-8")
+    assert f"\n{len(FAULTS)} induced faults" in (DOCS / "reference/gate.md").read_text(
+        encoding="utf-8"
+    )

@@ -14,7 +14,9 @@ from pipeline.model.errors import ConfigError
 from pipeline.model.installation import ROOT
 from tests.support.recordings import recording
 
-CI_BLOCKS = re.findall(r"(?ms)^```yaml\n(.*?)^```", (ROOT / "docs" / "guides/ci.md").read_text())
+
+def _read_yaml_blocks(page):
+    return re.findall(r"(?ms)^```yaml\n(.*?)^```", (ROOT / "docs" / page).read_text())
 
 
 @pytest.mark.parametrize(
@@ -43,7 +45,9 @@ def test_a_wrong_space_is_named(text, message, tmp_path):
 
 def test_the_sample_suppressions_name_a_class_that_exists(tmp_path, capsys):
     commented = re.findall(r"(?m)^#(   .*\n)", (ROOT / "conf" / "suppressions.yaml").read_text())
-    (documented,) = [block for block in CI_BLOCKS if "after_fence" in block]
+    (documented,) = [
+        block for block in _read_yaml_blocks("reference/gate.md") if "after_fence" in block
+    ]
     file = tmp_path / "suppressions.yaml"
     for text in ("suppressions:\n" + "".join(commented), documented):
         file.write_text(text)
@@ -76,7 +80,9 @@ def test_a_name_in_a_command_is_no_option(name, words):
 
 def test_the_gitlab_job_gets_the_audit_beside_its_cache(tmp_path):
     (job,) = [
-        yaml.safe_load(block)["exactly-once"] for block in CI_BLOCKS if "before_script" in block
+        yaml.safe_load(block)["exactly-once"]
+        for block in _read_yaml_blocks("guides/ci.md")
+        if "before_script" in block
     ]
     cache = tmp_path / job["cache"]["paths"][0]
     cache.mkdir(parents=True)

@@ -172,7 +172,7 @@ def describe_output_without_offsets(surplus: OutputWithoutOffsets) -> Finding:
         advice=Advice(
             Step(
                 "Check whether the records in the ranges of this finding appear again later in their topic. To let "
-                "the audit do that, declare the application with `by` (see docs/guides/running-pipelines.md)."
+                "the audit do that, declare the application with `by` (see docs/guides/declared-applications.md)."
             ),
             Step(remedy),
         ),
