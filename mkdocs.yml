@@ -35,11 +35,9 @@ nav:
       - guides/install.md
   - Guides:
       - Handle an incident:
-          - guides/blocked.md
           - guides/abort.md
           - guides/my-data.md
           - guides/repair.md
-          - guides/faq.md
       - Get the logs:
           - guides/fetch.md
           - guides/copying.md
@@ -53,11 +51,9 @@ nav:
           - examples/eos-test/README.md
       - Automate:
           - guides/nightly.md
-          - Read only what is new: guides/incremental.md
           - guides/publish.md
           - guides/steps.md
       - Investigate:
-          - guides/notebooks.md
           - guides/sql.md
       - Operate the audit:
           - guides/cluster.md
@@ -66,9 +62,7 @@ nav:
   - Concepts:
       - concepts/transactions.md
       - concepts/how-it-works.md
-      - concepts/concepts.md
       - What stays proven: concepts/proofs.md
-      - Replicas of compacted logs: concepts/compacted-replicas.md
       - concepts/limits.md
       - concepts/privacy.md
   - Reference:
@@ -85,6 +79,10 @@ nav:
       - reference/client-errors.md
       - reference/defects.md
       - reference/report.md
+      - reference/answers.md
+      - reference/hangs.md
+      - reference/incremental.md
+      - reference/upgrading.md
       - Tables:
           - reference/tables.md
           - reference/gold-tables.md
@@ -97,4 +95,3 @@ nav:
   - Working on the code:
       - concepts/architecture.md
       - reference/reliability.md
-      - guides/live-broker.md

@@ -35,14 +35,14 @@ class Column(NamedTuple):
 IS_PROVISIONAL = Column(
     "is_provisional",
     "boolean",
-    "The next [incremental audit](../guides/incremental.md) writes this row again, and its values may change. Null in "
-    "other audits.",
+    "The next [incremental audit](../reference/incremental.md) writes this row again, and its values may change. "
+    "Null in other audits.",
     True,
 )
 IS_CARRIED = Column(
     "is_carried",
     "boolean",
-    "In an [incremental audit](../guides/incremental.md): an earlier run has already counted this record or its "
+    "In an [incremental audit](../reference/incremental.md): an earlier run has already counted this record or its "
     "transaction. Null in other audits.",
     True,
 )

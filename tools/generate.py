@@ -57,7 +57,7 @@ The command `sql` runs a query. This example uses the output of the bundled samp
 Each table has a view, with an underscore instead of the dot. So the view of `silver.partition_txn` is
 `silver_partition_txn`. Silver views hold only the chosen run. Gold and bronze views hold all runs, and their column
 `run_id` tells the runs apart. Bronze views have that column in addition to those that are listed. The views of an
-incremental audit also have [the rows of its earlier nights](../guides/incremental.md#reading-the-history).
+incremental audit also have [the rows of its earlier nights](../reference/incremental.md#reading-the-history).
 
 [Ask questions in SQL](../guides/sql.md) has ready-made queries, and the [Python API](python.md) returns pandas
 DataFrames. You can also read the tables with [other engines](../guides/storage.md#other-engines), without this package.
@@ -98,7 +98,7 @@ In a clone, run such a program with `PYTHONPATH=. .venv/bin/python FILE`.
 * Use a left join for 3 to 6. A row has no partner if its transaction is unknown, and such a row may be the fault.
 * Filter bronze views with `run_id = :run_id`. They hold all replicas, so to count each batch once, join
   `silver.replica` and keep the rows with `is_replayed`.
-* In an incremental audit, join 1 [also needs `stored_by`](../guides/incremental.md#in-sql-and-in-python).
+* In an incremental audit, join 1 [also needs `stored_by`](../reference/incremental.md#in-sql-and-in-python).
 
 ## Read log files without an audit
 
@@ -120,8 +120,8 @@ _DETECTORS_HEAD = """\
 # Detectors
 
 A detector looks for one kind of fault. Each finding names its detector by a code, and one of the detector's cases by a
-class, as in `hanging_transaction/orphan_producer`. [Findings and verdicts](../concepts/concepts.md) explains severity
-and certainty.
+class, as in `hanging_transaction/orphan_producer`. [How an audit works](../concepts/how-it-works.md#finding)
+explains severity and certainty.
 
 The page of each detector has these sections:
 

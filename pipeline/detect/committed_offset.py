@@ -12,7 +12,7 @@ transaction.
   offset (OffsetFetch with requireStable). This is as severe as the open transaction.
 * `unstable`: The coordinator answers UNSTABLE_OFFSET_COMMIT for five seconds, although its log has no such commit from
   the last stable offset on. This state is only in the broker's memory. So a copy of the disks cannot show it, but
-  [`blocked`](../guides/blocked.md#how-it-finds-an-unstable-offset) and a fetched copy do.
+  [`blocked`](../reference/hangs.md#how-blocked-finds-an-unstable-offset) and a fetched copy do.
 * `mixed`: The group switches between plain and transactional commits.
 * `beyond_end`: The committed offset is higher than the log end offset of every replica. This is checked only if all
   files of the copy show the same moment.

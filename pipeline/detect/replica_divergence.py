@@ -4,7 +4,7 @@ Promise: The records below the high watermark are the same on every replica, and
 protocol, KIP-101, KIP-279). Every replica gives a read_committed consumer the same outcome for each transaction.
 
 Rule: The audit compares the batches of the replicas. Where a log has been compacted, it compares only what the cleaner
-may not change. See [Replicas of compacted logs](../concepts/compacted-replicas.md).
+may not change. See [Replicas of compacted logs](../reference/hangs.md#replicas-of-compacted-logs).
 * `same_offset_other_bytes`: The same offset has another checksum or another leader epoch on two replicas. In
   the compacted part, the producer and the type of a marker count in place of the checksum.
 * `missed_marker`: A replica has batches of a transaction, but not its marker. There, the transaction stays open, or

@@ -114,11 +114,11 @@ class Config(Strict):
             that contains `/` is a folder.
         max_examples: how many findings of one code and class the reports show. The tables and `findings.jsonl` do
             not have this limit.
-        incremental: [continue where the previous run ended](../guides/incremental.md), and read, replay and store only
-            what is new.
+        incremental: [continue where the previous run ended](../reference/incremental.md), and read, replay and store
+            only what is new.
         accept_gaps: topics whose retention is shorter than the time between two incremental audits, as names or
             patterns. If their records were deleted before any run had read them, the run can still pass. The report
-            lists these [gaps](../guides/incremental.md#gaps).
+            lists these [gaps](../reference/incremental.md#gaps).
         read_all: in an incremental audit, read every byte again. Other audits always do.
         deep: also compare the contents of records, and of the stores in `state_dirs`. The audit compares keyed
             hashes, and reads the log files a second time for this.

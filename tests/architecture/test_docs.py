@@ -17,7 +17,7 @@ from tools import generate
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-PAGES = [ROOT / "README.md", *sorted(DOCS.rglob("*.md"))]
+PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md"))]
 SOURCES = "\n".join(file.read_text() for file in sorted((ROOT / "pipeline").rglob("*.py")))
 TEXTS = [file for file in sorted((ROOT / "pipeline").rglob("*.py")) if "wire" not in file.parts]
 REGENERATE = "run: python -m tools.generate"
@@ -97,7 +97,7 @@ def test_a_docstring_without_a_part_is_refused() -> None:
         generate.render_detector_page("manual_abort", text.replace("Normal:", "Usual:"))
 
 
-@pytest.mark.parametrize("name", ["guides/sql.md", "reference/tables.md", "guides/notebooks.md"])
+@pytest.mark.parametrize("name", ["guides/sql.md", "reference/tables.md"])
 def test_pages_about_tables_begin_with_how_to_query_them(name: str) -> None:
     first = re.search(r"^```\w*\n(.*?)^```", (DOCS / name).read_text(encoding="utf-8"), re.M | re.S)
     assert first is not None

@@ -21,8 +21,8 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 
 def _read_block(page: str, language: str, word: str) -> str:
     text = (DOCS / page).read_text(encoding="utf-8")
-    blocks = re.findall(rf"^```{language}\n(.*?)^```$", text, re.M | re.S)
-    (block,) = [block for block in blocks if word in block]
+    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", text, re.M | re.S)
+    (block,) = [block for kind, block in blocks if kind == language and word in block]
     return block
 
 

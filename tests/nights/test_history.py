@@ -157,7 +157,7 @@ def test_the_views_span_the_nights_and_name_the_run_that_stored_a_row(last_night
 
 
 def test_the_recipe_of_the_manual_gives_the_same_rows(spark, last_night, full):
-    page = (ROOT / "docs" / "guides/incremental.md").read_text()
+    page = (ROOT / "docs" / "reference/incremental.md").read_text()
     (recipe,) = re.findall(r"```sql\n(.*?);\n```", page, re.DOTALL)
     places = {
         "bronze/entry": bronze.ENTRY,
