@@ -30,67 +30,63 @@ validation:
   anchors: warn
 nav:
   - Overview: index.md
-  - Tutorial:
-      - guides/tutorial.md
+  - Get started:
       - guides/install.md
-  - Guides:
-      - Handle an incident:
-          - guides/abort.md
-          - guides/my-data.md
-          - guides/repair.md
-      - Get the logs:
-          - guides/fetch.md
-          - guides/copying.md
-      - Check an application:
-          - guides/applications.md
-          - guides/declared-applications.md
-          - guides/lake-tables.md
-          - guides/ci.md
-          - guides/streams-state.md
-          - examples/delta-table/README.md
-          - examples/eos-test/README.md
-      - Automate:
-          - guides/nightly.md
-          - guides/publish.md
-          - guides/steps.md
-      - Investigate:
-          - guides/sql.md
-      - Operate the audit:
-          - guides/cluster.md
-          - guides/storage.md
+      - guides/tutorial.md
+      - guides/fetch.md
+      - guides/copying.md
+  - Handle an incident:
+      - guides/abort.md
+      - guides/my-data.md
+      - guides/repair.md
+      - guides/sql.md
+  - Check an application:
+      - guides/applications.md
+      - guides/declared-applications.md
+      - guides/lake-tables.md
+      - guides/ci.md
+      - guides/streams-state.md
+      - examples/delta-table/README.md
+      - examples/eos-test/README.md
+  - Run it regularly:
+      - guides/nightly.md
+      - guides/publish.md
+      - guides/steps.md
+      - guides/cluster.md
+      - guides/storage.md
       - guides/troubleshooting.md
   - Concepts:
       - concepts/transactions.md
       - concepts/how-it-works.md
-      - What stays proven: concepts/proofs.md
+      - concepts/proofs.md
       - concepts/limits.md
       - concepts/privacy.md
   - Reference:
+      - reference/glossary.md
       - reference/commands.md
       - reference/configuration.md
       - reference/permissions.md
       - reference/inputs.md
+      - reference/copy-format.md
+      - reference/incremental.md
       - reference/operations.md
       - reference/python.md
       - Detectors: detectors/README.md
+      - reference/hangs.md
       - reference/application-checks.md
-      - reference/gate.md
       - reference/assumptions.md
-      - reference/client-errors.md
+      - reference/gate.md
       - reference/defects.md
       - reference/report.md
       - reference/answers.md
-      - reference/hangs.md
-      - reference/incremental.md
-      - reference/upgrading.md
+      - reference/client-errors.md
       - Tables:
           - reference/tables.md
           - reference/gold-tables.md
           - reference/silver-tables.md
           - reference/bronze-tables.md
-      - reference/glossary.md
+      - reference/upgrading.md
       - reference/tested.md
-      - reference/copy-format.md
       - reference/licences.md
   - Working on the code:
       - concepts/architecture.md
