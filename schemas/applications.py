@@ -135,7 +135,7 @@ _TRANSACTION = (
         "link",
         "string",
         "How the audit knows which transaction the row belongs to. `coordinator`: from `__transaction_state`. "
-        "`epoch`: the marker raised the epoch, as under transaction version 2, so the epoch identifies the "
+        "`epoch`: the marker bumped the epoch, as under transaction version 2, so the epoch identifies the "
         "transaction. `unknown`: it does not know.",
         True,
     ),

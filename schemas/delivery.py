@@ -205,7 +205,7 @@ DELIVERY_RANGE = Table(
         Column(
             "effect",
             "string",
-            "lost, removed, repeated, aborted or unexpected. A gap in a table that cannot be judged is unchecked.",
+            "lost, removed, repeated, aborted or unexpected. A gap in a table that cannot be decided is unchecked.",
         ),
         Column("first_offset", "long", "The first offset of the range."),
         Column("last_offset", "long", "Its last offset."),

@@ -37,7 +37,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 def kafka_audit(
     pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[KafkaAudit]:
-    """Judges running brokers: `kafka_audit(bootstrap_servers, unique="invoices").assert_passed()`."""
+    """Audits running brokers: `kafka_audit(bootstrap_servers, unique="invoices").assert_passed()`."""
     # kafka-python warns twice for each type of message that it loads.
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
         from kafka_transaction_audit.testing import KafkaAudit

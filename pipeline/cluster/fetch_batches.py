@@ -257,7 +257,7 @@ class BatchReader:
         if not answer.records and answer.preferred_read_replica not in (None, broker):
             if follower is not None:
                 raise NotFetched(
-                    "the broker's replica.selector.class sends readers to another replica, so the "
+                    "the broker's replica.selector.class sends consumers to another replica, so the "
                     "replicas cannot be compared. Run the command without --all-replicas"
                 )
             assert answer.preferred_read_replica is not None
@@ -280,9 +280,7 @@ class BatchReader:
         try:
             return self._ask(partition, broker, offset, size)
         except NotFetched as error:
-            cause = (
-                f"its leader sends readers to broker {broker}, and reading from that broker failed"
-            )
+            cause = f"its leader sends consumers to broker {broker}, and reading from that broker failed"
             raise NotFetched(f"{cause}: {error.cause}", may_pass=True) from None
 
     def _is_removed(

@@ -38,11 +38,11 @@ EXPLANATIONS = {
     FullRead.REQUESTED: "--read-all was given",
     FullRead.SETTINGS_CHANGED: "the version of the audit or a setting that affects the findings has changed",
     FullRead.TABLES_LOST: "the tables of the previous run have lost rows, or one of their files is damaged",
-    FullRead.NIGHT_REPLACED: "this run has the same id as an earlier night, so it replaces the rows of that night",
+    FullRead.NIGHT_REPLACED: "this run has the same id as an earlier run, so it replaces the rows of that run",
     FullRead.KIND_OF_INPUT: "the input is a dump text or an export, or holds several copies of a broker",
     FullRead.COORDINATOR_RESTARTED: "a partition of __transaction_state had to be read in full, and every partition "
     "depends on it",
-    FullRead.NEW: "no night from which this run can continue had the partition",
+    FullRead.NEW: "no run from which this one can continue had the partition",
     FullRead.RECREATED: "the topic id has changed, so the topic was deleted and created again",
     FullRead.SHORTER: "the log ends before the offset that the previous run reached, so it was truncated or the copy "
     "is older",

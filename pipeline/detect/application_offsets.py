@@ -8,10 +8,10 @@ Rule: The audit counts the records that each transaction consumed and the record
 It takes the application's usual ratio from its undisturbed transactions, and looks for deviations that are never made
 up. What happened at their places gives the class.
 [The reference](../reference/application-checks.md#applications-without-a-declaration) explains these steps, and when
-a finding is only info. A plain commit is an offset commit outside a transaction. An application is one-to-one if the
+a finding is only info. An application is one-to-one if the
 two counts are equal in at least five transactions, and in 60% of all.
 * `skipped_after_abort`: Output is missing in the first commit of a partition after an abort.
-* `beside_transaction`: A member's plain commit moves over input of an application that otherwise commits in
+* `beside_transaction`: A member's non-transactional commit moves over input of an application that otherwise commits in
   transactions. This is major if output is missing or extra there, or if the group's members have changed and no
   transaction has followed.
 * `read_aborted_input`: The extra output matches the aborted records in the input.
@@ -24,13 +24,12 @@ two counts are equal in at least five transactions, and in 60% of all.
   which has its own producer. In addition, output was repeated at that time, or a long history shows that the two
   members do not share producers. The class also covers a member that gets its own partition back in a rebalance, and
   then repeats exactly the output of its first commit.
-* `outside_transaction`: A group makes only plain commits, and its output seems to be written in transactions without
-  offsets. For example, the group commits after 3, 7 and 2 records, and a topic grows by 3, 7 and 2 records at the same
-  times, or by a fixed multiple of them.
-  The counts must match for 60% of the last 300 commits, and too often to be chance. If they never vary,
-  at least 20 commits must alternate with transactions at irregular times. An alarm also needs commits that follow
-  their transactions within 50 ms, or a lasting difference at a restart of the group. Otherwise the finding is info, as
-  it is if the group has no members, or if a second group fits the same topic.
+* `outside_transaction`: A group makes only non-transactional commits, and its output seems to be written in
+  transactions without offsets. For example, the group commits after 3, 7 and 2 records, and a topic grows by 3, 7 and 2
+  records at the same times, or by a fixed multiple of them. The counts must match for 60% of the last 300 commits, and
+  too often to be chance. If they never vary, at least 20 commits must alternate with transactions at irregular times.
+  An alarm also needs commits that follow their transactions within 50 ms, or a lasting difference at a restart of the
+  group. Otherwise the finding is info, as it is if the group has no members, or if a second group fits the same topic.
 * `ahead_of_output`: Offsets are committed before their output is written. For example, one transaction consumes 10
   records and writes 6, and the next consumes none and writes the other 4. Later transactions must make up the
   difference exactly, and the output must never get ahead of the input.
@@ -43,9 +42,9 @@ two counts are equal in at least five transactions, and in 60% of all.
   group point at the last record of a batch. If exactly one record is left in each partition, two starts or
   rebalances with such repeats are enough.
 * `overtaken`: A group's latest commit is below the log start offset. This is major if the application is declared, or
-  if the group still commits other partitions of the topic. It is info if the copy may lack a later commit, or
-  if the group may have left the topic. It is also info for an undeclared group with plain commits whose members have
-  all left. If that group comes back, it gets `consumer_history/skipped`. It is proven only for a declared group.
+  if the group still commits other partitions of the topic. It is info if the copy may lack a later commit, or if the
+  group may have left the topic. It is also info for an undeclared group with non-transactional commits whose members
+  have all left. If that group comes back, it gets `consumer_history/skipped`. It is proven only for a declared group.
 * `former_input`: The same, but the group's last members were assigned only other topics.
 * `skipped_deleted_input`: An application with a known ratio commits past deleted input, and writes output only for
   the records that remain. This is proven for a declared application whose input has no transactions and is not
@@ -115,7 +114,8 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
             "input, output or commits were not read whole"
         )
     if count := sum(row.has_lost_plain_commits for row in profiles):
-        yield f"the earlier plain commits of {format_count(count, 'group')}, which were compacted or not read"
+        groups = format_count(count, "group")
+        yield f"the earlier non-transactional commits of {groups}, which were compacted or not read"
 
 
 DETECTOR = Detector(

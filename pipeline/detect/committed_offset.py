@@ -3,17 +3,16 @@
 Promise: A group's committed offset moves forward as the group processes records (KIP-98 for transactional commits;
 Kafka: `OffsetMetadataManager`).
 
-Rule: The audit replays `__consumer_offsets` for each group and partition. A plain commit is an offset commit outside a
-transaction.
+Rule: The audit replays `__consumer_offsets` for each group and partition.
 * `regressed`: A commit took effect and is lower than the commit that it replaces. If running members do this repeatedly
-  with plain commits, `application_offsets` reports them in one finding instead. A negative offset is no position, and
-  `consumer_history` reports it.
+  with non-transactional commits, `application_offsets` reports them in one finding instead. A negative offset is no
+  position, and `consumer_history` reports it.
 * `blocked`: A commit belongs to a transaction that is still open. Until it ends, a consumer cannot fetch the group's
   offset (OffsetFetch with requireStable). This is as severe as the open transaction.
 * `unstable`: The coordinator answers UNSTABLE_OFFSET_COMMIT for five seconds, although its log has no such commit from
   the last stable offset on. This state is only in the broker's memory. So a copy of the disks cannot show it, but
   [`blocked`](../reference/hangs.md#how-blocked-finds-an-unstable-offset) and a fetched copy do.
-* `mixed`: The group switches between plain and transactional commits.
+* `mixed`: The group switches between non-transactional and transactional commits.
 * `beyond_end`: The committed offset is higher than the log end offset of every replica. This is checked only if all
   files of the copy show the same moment.
 * `no_group`: The group was deleted while its transactional commit waited for the marker, and it was not created again.
@@ -25,8 +24,9 @@ transaction.
   committed the partition again, and the partition still has records from before the deletion. Then the offset need only
   be older than a minute, which is the shortest `offsets.retention.minutes`.
 
-Normal: Reset tools move an offset back with a plain commit, so that is only info. Offsets may start again after they
-were removed together with their topic. A later plain commit may replace a commit that is still pending.
+Normal: Reset tools move an offset back with a non-transactional commit, so that is only info. Offsets may start again
+after they were removed together with their topic. A later non-transactional commit may replace a commit that is still
+pending.
 
 Refuted by: A tombstone between the two commits that is not in the copy.
 """
@@ -143,7 +143,7 @@ BEYOND_END = FindingClass(
     "beyond_end",
     (MINOR,),
     PROVEN,
-    "The committed offset is beyond the log end of every replica.",
+    "The committed offset is beyond the log end offset of every replica.",
     lifetime=Repair(_has_log_end, "audit a copy of brokers that were stopped together"),
 )
 NO_GROUP = FindingClass(
@@ -396,14 +396,16 @@ def _describe_mixed(history: _GroupPartition) -> Finding:
         label=MIXED.name,
         title=f"Group {history.group_id} commits offsets for {history.topic}-{history.partition} both inside and "
         "outside transactions",
-        explanation=f"The group switched between plain and transactional commits {count} {plural(count, 'time')}. "
+        explanation=f"The group switched between transactional and non-transactional commits "
+        f"{count} {plural(count, 'time')}. "
         f"The first switch is at offset {offset} of {OFFSETS_TOPIC}-{history.offsets_partition}.",
         advice=Advice(
-            "A plain commit takes effect even if the transaction with the output is aborted, which can lose records. "
+            "A non-transactional commit takes effect even if the transaction with the output is aborted, "
+            "which can lose records. "
             "There is nothing to do if a tool reset the offsets, or if a framework only committed its start position "
             "or stepped over a marker.",
             Step(
-                "Otherwise, turn automatic commits off (enable.auto.commit=false). Most clients turn them on "
+                "Otherwise, turn auto-commit off (enable.auto.commit=false). Most clients turn it on "
                 "by default."
             ),
             Step(
@@ -427,8 +429,8 @@ def _describe_beyond_end(history: _GroupPartition) -> Finding:
         label=BEYOND_END.name,
         title=f"Group {history.group_id} committed offset {offset} for {history.topic}-{history.partition}, but the "
         f"log ends at {end}",
-        explanation=f"The committed offset {offset} is beyond the log end {end} of every replica. That alone does "
-        "not show the cause. A tool or a mirror may have committed an offset of another cluster, or the "
+        explanation=f"The committed offset {offset} is beyond the log end offset {end} of every replica. That alone "
+        "does not show the cause. A tool or a mirror may have committed an offset of another cluster, or the "
         "application may have computed a wrong offset. The log may also have been truncated, or the topic may "
         "have been deleted and created again.",
         advice=Advice(

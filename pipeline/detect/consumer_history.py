@@ -7,12 +7,13 @@ Rule: The audit replays each group's commits against its members, and against th
 group need not use transactions. See [Consumer groups](../reference/application-checks.md#consumer-groups).
 * `skipped`: A group with members commits a negative offset, and then a higher offset than before. Between the two,
   records were already waiting, or offsets are deleted by now. If both hold, this is major. The class also covers a
-  group that an earlier run found behind the log start, and that has since gone on with a plain commit. A skip is proven
-  only for a declared group, and never by a producer's timestamps.
-* `possible_skip`: A new owner goes on from an offset that is deleted by now, with a plain commit into the log.
+  group that an earlier run found behind the log start, and that has since gone on with a non-transactional commit. A
+  skip is proven only for a declared group, and never by a producer's timestamps.
+* `possible_skip`: A new owner goes on from an offset that is deleted by now, with a non-transactional commit into the
+  log.
 * `reset`: Any other negative commit that replaces an offset.
-* `moved`: A plain commit raises a member's offset while the group has no members, as a reset tool does. This is info.
-  It is major and unproven if it passes readable records, and the group is declared without outputs.
+* `moved`: A non-transactional commit raises a member's offset while the group has no members, as a reset tool does.
+  This is info. It is major and unproven if it passes readable records, and the group is declared without outputs.
 * `lost_offset`: A group's offset expires or is deleted, the topic stays, and the group commits there again. This is
   major if a member's commit passes records that were waiting at its return, and the log also has older ones. Then the
   group has either skipped or repeated records. It is minor if the group went back after losing an offset that was more
@@ -30,9 +31,9 @@ group need not use transactions. See [Consumer groups](../reference/application-
   that it kept up with new records.
 * `rebalance_loop`: Members join, get a partition in which records wait, and leave without moving its offset. Three in a
   row are info, and five are minor. It is info again once a group that commits in transactions has gone on.
-* `reads_uncommitted`: A plain commit of a group with members lies inside a transaction, and is older than its marker by
-  more than `clock_skew_ms`. This is major if that transaction was aborted. If the metadata log shows only one broker,
-  100 ms are enough, and any aborted transaction that the group has passed makes it major.
+* `reads_uncommitted`: A non-transactional commit of a group with members lies inside a transaction, and is older than
+  its marker by more than `clock_skew_ms`. This is major if that transaction was aborted. If the metadata log shows only
+  one broker, 100 ms are enough, and any aborted transaction that the group has passed makes it major.
 
 Normal: A consumer may be slow, idle or often restarted, and may start at the end of a log. Markers, aborted records and
 records behind an open transaction do not count as waiting. A commit over offsets that are deleted by now is only info,

@@ -115,7 +115,7 @@ _STEPS: dict[str, tuple[Step, Step | Advice, Step | Advice]] = {
             Step(
                 "Look for code that commits the offset of a record without writing its output in the same "
                 "transaction. Common examples are an error handler that gives up on a record, an abort without a seek "
-                "back, automatic commits (enable.auto.commit), a buffer, and offsets taken from consumer.position()."
+                "back, auto-commit (enable.auto.commit), a buffer, and offsets taken from consumer.position()."
             ),
         ),
         Advice(

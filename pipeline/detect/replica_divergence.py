@@ -454,7 +454,7 @@ def _describe_election(copy: int, election: UncleanElection) -> Finding:
     state = election.state
     offset = election.start_offset
     name = f"{state.topic}-{state.partition}"
-    where = "its own log end" if offset is None else f"offset {offset}"
+    where = "its own log end offset" if offset is None else f"offset {offset}"
     old_leader = (
         "the old leader" if state.previous_leader is None else f"broker {state.previous_leader}"
     )

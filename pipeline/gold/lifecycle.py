@@ -363,9 +363,7 @@ class _Comparison:
         if not is_fault or proof.cluster_id == UNKNOWN_CLUSTER or self._lacks_declaration(proof):
             return None
         if self._fates[proof.finding_id] is Presence.OTHER:
-            return (
-                "the input has other records in its place, and may be older or from a stale replica"
-            )
+            return "the input has other records in its place, and may be older or from an out-of-sync replica"
         return "the input neither holds its records nor shows what became of them"
 
     def _recall(self, proof: Proof) -> Finding:

@@ -182,7 +182,7 @@ class Assumption(Enum):
     IS_FIRST_OF_ID = Terms(
         "These records do not repeat events that retention has removed from the input and the output.",
         "a duplicate that came after its first copy had expired",
-        "Ask a reader of the output whether it has these events.",
+        "Ask a consumer of the output whether it has these events.",
     )
     SKIPPED_RECORDS_NEED_ROWS = Terms(
         "Some of the records before the new checkpoint need a row.",

@@ -154,7 +154,7 @@ def _check_exposure(writes: Writes, *, is_continued: bool) -> tuple[State, str]:
     if is_continued:
         return (
             "unknown",
-            "This night has no aborted record, but the older parts of the logs may have some.",
+            "This run read no aborted record, but the older parts of the logs may have some.",
         )
     return "good", "The retained logs have no aborted record."
 
@@ -187,6 +187,9 @@ def _check_plain_records(records: Records) -> tuple[State, str]:
     if not text:
         return "unknown", "No record of a user topic was read."
     if records.plain:
-        risk = "Plain records have no producer id and no sequence numbers, so the logs cannot show their duplicates."
+        risk = (
+            "Without idempotence, records have no producer id and no sequence numbers, "
+            "so the logs cannot show their duplicates."
+        )
         return "look", f"The user topics have {text}. {risk}"
     return "good", f"The user topics have {text}."

@@ -239,7 +239,7 @@ class SameKeys(Flow):
 
 
 class Subset(Flow):
-    """Each event of the output is in the input, and none was doubled."""
+    """Each event of the output is in the input, and none was duplicated."""
 
     kind = "subset"
 

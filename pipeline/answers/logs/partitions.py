@@ -108,9 +108,7 @@ def _list_groups(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Part]:
         )
         yield Step(text, question=groups[0], kind="ask_group")
     elif replicas[0]["topic"] not in INTERNAL_TOPICS and not copy.blockers:
-        text = (
-            "If a reader is stuck or misses a record, ask for its offset as TOPIC-PARTITION@OFFSET."
-        )
+        text = "If a consumer is stuck or misses a record, ask for its offset as TOPIC-PARTITION@OFFSET."
         yield Step(text, kind="ask_record")
 
 
@@ -428,7 +426,7 @@ def _list_aborts(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Fact]:
     only = {"replica_id": [row["replica_id"] for row in replicas], "is_transactional": [True]}
     counts = copy.count_values(silver.PARTITION_TXN, "marker_type", is_open=[False], **only)
     if not counts and any(_get_kept_offset(copy, row) for row in replicas):
-        text = "No transaction with records has ended here during the nights that are still kept."
+        text = "No transaction with records has ended here during the runs that are still kept."
         yield Fact("Aborts", text, EXPIRED)
         return
     if not counts:

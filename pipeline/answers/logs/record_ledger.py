@@ -193,7 +193,7 @@ def _describe_group(copy: CopyTables, commits: Sequence[Row], offset: int) -> It
         if beyond:
             state = "has since gone back to an earlier offset"
         elif is_cut:
-            state += " during the nights that are still kept"
+            state += " during the runs that are still kept"
         yield Fact("Group", f"Group {group} {state}. It is at offset {latest['committed_offset']}.")
 
 

@@ -109,7 +109,7 @@ def _describe_expired(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
     if (blocker := copy.blockers.get(key)) and blocker["last_stable_offset"] <= offset:
         yield from _describe_wait(copy, blocker)
     yield Step(
-        f"{READ_AGAIN} To keep more nights in the future, raise the setting keep_runs.",
+        f"{READ_AGAIN} To keep more runs in the future, raise the setting keep_runs.",
         kind="read_again",
     )
 

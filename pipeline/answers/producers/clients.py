@@ -273,7 +273,7 @@ def _describe_writer(
     last = copy.read_last(silver.TRANSACTION, order, 1, is_ended=[True], **only)
     if not last:
         if not open_lines and _is_history_cut(copy, only):
-            text = f"No transaction of {name} is open, and none has ended during the nights that are still kept."
+            text = f"No transaction of {name} is open, and none has ended during the runs that are still kept."
             yield Fact("IDLE", text, EXPIRED)
         elif not open_lines:
             yield Fact(
@@ -287,7 +287,7 @@ def _describe_writer(
     else:
         yield from _answer_ended(copy, last[0], name_outcome(last[0], "outcome"), lead)
     counts = copy.count_values(silver.TRANSACTION, "outcome", is_ended=[True], **only)
-    scope = " in the kept nights" if _is_history_cut(copy, only) else ""
+    scope = " in the kept runs" if _is_history_cut(copy, only) else ""
     yield Fact(
         "In all",
         f"Transactions of {name}{scope}: {counts[ControlType.COMMIT]:,} committed, "

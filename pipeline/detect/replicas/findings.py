@@ -333,7 +333,7 @@ def list_uncompared(
     )
     checked_ids = {pair.ids for pair in select_tombstone_pairs(facts, compared)}
     limits = {
-        "the compacted part of {}, which this night did not read again (use --read-all)": unequal[
+        "the compacted part of {}, which this run did not read again (use --read-all)": unequal[
             Obstacle.CONTINUED
         ],
         "the compacted part of {}, where a replica is damaged, incomplete or a text": unequal[

@@ -37,7 +37,7 @@ _ADD_ONE = Advice(
 )
 STOP_PLAIN_COMMITS = Advice(
     Step(
-        "Turn automatic commits off (enable.auto.commit=false), and remove other commits of the consumer, such as "
+        "Turn auto-commit off (enable.auto.commit=false), and remove other commits of the consumer, such as "
         "commitSync. Send all offsets to the transaction that holds their output."
     )
 )

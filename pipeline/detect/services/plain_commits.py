@@ -432,5 +432,5 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
         f"Only these counts link the group to the topic. {harm}",
         advice=_ADVICE if profile.has_members else Advice(_OWN_OFFSETS, _ADVICE),
         assumes=[Assumption.WRITES_MATCHING_TOPIC, Assumption.RESUMES_AT_COMMIT],
-        places=[profile.cite(profile.last_record_offset, "last plain commit")],
+        places=[profile.cite(profile.last_record_offset, "last non-transactional commit")],
     )

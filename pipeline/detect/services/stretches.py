@@ -23,9 +23,9 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 class Hindrance(Enum):
     """Why a stretch cannot be counted. Each value continues the word "because"."""
 
-    UNKNOWN_START = "no kept night shows where the group stood in {topics} before"
+    UNKNOWN_START = "no kept run shows where the group stood in {topics} before"
     WENT_BACK = "the group's offsets for {topics} went back"
-    UNREAD_RECORDS = "the kept nights lack records of {topics}"
+    UNREAD_RECORDS = "the kept runs lack records of {topics}"
     LOOSE_OUTPUT = "the application also writes to {topics} in transactions without offsets"
 
 

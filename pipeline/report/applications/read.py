@@ -63,7 +63,7 @@ _JOB_COUNTS = (
     "has removed, and those of an earlier checkpoint."
 )
 _RECENT_NIGHTS = (
-    "The counts cover only the recent nights of this incremental audit. Older nights have expired, or they did not "
+    "The counts cover only the recent runs of this incremental audit. Older runs have expired, or they did not "
     "fit into the number of commits that the audit adds up."
 )
 _REASONS: dict[str, Mapping[str, str]] = {
