@@ -33,7 +33,7 @@ class FullRead(StrEnum):
 
 EXPLANATIONS = {
     FullRead.NO_STATE: "there is no earlier incremental run to continue from (one with the same run id does not count)",
-    FullRead.OTHER_KEY: "the earlier runs made their pseudonyms with another key. To continue from night to night, "
+    FullRead.OTHER_KEY: "the earlier runs made their pseudonyms with another key. To continue from run to run, "
     "give every run the same AUDIT_REDACT_KEY or redact_key_file",
     FullRead.REQUESTED: "--read-all was given",
     FullRead.SETTINGS_CHANGED: "the version of the audit or a setting that affects the findings has changed",

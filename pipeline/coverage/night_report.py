@@ -37,7 +37,7 @@ def list_night_doubts(
         name = f"{replica.topic}-{replica.partition}"
         if log.gap_offset is not None and key not in accepted_keys:
             message = (
-                f"Offsets {log.gap_offset} to {log.gap_end_offset - 1} of {name} were not checked. The last night that "
+                f"Offsets {log.gap_offset} to {log.gap_end_offset - 1} of {name} were not checked. The last run that "
                 "read the partition ended before them, and this copy begins after them. If retention removed them, "
                 "audit more often, keep the topic's records longer, or name the topic in the setting accept_gaps."
             )
