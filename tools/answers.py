@@ -20,7 +20,12 @@ from pipeline.spark import session
 ROOT = Path(__file__).resolve().parents[1]
 PAGES = tuple(
     ROOT / "docs" / name
-    for name in ("guides/tutorial.md", "guides/my-data.md", "guides/applications.md")
+    for name in (
+        "guides/tutorial.md",
+        "guides/my-data.md",
+        "guides/applications.md",
+        "guides/declared-applications.md",
+    )
 )
 BLOCK = re.compile(
     r"(?P<head>(?:<!-- lines (?P<lines>[\d, -]+) -->\n)?```console\n)"
