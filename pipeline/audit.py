@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pyspark.sql import SparkSession
 
+from pipeline.delivery.selection import check_conditions
 from pipeline.model.version import VERSION
 from pipeline.run.conclusion import AuditResult
 from pipeline.run.finish import finish_run, stop_early
@@ -43,6 +44,7 @@ def run(
     Raises:
         UsageError: The input cannot be used, or the output belongs to another cluster.
     """
+    check_conditions(spark, config.applications)
     with open_step(spark, config, progress) as step:
         current, record = _ingest(step) if earlier is None else resume_run(step, earlier)
         if config.stage == "ingest":

@@ -182,6 +182,20 @@ DELIVERY = Table(
         Column(
             "shared_end_offset", "long", "All rows of former topics lie below this offset.", True
         ),
+        Column(
+            "older_rows_removed",
+            "long",
+            "With `by` or `upserts`, the ids or keys whose rows an overwrite or a `RESTORE` has removed after their "
+            "records had left Kafka. Each partition has the total of the pipeline. Null until records have left.",
+            True,
+        ),
+        Column("older_rows_operations", "string", "The last operations that did so.", True),
+        Column(
+            "is_older_removal_proven",
+            "boolean",
+            "False if tombstones outside the copies can explain that.",
+            True,
+        ),
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),

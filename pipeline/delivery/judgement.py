@@ -126,7 +126,7 @@ class Judgement:
             return (self.count_unexpected_rows() or 0) > arrived * (
                 self._entry.outputs_per_input.max or 1
             )
-        return self._is_only_writer and any(
+        return self.is_only_writer and any(
             total.first_offset
             < self.windows.find_explained_outputs(self._logs[total.key], margin_ms=0).stop
             for total in self._totals[Fate.UNEXPECTED]
@@ -148,7 +148,7 @@ class Judgement:
         """For a table by id. Its rows have no order, so the copy must hold the input of all of them."""
         windows = self.windows
         count = self.count(Fate.UNEXPECTED)
-        if not (count and windows.tables and self._is_only_writer):
+        if not (count and windows.tables and self.is_only_writer):
             return 0
         has_lost_input = windows.formers or any(log.start for log in windows.inputs)
         if self.doubt or windows.absent or has_lost_input:
@@ -221,14 +221,14 @@ class Judgement:
     def list_output_states(self) -> Iterator[OutputState]:
         """An output whose input may be newer than the copy is left to the next run."""
         stops = {window.key: window.due.stop for window in self.request.outputs}
-        for total in self._totals[Fate.UNEXPECTED] if stops and self._is_only_writer else ():
+        for total in self._totals[Fate.UNEXPECTED] if stops and self.is_only_writer else ():
             if total.last_offset >= (stop := self._limit(total).stop):
                 stops[total.key] = min(stops[total.key], max(stop, total.first_offset))
         for number, stop in enumerate(stops.values()):
             yield self.windows.describe_output(self.request, number, stop)
 
     @property
-    def _is_only_writer(self) -> bool:
+    def is_only_writer(self) -> bool:
         """Whether every output needs an input. Without an upper limit, the application may also write by a timer."""
         own = set(self._entry.output_names)
         return self._entry.outputs_per_input.max is not None and all(
@@ -273,7 +273,7 @@ class Judgement:
                 "is the filter that the pipeline had for them",
             )
             yield Fate.LOST
-        if windows.absent or not self._is_only_writer:
+        if windows.absent or not self.is_only_writer:
             yield Fate.UNEXPECTED
         for log in self._logs.values():
             if not log.is_intact:
@@ -419,7 +419,7 @@ class Judgement:
             # A filter may have dropped all input that is left.
             is_cut = windows.absent or any(log.start for log in windows.inputs)
             is_unclear = is_cut or self.doubt or self.count(Fate.SHARED_ID)
-            return has_unexpected and self._is_only_writer and not is_unclear
+            return has_unexpected and self.is_only_writer and not is_unclear
         is_odd = has_unexpected or (self._is_idle_group and not windows.is_output_cut)
         lacks_output = self.count(Fate.LOST) > 0 or (self.count(Fate.BEFORE_START) > 0 and is_odd)
         return lacks_output and not self.count_arrived()

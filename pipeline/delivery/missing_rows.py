@@ -8,6 +8,7 @@
     record      They have left Kafka, but each offset of this topic has been a record.
     restart     A job that may drop records has skipped them with a new checkpoint.
     seen        Earlier runs have decided them, so each record had arrived unless it is in `earlier`.
+    outdated    With `upserts`, their key has the row of an older record. No deletion explains that.
     had_N       The table had their rows just before removal N, except for those in `lacked_N`.
 """
 
@@ -23,9 +24,17 @@ from pipeline.delivery import ranges
 from pipeline.delivery.former_topics import NO_END
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.overlay import Zone, make_zones, overlay
-from pipeline.delivery.table_history import Removal, TableHistory, has_gone_back, read_history
+from pipeline.delivery.table_history import (
+    MAX_VERSIONS,
+    Removal,
+    TableHistory,
+    describe_removals,
+    has_gone_back,
+    read_history,
+)
 from pipeline.delivery.table_zones import TableZones, divide_log
-from pipeline.delivery.tables import WrongTable, hash_rows, open_table
+from pipeline.delivery.tables import WrongTable, hash_rows
+from pipeline.delivery.upserts import list_outdated
 from pipeline.model.keys import Partition
 from pipeline.records.comparison import compare
 from pipeline.records.offsets import list_held_ranges
@@ -35,9 +44,6 @@ from pipeline.tables.spark_reader import make_local_frame, to_frame
 from schemas import silver
 from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, MissingCause
 
-MAX_VERSIONS = 20
-"""So many older versions of its tables are read for one pipeline, each in full."""
-_MAX_NAMED = 3
 _RANGE = ["topic", "partition", "first_offset", "last_offset"]
 _IS_MISSING = "lost OR (NOT held AND (earlier OR record OR restart))"
 _IS_TENTATIVE = f"(lost AND lost_note.cause != '{MissingCause.NEVER_ARRIVED}')"
@@ -84,17 +90,15 @@ class _Case(NamedTuple):
 def explain_missing_rows(
     run: Run, judgement: Judgement, result: DataFrame, hash_key: bytes
 ) -> MissingRows | None:
-    """Starts no Spark job unless the counts of the comparison show that rows are missing. Raises `WrongTable`."""
+    """Returns None if there is nothing to add to the losses of the comparison. Raises `WrongTable`.
+
+    It starts no Spark job unless the counts of the comparison show that rows are missing.
+    """
     if not judgement.windows.tables:
         return None
     zones = {log.key: divide_log(judgement, log) for log in judgement.windows.inputs}
-    earlier_rows = judgement.windows.earlier.all_inputs.values()
-    has_signs = (
-        any(part.total.fate == Fate.LOST for part in judgement.proven)
-        or any(row.lost_count or row.removed_count or row.topic_generation for row in earlier_rows)
-        or any(zone.may_lack_rows for zone in zones.values())
-    )
-    return _Explanation(run, judgement, zones, hash_key).make(result) if has_signs else None
+    explanation = _Explanation(run, judgement, zones, hash_key)
+    return explanation.make(result) if explanation.has_evidence() else None
 
 
 class _Explanation:
@@ -112,6 +116,29 @@ class _Explanation:
         versions = self._windows.earlier.decided_versions
         self._is_other_table = bool(versions and has_gone_back(self._windows.tables, versions))
         self._decided_versions = None if self._is_other_table else versions
+        self._losses = [part for part in judgement.proven if part.total.fate == Fate.LOST]
+
+    def has_evidence(self) -> bool:
+        """Whether anything but this run's comparison has something to say about missing rows."""
+        earlier_rows = self._windows.earlier.all_inputs.values()
+        if any(row.lost_count or row.removed_count or row.topic_generation for row in earlier_rows):
+            return True
+        if any(zones.may_lack_rows for zones in self._zones.values()):
+            return True
+        if not self._losses:
+            return False
+        first_lost: dict[Partition, int] = {}
+        for total in (part.total for part in self._losses):
+            first_lost[total.key] = min(total.first_offset, first_lost.get(total.key, NO_END))
+        was_seen = any(offset < self._zones[key].seen.stop for key, offset in first_lost.items())
+        if was_seen or self._windows.formers or self._entry.deletes == "allowed":
+            return True
+        return bool(self._read_history(first_lost).removals)
+
+    @property
+    def _may_repeat_older_ids(self) -> bool:
+        """Whether a record may stand for an id whose first record has left Kafka, and whose row was erased."""
+        return self._entry.deduplicates and any(log.start for log in self._windows.inputs)
 
     def make(self, result: DataFrame) -> MissingRows:
         earlier = self._read_earlier_ranges()
@@ -162,8 +189,7 @@ class _Explanation:
     def _add_evidence(self, result: DataFrame, earlier: DataFrame) -> None:
         """Adds the layers that need no history."""
         note = F.struct("cause", "operations", "is_exact").alias("note")
-        parts = [part for part in self._judgement.proven if part.total.fate == Fate.LOST]
-        lost = ranges.select_proven(result, [(*self._entry.key, part) for part in parts])
+        lost = ranges.select_proven(result, [(*self._entry.key, part) for part in self._losses])
         if any(zones.once_pending for zones in self._zones.values()):
             lost = lost.unionByName(self._compare_once_pending(), allowMissingColumns=True)
         held = self._make_frame(self._get_zone(lambda zones: zones.compared))
@@ -232,7 +258,8 @@ class _Explanation:
         tables = self._windows.tables
         after = self._decided_versions
         # A row that was pending in the earlier run may have been removed before that run.
-        if any(offset < self._zones[key].new_from for key, offset in unseen.items()):
+        was_pending = any(offset < self._zones[key].new_from for key, offset in unseen.items())
+        if was_pending or (unseen and self._may_repeat_older_ids):
             after = None
         history = read_history(tables, after, is_upserted=self._entry.upserts)
         formers = self._windows.formers
@@ -269,11 +296,7 @@ class _Explanation:
         return examined
 
     def _read_before(self, removal: Removal) -> tuple[DataFrame | Zone, DataFrame | Zone]:
-        tables = list(self._windows.tables)
-        table = tables[removal.table_number]
-        tables[removal.table_number] = open_table(
-            self._run.spark, table.output, table.by, removal.version - 1
-        )
+        tables = self._windows.open_version(removal.table_number, removal.version - 1)
         if self._windows.offsets:
             blocks = self._windows.read_offsets(tables).blocks
             return list_held_ranges(blocks, self._entry.outputs_per_input.min), {}
@@ -293,7 +316,9 @@ class _Explanation:
         if self._entry.upserts and not allows_deletes:
             # These are the job's own writes.
             unexamined = [removal for removal in unexamined if removal.operation != "MERGE"]
+        keys = self._windows.selection.keys if self._windows.selection else None
         self._layers |= {
+            "outdated": {} if keys is None else list_outdated(keys),
             "oldest": self._get_zone(lambda zones: zones.oldest),
             "first_look": self._get_zone(lambda zones: zones.first_look),
             "removable": self._find_removable(unexamined, is_complete=is_complete),
@@ -308,8 +333,12 @@ class _Explanation:
             )
             for number, removal in enumerate(examined)
         ]
-        if self._is_other_table or (is_complete and not recent):
+        if self._is_other_table:
             cases.append(_Case(_HAD_ARRIVED, MissingCause.REPLACED))
+        elif is_complete and not recent:
+            if self._may_repeat_older_ids and history.removals:
+                cases.append(_Case(_HAD_ARRIVED, _choose_cause(history.removals), history.removals))
+            cases.append(_Case(f"{_HAD_ARRIVED} AND NOT outdated", MissingCause.REPLACED))
         elif recent:
             cases.append(_Case(_HAD_ARRIVED, _choose_cause(recent), recent))
         else:
@@ -335,6 +364,8 @@ class _Explanation:
             return self._everything
         if not unexamined:
             return {}
+        if self._may_repeat_older_ids:
+            return self._everything
         unread = self._windows.find_unread_at(max(removal.time_ms for removal in unexamined))
         is_recent = any(removal.follows(self._decided_versions) for removal in unexamined)
         return {
@@ -353,7 +384,10 @@ class _Explanation:
         )
         note = F.when(F.expr(_IS_EXPLAINED), F.col("earlier_note"))
         for case in cases:
-            note = note.when(F.expr(case.condition), self._make_note(case, is_exact))
+            condition = case.condition
+            if case.cause.can_be_allowed or case.cause is MissingCause.MAYBE_REMOVED:
+                condition = f"({condition}) AND NOT outdated"
+            note = note.when(F.expr(condition), self._make_note(case, is_exact))
         note = note.when(F.col("lost"), F.col("lost_note")).otherwise(
             self._make_note(_Case("", MissingCause.NEVER_ARRIVED), is_exact)
         )
@@ -362,24 +396,21 @@ class _Explanation:
             # Markers divide these rows into a range for each transaction, and those would pile up.
             allowed = [cause.value for cause in MissingCause if cause.can_be_allowed]
             pieces = pieces.where(F.expr("lost OR record") | ~F.col("note.cause").isin(allowed))
-        effects = (F.lit(text) for cause in MissingCause for text in (cause.value, cause.effect))
+        effects = ", ".join(f"'{cause}', '{cause.effect}'" for cause in MissingCause)
         return (
             pieces.select(*_RANGE, "note.*")
             .join(self._list_generations(), ["topic", "partition"])
-            .withColumn("effect", F.create_map(*effects)[F.col("cause")])
+            .withColumn("effect", F.expr(f"map({effects})[cause]"))
             .withColumn("group_id", F.lit(self._entry.name))
             .withColumn("output", F.lit(self._entry.output_name))
             .select(ranges.COLUMNS)
         )
 
     def _make_note(self, case: _Case, is_exact: Column) -> Column:
-        removals = sorted(case.removals, key=lambda removal: removal.is_selective)
-        names = [removal.describe(self._windows.tables) for removal in removals[:_MAX_NAMED]]
-        if len(removals) > _MAX_NAMED:
-            names.append(f"{len(removals) - _MAX_NAMED:,} more")
+        operations = describe_removals(case.removals, self._windows.tables)
         return F.struct(
             F.lit(case.cause.value).alias("cause"),
-            F.lit(", ".join(names) or None).cast("string").alias("operations"),
+            F.lit(operations).cast("string").alias("operations"),
             is_exact.alias("is_exact"),
         )
 

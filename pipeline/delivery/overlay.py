@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import reduce
 
-from pyspark.sql import DataFrame, SparkSession, Window
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.model.keys import Partition
@@ -56,15 +56,12 @@ def overlay(spark: SparkSession, layers: Mapping[str, DataFrame | Zone]) -> Data
             for name in noted
         ),
     )
-    in_order = Window.partitionBy("topic", "partition").orderBy("offset")
-    return changes.select(
+    in_order = "OVER (PARTITION BY topic, partition ORDER BY offset)"
+    return changes.selectExpr(
         "topic",
         "partition",
-        F.col("offset").alias("first_offset"),
-        (F.lead("offset").over(in_order) - 1).alias("last_offset"),
-        *((F.sum(name).over(in_order) > 0).alias(name) for name in layers),
-        *(
-            F.last(f"{name}_note", ignorenulls=True).over(in_order).alias(f"{name}_note")
-            for name in noted
-        ),
+        "offset AS first_offset",
+        f"lead(offset) {in_order} - 1 AS last_offset",
+        *(f"sum({name}) {in_order} > 0 AS {name}" for name in layers),
+        *(f"last({name}_note) IGNORE NULLS {in_order} AS {name}_note" for name in noted),
     ).where("last_offset IS NOT NULL")

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.logs import Log, PipelineLogs
+from pipeline.delivery.older_rows import OlderRows
 from pipeline.delivery.ranges import FaultKey
 from pipeline.delivery.table_zones import divide_log
 from pipeline.delivery.tables import find_written_ms
@@ -33,6 +34,7 @@ def list_rows(
     *,
     missing_before: FaultCounts,
     has_merged_updates: bool,
+    older_rows: OlderRows | None,
 ) -> Iterator[Delivery]:
     """Unexpected records have no input partition, so the first row counts them all.
 
@@ -68,6 +70,8 @@ def list_rows(
         if windows.tables:
             row = row._replace(has_merged_updates=has_merged_updates)
             row = _add_table_state(judgement, row, log, count(log, Fate.UNCHECKED))
+        if older_rows:
+            row = older_rows.add_to(row)
         wait = waits.get(log.replica_id)
         if wait and not _may_run_later(windows, row, log, wait):
             row = _add_wait(row, windows.earlier.inputs.get(log.key), wait, entry.pause_limit_ms)

@@ -9,17 +9,19 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from py4j.protocol import Py4JJavaError
-from pyspark.errors import PySparkException
-from pyspark.sql import Column, DataFrame
+from pyspark.errors import AnalysisException, PySparkException
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.delivery.tables import hash_kafka_key, name_cause
-from pipeline.model.text import format_count
-from pipeline.records.kafka_source import read_records
+from pipeline.model.errors import ConfigError
+from pipeline.model.text import format_count, sanitise
+from pipeline.records.kafka_source import SOURCE_COLUMNS, make_empty_source, read_records
 from pipeline.records.request import LogWindow, Need
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import Run
+from pipeline.spark_compat import silence_query_log
 from schemas.delivery import DeliveryObstacle
 
 
@@ -30,11 +32,13 @@ class Selection(NamedTuple):
         needs: For `Request.needs`.
         offset_blocks: Takes the place of the table's own blocks.
         doubt: Why the result may be incomplete.
+        keys: With `upserts`, each hashed key with its newest due record and its rows.
     """
 
     needs: DataFrame
     offset_blocks: DataFrame | None = None
     doubt: str | None = None
+    keys: DataFrame | None = None
 
 
 class InputRecords(NamedTuple):
@@ -42,6 +46,25 @@ class InputRecords(NamedTuple):
 
     rows: DataFrame
     doubt: str | None
+
+
+def check_conditions(spark: SparkSession, entries: Sequence[DeclaredApplication]) -> None:
+    """Raises `ConfigError` for a `where` that is no condition on a single record. It starts no Spark job."""
+    for number, entry in enumerate(entries):
+        if not (entry.where and entry.where.target):
+            continue
+        try:
+            with silence_query_log():
+                _ = make_empty_source(spark).where(entry.where.target).schema
+        except AnalysisException as error:
+            # Spark's message quotes the condition, which may hold a secret.
+            raise ConfigError(
+                sanitise(
+                    f"{entry.where.declared_at}applications.{number}.where: Spark refuses this condition "
+                    f"({name_cause(error)}). It must be Spark SQL on the columns {', '.join(SOURCE_COLUMNS)}. "
+                    "The key and the value are binary, so write string(value) for the text."
+                )
+            ) from None
 
 
 def read_input(
@@ -64,24 +87,17 @@ def read_input(
             "is_committed",
             (hash_kafka_key(hash_key) if entry.upserts else F.lit(None)).alias("key"),
             F.col("value").isNull().alias("is_tombstone"),
-            F.when(F.expr(is_read), _check_condition(records, where)).alias("is_selected"),
+            F.when(F.expr(is_read), F.expr(where)).alias("is_selected"),
         ).localCheckpoint()
     except (PySparkException, Py4JJavaError) as error:
         if not entry.where:
             raise
         raise NotComparable(
             DeliveryObstacle.NOT_DECODED,
-            f"its setting where cannot be evaluated ({name_cause(error)}). It must be a condition on the columns of "
-            "Spark's Kafka source. If some values cannot be converted, use try_cast",
+            f"its setting where cannot be evaluated ({name_cause(error)}). If some values cannot be converted, "
+            "use try_cast",
         ) from None
     return InputRecords(rows, _check_input(rows, entry))
-
-
-def _check_condition(records: DataFrame, where: str) -> Column:
-    """Spark refuses here what is no condition on a single record, such as a number or a window function."""
-    condition = F.expr(where)
-    _ = records.drop("is_committed").where(condition).schema
-    return condition
 
 
 def _check_input(rows: DataFrame, entry: DeclaredApplication) -> str | None:

@@ -17,6 +17,9 @@ from pipeline.delivery.tables import OpenedTable, explain_failure
 Versions = Sequence[int | None]
 """A version for each table of a pipeline. It is None for a table that is not a Delta table."""
 
+MAX_VERSIONS = 20
+"""So many removals are looked up in older versions for one pipeline. Each version is read in full."""
+_MAX_NAMED = 3
 _NEWER_COMMITS = 1_000
 """So many commits may follow the pinned version while the audit runs."""
 _REPLACES_ROWS = r"""CASE operation
@@ -54,6 +57,15 @@ class Removal(NamedTuple):
         if len(tables) > 1:
             text += f" of {tables[self.table_number].output.location.name}"
         return text
+
+
+def describe_removals(removals: Sequence[Removal], tables: Sequence[OpenedTable]) -> str | None:
+    """Names the first few, and prefers those without a condition."""
+    ordered = sorted(removals, key=attrgetter("is_selective"))
+    names = [removal.describe(tables) for removal in ordered[:_MAX_NAMED]]
+    if len(removals) > _MAX_NAMED:
+        names.append(f"{len(removals) - _MAX_NAMED:,} more")
+    return ", ".join(names) or None
 
 
 class TableHistory(NamedTuple):

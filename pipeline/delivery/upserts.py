@@ -93,9 +93,16 @@ def select_newest(
             f"its table has rows for {format_count(totals.orphan_count, 'key')} of which compaction has left no "
             f"record, so it may have missed their tombstones. The first row has offset {offset} of {topic}-{partition}"
         )
-    keys = keys.where("NOT is_spread")
-    blocks = reduce_to_blocks(_list_delivered(keys), is_pinned=False)
-    return Selection(_list_needs(records.rows, keys), blocks, doubt)
+    checked = keys.where("NOT is_spread")
+    blocks = reduce_to_blocks(_list_delivered(checked), is_pinned=False)
+    return Selection(_list_needs(records.rows, checked), blocks, doubt, keys)
+
+
+def list_outdated(keys: DataFrame) -> DataFrame:
+    """Returns as ranges the newest due records of the keys that have the row of an older record."""
+    return keys.where("row_offset < newest.offset AND NOT is_spread").selectExpr(
+        *_LOG, "newest.offset AS first_offset", "newest.offset AS last_offset"
+    )
 
 
 def read_earlier_losses(

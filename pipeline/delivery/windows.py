@@ -407,6 +407,13 @@ class PipelineWindows:
                     "fetch --payloads, or the cluster itself",
                 )
 
+    def open_version(self, table_number: int, version: int) -> list[tables.OpenedTable]:
+        """Returns its tables, one of them in an older version."""
+        opened = list(self.tables)
+        table = opened[table_number]
+        opened[table_number] = tables.open_table(self._run.spark, table.output, table.by, version)
+        return opened
+
     def read_offsets(
         self, opened: Sequence[tables.OpenedTable], hash_key: bytes | None = None
     ) -> tables.TableOffsets:
@@ -454,14 +461,16 @@ class PipelineWindows:
             records,
             self.offsets.keyed_rows,
             list(zip(self.inputs, windows, strict=True)),
-            outrun={log.key for log in self._list_outrun_logs(self.offsets)},
+            outrun={log.key for log in self.list_outrun_logs()},
             earlier_losses=read_earlier_losses(self._run, entry, self.earlier, self.logs.copied_ms),
             is_complete=not self.absent and all(log.is_intact for log in self.inputs),
             applies_all=not entry.where and entry.tombstones == "compare",
         )
 
-    def _list_outrun_logs(self, offsets: tables.TableOffsets) -> list[Log]:
+    def list_outrun_logs(self) -> list[Log]:
         """Returns the inputs of which the table may show records that are newer than the copy."""
+        offsets = self.offsets
+        assert offsets
         older = [log for log in self.inputs if not self._is_newer_than_tables(log)]
         if not (older and self.entry.checkpoint):
             return older

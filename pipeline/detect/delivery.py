@@ -32,7 +32,7 @@ from typing import NamedTuple
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import CausedBy, Detector, FindingClass, Lifetime
 from pipeline.detect.consumers.classes import READS_UNCOMMITTED, SKIPPED
-from pipeline.detect.services.delivery_advice import advise
+from pipeline.detect.services.delivery_advice import advise, advise_on_older_rows
 from pipeline.detect.services.delivery_causes import EventAtRange, PipelineEvent, find_events
 from pipeline.detect.services.missing_records import DELETABLE, Variant, explain_causes
 from pipeline.model.affected_range import AffectedRange
@@ -72,6 +72,10 @@ STALLED = FindingClass(
 CLASSES = (LOST, REMOVED, REPEATED, ABORTED, UNEXPECTED, STALLED)
 MAX_RANGES = 10_000
 """The further ranges of a finding become one for each partition, so that the driver's memory is bounded."""
+OLDER_ROWS_LIMIT = (
+    "whether a table with by or upserts still has all rows whose input has left Kafka"
+)
+_OLDER_ROWS = "older rows"
 _TITLES = {
     Effect.LOST: "{owner} is missing {records} of {topic} in its output {output}",
     Effect.REMOVED: "{owner} had delivered {records} of {topic} that {output} no longer has",
@@ -152,6 +156,8 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 def _drop_origin(finding: Finding) -> tuple[str, ...]:
     """A finding with ranges has its output, the parts of its `Variant`, and then its origin."""
+    if _OLDER_ROWS in finding.instance_names[1:]:
+        return finding.instance_names
     return finding.instance_names[:-1] or finding.instance_names
 
 
@@ -175,6 +181,9 @@ def _find_faults(facts: Facts) -> Iterator[Finding]:
             yield _describe_ranges(entry, rows, own, find_events(facts, entry, rows, spans))
         if entry.tables and (count := rows[0].unexpected_count):
             yield _describe(entry, rows, Effect.UNEXPECTED, rows[0].topic, count)
+        with_older_rows = max(rows, key=lambda row: row.older_rows_removed or 0)
+        if with_older_rows.older_rows_removed:
+            yield _describe_older_rows(entry, with_older_rows)
         limit_ms = entry.pause_limit_ms + facts.config.clock_skew_ms
         stalled = (
             row
@@ -287,6 +296,23 @@ def _describe_ranges(
     )
 
 
+def _describe_older_rows(entry: DeclaredApplication, row: Delivery) -> Finding:
+    count = row.older_rows_removed or 0
+    return Finding(
+        label=REMOVED.name,
+        severity=MAJOR,
+        title=f"{entry.output_name} no longer has {format_count(count, 'row')} whose input has left Kafka",
+        explanation=f"{_name_owner(entry)} writes this table. An older version had rows for these "
+        f"{'keys' if entry.upserts else 'ids'}. The last of them were removed by {row.older_rows_operations}.",
+        advice=advise_on_older_rows(),
+        assumes=[*Assumption.NO_UNSEEN_TOMBSTONE.unless(bool(row.is_older_removal_proven))],
+        topic=row.topic,
+        group_id=entry.name,
+        record_count=count,
+        instance_names=(entry.output_name, _OLDER_ROWS),
+    )
+
+
 def _describe_stall(entry: DeclaredApplication, rows: Sequence[Delivery]) -> Finding:
     oldest = min(rows, key=lambda row: (not row.is_wait_proven, row.waiting_since_ms))
     since_ms = oldest.waiting_since_ms or 0
@@ -387,6 +413,19 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
         )
     if any(row.unexpected_count is None and not row.obstacle for row in rows):
         yield "unexpected rows in a table that may reach further than the copy of its input"
+    if any(row.older_rows_removed is not None for row in rows):
+        yield OLDER_ROWS_LIMIT
+    for entry in facts.config.pipelines:
+        if entry.where and _has_selected_nothing(_list_rows(facts, entry)):
+            yield sanitise(
+                f"the output of {entry.name}, because no due record meets its setting where"
+            )
+
+
+def _has_selected_nothing(rows: Sequence[Delivery]) -> bool:
+    return not any(
+        row.obstacle or row.arrived_count or row.dropped_count or row.has_faults for row in rows
+    )
 
 
 def _explains(cause: Finding, finding: Finding) -> bool:

@@ -52,6 +52,9 @@ class Delivery(NamedTuple):
     former_written_ms: int | None = None
     skipped_end_offset: int | None = None
     shared_end_offset: int | None = None
+    older_rows_removed: int | None = None
+    older_rows_operations: str | None = None
+    is_older_removal_proven: bool | None = None
 
     @property
     def has_faults(self) -> bool:

@@ -7,7 +7,7 @@ from functools import partial
 
 import numpy as np
 import pyarrow as pa
-from pyspark.sql import DataFrame
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_schema
 
@@ -34,6 +34,7 @@ _RECORD = pa.schema(
         "is_committed": pa.bool_(),
     }
 )
+SOURCE_COLUMNS = [name for name in _RECORD.names if name != "is_committed"]
 _BYTES_AT_ONCE = 16 << 20
 _BYTES_PER_ROW = 500
 _MAX_TIMESTAMP_MS = 2**63 // 1000
@@ -49,6 +50,15 @@ def read_records(run: Run, windows: Sequence[LogWindow], *, with_headers: bool) 
     readings = [Reading(number, window) for number, window in enumerate(windows)]
     shares = share_logs(run, readings, read_transactions(run, readings, Span.HISTORY))
     records = shares.mapInArrow(partial(_read_shares, with_headers), from_arrow_schema(_RECORD))
+    return _convert_timestamp(records)
+
+
+def make_empty_source(spark: SparkSession) -> DataFrame:
+    records = spark.createDataFrame([], from_arrow_schema(_RECORD))
+    return _convert_timestamp(records).select(SOURCE_COLUMNS)
+
+
+def _convert_timestamp(records: DataFrame) -> DataFrame:
     time_ms = F.least("timestamp", F.lit(_MAX_TIMESTAMP_MS))
     return records.withColumn("timestamp", F.timestamp_millis(time_ms))
 

@@ -24,7 +24,7 @@ from pipeline.model.summary import Summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import defect_text, limit_text, run_text
 from pipeline.report.advice import format_question, format_run_options, format_show_command
-from pipeline.report.applications.deliveries import sum_deliveries
+from pipeline.report.applications.deliveries import describe_uncounted, sum_deliveries
 from pipeline.report.examples import format_reference, group_by_cause
 from pipeline.report.finding_text import MAX_LISTED, print_list_entry
 from pipeline.report.problems import (
@@ -113,7 +113,8 @@ def render(
     print_line(target, f"{verdict}: {headline}", style)
     print_labelled(target, run_text.list_rule_lines(summary))
     if delivered := sum_deliveries(tables, summary):
-        print_labelled(target, [Line("Pipelines", delivered.describe())])
+        text = delivered.describe() + describe_uncounted(delivered, result.findings)
+        print_labelled(target, [Line("Pipelines", text)])
     print_labelled(target, run_text.list_warnings(summary))
     print_labelled(target, _list_open_checks(summary))
     is_crowded = _print_problems(target, tables, summary, problems, with_details=with_details)

@@ -35,6 +35,7 @@ from pipeline.settings.values import (
     Whole,
     parse_target,
 )
+from pipeline.settings.yaml_file import YamlFile
 from schemas.codes import INTERNAL_TOPICS
 
 _MAX_OUTPUTS = 1_000_000
@@ -104,10 +105,12 @@ class Location:
         name: What is stored and shown. It has no credentials, and with `redact` it is a pseudonym.
         target: What to open: an absolute path, an address, a name in Spark's catalog, or SQL. It is None if
             the settings were stored by an earlier step, and the name does not lead to it.
+        declared_at: The file and the line of a condition, as the beginning of a message.
     """
 
     name: str
     target: str | None = field(repr=False)
+    declared_at: str = field(default="", repr=False, compare=False)
 
     def redact(self, make_pseudonym: Callable[[str], str]) -> Location:
         is_public = _PLACEHOLDER.fullmatch(self.name)
@@ -194,6 +197,11 @@ class TableOutput(WithoutBlanks):
             raise ValueError("the setting table or query is missing")
         if (self.partition is None) != (self.offset is None) or (self.topic and not self.offset):
             raise ValueError("name the columns for both partition and offset")
+        for setting in ("topic", "partition", "offset"):
+            if self.key and self.key.lower() == (getattr(self, setting) or "").lower():
+                raise ValueError(
+                    f"key and {setting} name the same column. key must name the column with the Kafka key"
+                )
         return self
 
     @property
@@ -475,6 +483,19 @@ class DeclaredApplication(WithoutBlanks):
             "outputs": tables[0] if isinstance(self.outputs, TableOutput) else tables or topics,
         }
         return self.model_copy(update=changes)
+
+
+def locate_conditions(
+    applications: tuple[DeclaredApplication, ...], file: YamlFile
+) -> tuple[DeclaredApplication, ...]:
+    """Notes the line of each `where`, because only Spark can find a mistake in it."""
+    located = []
+    for number, entry in enumerate(applications):
+        if entry.where:
+            where = replace(entry.where, declared_at=file.locate("applications", number, "where"))
+            entry = entry.model_copy(update={"where": where})
+        located.append(entry)
+    return tuple(located)
 
 
 def _refuse_repeats(

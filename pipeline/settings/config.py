@@ -19,6 +19,7 @@ from pipeline.settings.applications import (
     Applications,
     CountedApplication,
     DeclaredApplication,
+    locate_conditions,
     unwrap_delta_path,
 )
 from pipeline.settings.sections import Cluster, Gate, Health, Report, Selection
@@ -215,6 +216,9 @@ def load(
     except ValidationError as error:
         mistake = describe_mistake(error, Config, file, overrides, are_options=are_options)
         raise ConfigError(mistake) from None
+    if config.applications and "applications" not in overrides:
+        applications = locate_conditions(config.applications, file)
+        config = config.model_copy(update={"applications": applications})
     if config.redact:
         secret.read(config.redact_key_file)
     if suppression_file is None:

@@ -132,6 +132,10 @@ def _suggest_setting(model: type[BaseModel], keys: tuple[int | str, ...]) -> str
     if len(model.model_fields) == 1 and not parents:
         return f" (did you mean {neighbours[0]!r}?)"
     if parents[:1] == ["applications"]:  # The record rules have similar keys with other meanings.
+        if ("applications", typed) in settings:
+            return f" ({typed} belongs beside {parents[-1]}, not inside it)"
+        if ("applications.outputs", typed) in settings and typed != "topic":
+            return f" ({typed} belongs inside outputs, as in outputs: {{{typed}: ...}})"
         return suggest_nearest(typed, neighbours) or f" (the keys here are {', '.join(neighbours)})"
     by_spelling = {
         spelling: (section, name)

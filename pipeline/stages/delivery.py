@@ -15,6 +15,7 @@ from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.logs import PipelineLogs
 from pipeline.delivery.missing_rows import explain_missing_rows
 from pipeline.delivery.obstacles import NotComparable
+from pipeline.delivery.older_rows import OlderRows, check_older_rows
 from pipeline.delivery.rows import FaultCounts, describe_pipeline, list_rows
 from pipeline.delivery.tables import WrongTable
 from pipeline.delivery.windows import PipelineWindows
@@ -64,6 +65,7 @@ class _Stage:
         self._judgements: list[Judgement] = []
         self._ranges: list[DataFrame] = []
         self._with_merged_updates: set[Judgement] = set()
+        self._older_rows: dict[Judgement, OlderRows | None] = {}
         self._missing_before: dict[ranges.FaultKey, int] = {}
 
     def plan(self) -> list[PipelineWindows]:
@@ -141,6 +143,7 @@ class _Stage:
             # A table that once had the rows is the right one.
             if missing is None or not missing.has_removed_rows():
                 raise
+        self._older_rows[judgement] = check_older_rows(self._run, judgement, self._hash_key)
         if missing is None:
             return judgement.proven
         self._ranges.append(missing.ranges)
@@ -157,6 +160,7 @@ class _Stage:
                 faults,
                 missing_before=self._missing_before,
                 has_merged_updates=own in self._with_merged_updates,
+                older_rows=self._older_rows[own],
             )
         self._run.write_rows(list(map(attrgetter(*DELIVERY.names), rows)), DELIVERY)
         states = [state for own in self._judgements for state in own.list_output_states()]

@@ -4,6 +4,10 @@ import random
 
 import pytest
 
+from pipeline import audit
+from pipeline.model.errors import ConfigError
+from pipeline.report.run_text import list_partly_checked
+from pipeline.settings.config import load
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.delivery import DeliveryObstacle
 from schemas.gold import CURRENT
@@ -127,7 +131,6 @@ def test_a_declaration_that_does_not_fit_is_a_doubt(spark, tmp_path):
     ]
     undecoded = [
         Job(broker, "bad_cast", "a3 bconfidential", "a0", where=LARGE),
-        Job(broker, "no_condition", "a3", "a0", where="offset + 1"),
     ]
     correct = [
         Job(broker, "keeps_rows", "a1 a- b1", "a0 b2", upserts=True, tombstones="ignore"),
@@ -143,6 +146,20 @@ def test_a_declaration_that_does_not_fit_is_a_doubt(spark, tmp_path):
         **{job.name: set() for job in correct},
     }
     assert "confidential" not in f"{night.rows} {night.result.summary}"
+    partial = " ".join(list_partly_checked(night.result.summary, with_noun=True))
+    assert [job.name for job in correct if job.name in partial] == ["nothing_matches"]
+
+
+@pytest.mark.parametrize(
+    "where", ["key = 'secret' AND (", "secret > 2", "offset + 1", "max(offset) > 1"]
+)
+def test_a_wrong_condition_is_refused_with_its_line_before_the_audit(spark, tmp_path, where):
+    file = tmp_path / "audit.yaml"
+    file.write_text(f"applications:\n- group: a\n  outputs: b\n  by: key\n  where: {where}\n")
+    with pytest.raises(ConfigError, match=r"audit\.yaml\D+5\D+applications\.0\.where") as error:
+        audit.run(spark, load(str(file), {"output": str(tmp_path / "output")}))
+    assert "secret" not in str(error.value)
+    assert list(tmp_path.iterdir()) == [file]
 
 
 @pytest.mark.full

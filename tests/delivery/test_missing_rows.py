@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from pipeline.detect.delivery import OLDER_ROWS_LIMIT
 from pipeline.detect.services.delivery_advice import DECLARE_UPSERTS, MAY_BE_ERASED
 from tests.applications.simulated import Broker
 from tests.delivery.simulated_tables import TableJob, audit_tables
@@ -193,6 +194,61 @@ def not_json(make):
     assert not any(row["application"].endswith(job.name) for row in night.metrics)
 
 
+def list_counts(night, job):
+    findings = night.all_findings[job.name]
+    assert all(row["certainty"] == "proven" for row in findings)
+    return sorted((row["class"], row["severity"], row["record_count"]) for row in findings)
+
+
+def ids_that_left_kafka(make):
+    job = make(by="value.id").run()
+    yield {}
+    job.expire().run().delete(at(0)).overwrite(at(1, 2, 4))
+    for _ in range(2):
+        night = yield None
+        assert list_counts(night, job) == [("removed", "major", 2), ("removed", "major", 4)]
+        assert OLDER_ROWS_LIMIT in str(night.result.summary)
+
+
+def keys_that_left_kafka(make):
+    job = make(upserts=True).run(count=8)
+    yield {}
+    job.expire().run(count=1).overwrite(at())
+    yield {}
+    job.overwrite(lambda row: row == job.rows[0])
+    night = yield None
+    assert list_counts(night, job) == [("removed", "major", 1)]
+
+
+def replayed_an_old_update(make):
+    job = make(upserts=True, deletes="allowed").feed(9)
+    records = list(job.waiting)
+    job.work()
+    yield {}
+    old = next(row for row in records if row not in job.rows)
+    job.waiting = [old]
+    job.work().delete(lambda row: row.partition != old.partition)
+    night = yield None
+    assert list_counts(night, job) == [("lost", "major", 1)]
+
+
+def duplicates_of_erased_ids(make):
+    job = make(by="value.id", deduplicates=True, deletes="allowed").run()
+
+    def repeat(offset):
+        for log in job.logs:
+            job.broker.append(log, [Rec(b"k", b'{"id": "0-%d-%d"}' % (log[1], offset))])
+
+    repeat(0)
+    job.run().delete(at(0, 1))
+    yield {}
+    job.broker.log_starts |= dict.fromkeys(job.logs, 2)
+    yield {}
+    repeat(1)
+    job.run(but(9))
+    yield {"lost major": [9]}
+
+
 def summarise(night, name):
     """Both partitions of a job have the same faults."""
     assert not night.list_obstacles(name), night.rows[name]
@@ -247,8 +303,14 @@ def test_removed_rows_are_no_loss_and_a_loss_outlives_its_records(spark, tmp_pat
             repaired_before_the_audit,
             filter_at_latest,
         ],
+        [
+            ids_that_left_kafka,
+            keys_that_left_kafka,
+            replayed_an_old_update,
+            duplicates_of_erased_ids,
+        ],
     ],
-    ids=["removals", "retention", "restarts"],
+    ids=["removals", "retention", "restarts", "designs"],
 )
 def test_each_night_reports_what_its_story_expects(spark, tmp_path, stories):
     tell(spark, tmp_path, stories)

@@ -1,6 +1,7 @@
 """Two nights of five real jobs (Kafka 4.1.0, Spark 4.2.0, Delta 4.4.0).
 
 Before the second night, `accounts` did not merge one batch, and `alerts` began a new checkpoint at `latest`.
+That batch has new values for 11 keys, and the tombstone of a twelfth key, whose row has stayed.
 """
 
 import shutil

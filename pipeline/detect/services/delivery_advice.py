@@ -74,6 +74,20 @@ def advise(
     )
 
 
+def advise_on_older_rows() -> Advice:
+    return Advice(
+        MAY_BE_ERASED,
+        Step(
+            "Look in DESCRIBE HISTORY who has changed the table, and whether the rows were meant to go."
+        ),
+        Step(
+            "Only if the removal was a mistake, copy the missing rows from the version before it. Kafka no longer has "
+            "them, so do that before the next VACUUM. Do not restore the whole table, because that removes newer rows."
+        ),
+        Step("Accept the finding. The audit cannot see this repair."),
+    )
+
+
 def _name_client_defects(label: str) -> str:
     causes = [
         f"{defect.component}, {defect.cite()}"

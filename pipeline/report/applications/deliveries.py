@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
 from markupsafe import Markup
 
+from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_utc, sanitise
 from pipeline.report import charts
@@ -18,6 +19,7 @@ from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.stored import read_completed_runs
 from schemas.delivery import DELIVERY
+from schemas.gold import CURRENT
 
 _MAIN_OUTCOMES = ("arrived", "pending", "lost", "repeated")
 OUTCOMES = (*_MAIN_OUTCOMES, "removed", "unexpected", "aborted", "dropped", "unchecked")
@@ -159,6 +161,21 @@ def sum_deliveries(tables: RunTables, summary: Summary) -> DeliveryCount | None:
     if patterns := (summary.get("shown") or summary.get("selection", {})).get("group"):
         rows = [row for row in rows if fits(sanitise(row["group_id"]), patterns)]
     return _sum_partitions(tables.run_id, rows) if rows else None
+
+
+def describe_uncounted(total: DeliveryCount, findings: Iterable[Finding]) -> str:
+    """Returns what to add to the counts if open findings have more. A finding can outlast its input records."""
+    reported: Counter[str] = Counter()
+    for finding in findings:
+        if finding.code == "delivery" and finding.status in CURRENT:
+            # A finding of this run counts the surplus copies of a repeated record, and the total counts the record.
+            is_comparable = finding.label != "repeated" or finding.proven_by
+            reported[finding.label] += (finding.record_count or 0) if is_comparable else 0
+    uncounted = reported - Counter(total.counts)
+    if not uncounted:
+        return ""
+    counts = ", ".join(f"{count:,} {outcome}" for outcome, count in sorted(uncounted.items()))
+    return f"; also {counts} whose input this run could not compare"
 
 
 def _read_pipelines(tables: RunTables) -> dict[tuple[str, str], list[Row]]:
