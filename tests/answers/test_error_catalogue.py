@@ -16,6 +16,8 @@ LINES = {
     "INFO auto-commit of offsets done\nERROR send: Local: Timed out": "TimeoutException",
     "GroupIdNotFoundException: Cannot upgrade classic group g to consumer group": "Group has another protocol",
     "GroupIdNotFoundException: Group g is not a consumer group.": "Group has another protocol",
+    "The group id is invalid.": "GroupIdNotFoundException",
+    "this error indicates that the broker is not the current leader.": "Leader has changed",
     "Found no committed offset for partition a-1": "No committed offset",
     "Member with unknown member id joins group g": "MemberIdRequiredException",
     "store_offsets: Local: Erroneous state": "Partition is not assigned",

@@ -36,8 +36,8 @@ LEAVE_TO_FRAMEWORK = (
     "stored offsets."
 )
 WAIT_FOR_RESULT = (
-    "Send nothing while the client still retries. Continue only if a send or a transaction has failed, and the "
-    "application has not repeated it."
+    "Send nothing while the client still retries. Continue only if a send or a transaction has failed, and "
+    "neither the application nor its framework repeats it."
 )
 ABORT_FAILED_SEND = (
     "If a send in a transaction failed, abort the transaction. After a fatal error, create a new producer and call "
@@ -48,7 +48,7 @@ CHECK_OUTCOME = (
     "until it ends."
 )
 REPEAT_ABORTED = (
-    "Repeat the work of an aborted transaction, unless your framework or another instance does that. If its input "
+    "Repeat the work of an aborted transaction, unless another instance has taken it over. If its input "
     "came from Kafka, seek back to the committed offsets, and do not also resend its output. Otherwise, send all "
     "its records again in a new transaction."
 )
@@ -75,6 +75,6 @@ def list_resend_steps(written: Written, sender: Sender) -> list[str]:
     if sender is Sender.FLINK_COMMITTER:
         return [*check, REPEAT_CHECKPOINTED]
     if sender is Sender.TRANSACTIONAL_PRODUCER:
-        return [*check, REPEAT_ABORTED]
+        return [WAIT_FOR_RESULT, *check, REPEAT_ABORTED]
     without_transaction = SEND_ONLY_MISSING if written is Written.UNKNOWN else SEND_AGAIN
     return [WAIT_FOR_RESULT, without_transaction, ABORT_FAILED_SEND, *check, REPEAT_ABORTED]

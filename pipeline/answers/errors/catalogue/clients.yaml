@@ -77,6 +77,7 @@ errors:
       - 'leader epoch (in the request )?is (older|newer)'
       - 'high watermark (is|has) not caught up'
       - 'middle of a leadership election'
+      - 'broker is not the current leader'
     happened: The client and the broker disagree about the partition's leader, or the leader is not ready. Clients
       retry by themselves.
     written: unknown
@@ -128,7 +129,7 @@ errors:
     replaces: [TimeoutException]
     happened: The client could not find out which partitions a topic has, or where they start and end.
     written: not_a_write
-    data: The lookup changes nothing. The reader cannot start or continue without it.
+    data: The lookup changes nothing. The consumer cannot start or continue without it.
     log: They show nothing of the lookup.
     steps:
       - Check that every partition has a leader, and that the client can reach all brokers with its security settings.
@@ -137,7 +138,7 @@ errors:
     codes: [70, 71]
     messages:
       - 'fetch session (id was not found|epoch is invalid)'
-    happened: The broker's cache of a reader's partitions is gone or outdated. The reader starts a new fetch session.
+    happened: The broker's cache of a consumer's partitions is gone or outdated. The consumer starts a new fetch session.
       This is not the session of a group.
     written: not_a_write
     data: Nothing is lost or duplicated.

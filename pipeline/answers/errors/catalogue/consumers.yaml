@@ -167,7 +167,7 @@ errors:
       So it reads again what was processed but not committed, and that can cause duplicates.
     log: *group_log
     steps:
-      - Commit the current position, or wait for the next automatic commit. Do not repeat the old offsets.
+      - Commit the current position, or wait for the next auto-commit. Do not repeat the old offsets.
 
   - names: [Offset commit failed]
     fallbacks:
@@ -270,6 +270,7 @@ errors:
         or a group.remote.assignor that the brokers offer. Check that no other application uses this group.id.
       - If it names the session timeout, keep it between the brokers' group.min.session.timeout.ms and group.max.session.timeout.ms.
       - If it names the size or the instance id, look for surplus instances.
+      - If it says that the group migration is disabled, set group.protocol=consumer, as the other members have.
 
   - names: [No committed offset, NoOffsetForPartitionException]
     messages:
@@ -417,6 +418,7 @@ errors:
       - 'must provide a valid group\.id'
       - 'local: unknown group'
       - 'group_id is none'
+      - 'the group id is invalid'
     happened: The client has no valid group.id, or the coordinator has no group of the requested type with this id.
     written: not_a_write
     data: A consumer without committed offsets starts where auto.offset.reset says.
@@ -441,14 +443,17 @@ errors:
         text: The brokers' group.consumer.migration.policy does not let a classic group with members change its
           protocol.
         remedy: Set group.protocol=classic, or stop all members before you start them with the new protocol.
-        unless: 'custom assignor|embedded protocol'
+        unless: 'custom assignor|embedded|group size exceeds'
       - name: not_convertible
         text: The members of the classic group use an assignor or a protocol that the coordinator cannot convert.
         remedy: Set group.protocol=classic until all members are consumers with one of Kafka's own assignors.
-        unless: 'upgrade is disabled'
+        unless: 'upgrade is disabled|group size exceeds'
       - name: other_type
-        text: The id belongs to another type of group, such as a share group or a streams group.
+        text: The id belongs to another type of group, such as a classic, share or streams group.
         unless: 'cannot upgrade'
+      - name: too_many_members
+        text: The classic group has more members than the brokers' group.consumer.max.size.
+        unless: 'upgrade is disabled|custom assignor|embedded'
     steps:
       - List the groups and their types with kafka-groups.sh --list. If the group is your application's, keep its
         group.id.

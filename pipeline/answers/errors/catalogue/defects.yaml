@@ -122,7 +122,7 @@
   title: A transaction at producer epoch 32767 never ends
   component: broker
   effect: After a timeout at epoch 32766, a producer can begin a transaction with the last epoch. The coordinator cannot
-    raise that epoch, so it can neither commit nor abort. The transaction blocks read_committed consumers.
+    bump that epoch, so it can neither commit nor abort. The transaction blocks read_committed consumers.
   only_with: transaction.version 2
   introduced: 4.0.0
   fixed: [4.3.0]
@@ -154,7 +154,7 @@
 - id: KAFKA-19367
   title: Fencing a producer uses two epochs
   component: broker
-  effect: If a new instance starts during a transaction, the coordinator raises the epoch twice. At epoch 32766 that
+  effect: If a new instance starts during a transaction, the coordinator bumps the epoch twice. At epoch 32766 that
     fails, and so does the abort at the timeout. The transaction then blocks read_committed consumers.
   only_with: transaction.version 2
   introduced: 4.0.0
@@ -217,8 +217,6 @@
   only_with: brokers before 4.2 in the same cluster
   introduced: 4.2.0
   fixed: [4.2.1, 4.3.0]
-  log_lines:
-    - "Received request for api with key 27 (WriteTxnMarkers) and unsupported version 2"
   classes: [hanging_transaction/prepare_stuck]
   audit: finds
   reproduced:
@@ -487,7 +485,7 @@
   component: broker
   effect: A former leader adopts the new leader's high watermark before it truncates its own log. For a moment, a
     consumer that fetches from it can receive records that were never committed.
-  introduced: 2.7.0
+  introduced: 2.8.0
   fixed: [3.4.1, 3.5.0]
   log_lines:
     - "Non-monotonic update of high watermark from"
@@ -716,7 +714,7 @@
 - id: KAFKA-9666
   title: Failed attempts to fence a producer use up its epochs
   component: broker
-  effect: While `__transaction_state` cannot be written, each InitProducerId request raises the epoch in memory. If the
+  effect: While `__transaction_state` cannot be written, each InitProducerId request bumps the epoch in memory. If the
     epochs run out, the coordinator cannot abort the open transaction.
   fixed: [2.6.0]
   classes: [hanging_transaction/past_deadline]

@@ -15,7 +15,7 @@ errors:
     fallbacks:
       - '\bproducers? (\w+ ){0,3}fenced\b'
       - '\bfenced producer'
-    happened: The coordinator has raised the epoch of this transactional id, so this producer may not write any
+    happened: The coordinator has bumped the epoch of this transactional id, so this producer may not write any
       more. The message mentions a newer producer even if there is none, also with clients of version 4.
     written: unknown
     sender: transactional_producer
@@ -41,7 +41,7 @@ errors:
         is_traced: true
       - name: already_committed
         text: The transaction was already committed, and a restored job repeated the commit. With transaction
-          version 2, each commit raises the epoch.
+          version 2, each commit bumps the epoch.
         is_traced: true
     steps:
       - Close this producer. It cannot be used any more.
@@ -163,8 +163,9 @@ errors:
       - 'another concurrent operation on the same transaction was ongoing'
     happened: The coordinator is still ending the previous transaction of this id, or is busy with another request
       for it. Clients retry by themselves. For some milliseconds, this is normal.
-    written: not_a_write
-    data: Nothing is lost. read_committed consumers wait in the partitions whose marker is missing.
+    written: unknown
+    sender: transactional_producer
+    data: This error alone loses nothing. read_committed consumers wait in the partitions whose marker is missing.
     log: The detector `slow_transaction` shows how long each transaction took from its decision to its end. The
       class `prepare_stuck` of `hanging_transaction` names the partition whose marker is missing.
     steps:
@@ -218,8 +219,8 @@ errors:
     log: They show the batches that arrived, and how the transaction ended.
     causes:
       - name: not_verified
-        text: The broker could not verify that a partition belongs to the transaction, or could not add the
-          partition to it.
+        text: The broker sent this error, for example because it could not verify that a partition belongs to the
+          transaction.
         unless: 'after exhausting retries'
       - name: client_gave_up
         text: The Java client made this exception from another one, such as a timeout, another retriable error or
@@ -368,7 +369,8 @@ errors:
       - name: records_removed
         text: Retention or DeleteRecords removed all records of this producer.
       - name: state_expired
-        text: The producer was idle for longer than producer.id.expiration.ms.
+        text: The producer was idle for longer than producer.id.expiration.ms. Older brokers use
+          transactional.id.expiration.ms for that.
       - name: log_lost
         text: The topic was created again, or a new leader did not have the producer's records.
     steps:

@@ -14,7 +14,7 @@ errors:
       - 'failed to get records for compacted'
       - 'ran out of messages before reaching ending offset'
     replaces: [TimeoutException]
-    happened: A reader, such as Spark's Kafka source, asked for the record at a certain offset and did not get
+    happened: A consumer, such as Spark's Kafka source, asked for the record at a certain offset and did not get
       it. In a topic with transactions or compaction, many offsets hold no readable record.
     written: not_a_write
     data: This error does not show that a record is lost. Nothing has to be sent again.
@@ -22,11 +22,12 @@ errors:
     causes:
       - name: marker
         text: The offset is a transaction marker, not a record.
-        remedy: &allow_gaps The reader must accept gaps between offsets. For Spark Streaming (DStreams), set spark.streaming.kafka.allowNonConsecutiveOffsets=true.
-          For Structured Streaming, use Spark 2.4 or later.
+        remedy: &allow_gaps The consumer must accept gaps between offsets, as Structured Streaming does from Spark 2.4 on.
+          For DStreams, set spark.streaming.kafka.allowNonConsecutiveOffsets=true. A batch that ends with a gap, such
+          as a marker, then still fails unless a later record arrives within the poll timeout.
         is_traced: true
       - name: aborted
-        text: The offset holds an aborted record, which a read_committed reader skips.
+        text: The offset holds an aborted record, which a read_committed consumer skips.
         remedy: *allow_gaps
         is_traced: true
       - name: held_back
@@ -38,7 +39,7 @@ errors:
         remedy: *allow_gaps
         is_traced: true
       - name: no_answer
-        text: The broker did not answer within the reader's poll timeout.
+        text: The broker did not answer within the consumer's poll timeout.
         remedy: Check the connection to the partition's leader, or raise the poll timeout.
         unless: 'got wrong record'
     steps:
@@ -99,6 +100,8 @@ errors:
       - name: outdated_end
         text: A broker reported an outdated end during a change of leader.
         remedy: If the log is intact, restart the job with the same checkpoint.
+      - name: wrong_start
+        text: The option startingOffsets names an offset that the log has not reached.
     steps:
       - $after_lower_end
 
@@ -130,9 +133,10 @@ errors:
       - 'multiple streaming (queries are concurrently using|jobs detected|queries are using the same checkpoint)'
       - 'concurrent update to the (commit )?log'
       - 'another query with same id is already active'
-    happened: Two running queries use the same checkpoint, or the same transaction id of a Delta table.
-    written: unknown
-    sender: framework
+    happened: Two running queries use the same checkpoint, or the same transaction id of a Delta table. If Delta
+      names a "conflicting metadata domain" instead, two writes changed the same metadata of the table, and the
+      checkpoints need no change.
+    written: not_a_write
     data: If they are different queries, one can skip what the other has read. Two instances of one query can
       write a batch twice.
     log: *job_log
@@ -157,6 +161,8 @@ errors:
       - Keep a copy of the checkpoint. Restore its files or the earlier query if you can.
       - Otherwise, set startingOffsets to the offsets of the last committed batch, and use a new checkpointLocation.
         Also change a txnAppId that you have set.
+      - Before you start with a new checkpoint, check whether the sink already has the batch after the last
+        committed one. The new query would write it twice, even to a Delta table.
 
   - names: ['Spark: consumer option is not supported']
     messages:

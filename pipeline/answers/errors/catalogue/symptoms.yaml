@@ -290,7 +290,7 @@ symptoms:
       on them, it reads those records again after a restart.
     causes:
       - name: no_commit
-        text: Automatic commits are off, and the application does not commit or store its offsets.
+        text: Auto-commit is off, and the application does not commit or store its offsets.
       - name: refused
         text: The commits fail, for example during rebalances. An asynchronous commit only tells its callback.
       - name: buffered
@@ -314,7 +314,7 @@ symptoms:
       skipped.
     causes:
       - name: auto_commit
-        text: Automatic commits cover records that the application has received but not finished.
+        text: Auto-commit covers records that the application has received but not finished.
         remedy: Commit after processing. In librdkafka, set enable.auto.offset.store=false and store each offset
           yourself.
       - name: later_record
