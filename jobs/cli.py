@@ -266,8 +266,9 @@ def _show(what: tuple[str, ...], file: str | None, output: str, run_id: str | No
         raise click.UsageError("show takes either a question or --from FILE, not both")
 
     from jobs import show  # It imports Arrow, which --help should not wait for.
+    from pipeline.answers.paste.files import read_text_file
 
-    question = show.read_pasted(file) if file else " ".join(what)
+    question = read_text_file(file) if file else " ".join(what)
     return show.run(question, output, show.find_run(output, run_id) if run_id else None)
 
 

@@ -7,6 +7,7 @@ import textwrap
 
 from pipeline.answers.errors import client_errors, defects
 from pipeline.answers.errors.symptoms import SYMPTOMS, Symptom, find_symptom, list_closest
+from pipeline.answers.paste.events import Paste, read_paste
 from pipeline.answers.texts.mentions import find_mentions
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.detect.pages import CLASSES, PAGES
@@ -83,16 +84,17 @@ def _explain_own_name(name: str, word: str, label: str) -> bool:
 
 def _explain_kafka_text(name: str) -> bool:
     """Explains an error, a known defect or the output of a tool. Returns whether the text is any of these."""
-    if errors := client_errors.find_errors(name):
-        _print_errors(errors, name)
-        _print_defects(name)
-    elif defects.find_named(name) or defects.find_logged(name):
-        _print_defects(name)
-    elif ticket := defects.parse_ticket(name):
+    paste = read_paste(name)
+    if errors := client_errors.find_errors(paste):
+        _print_errors(errors, paste)
+        _print_defects(paste)
+    elif defects.find_named(paste) or defects.find_logged(paste):
+        _print_defects(paste)
+    elif ticket := defects.parse_ticket(paste):
         raise UsageError(
             f"{ticket} is not in the audit's list of known defects. Run explain without a name to see that list"
         )
-    elif answer := describe_pasted(find_mentions(name)):
+    elif answer := describe_pasted(paste):
         # These import rich, which is slow.
         from pipeline.answers.answer_text import print_answer
         from pipeline.report.screen import make_console
@@ -123,22 +125,23 @@ def _explain_symptom(name: str) -> bool:
     return True
 
 
-def _print_errors(errors: list[client_errors.ClientError], text: str) -> None:
+def _print_errors(errors: list[client_errors.ClientError], paste: Paste) -> None:
+    text = paste.text
     for error in errors:
         _print_page(client_errors.render_page(error, text))
     if (symptom := find_symptom(text)) and text not in errors[0].names:
         _print_closest("The text may also describe this symptom:", [symptom])
     _print_page(client_errors.render_next_commands(errors[0].family))
-    if advice := find_mentions(text).advise_copy():
+    if advice := find_mentions(paste).advise_copy():
         lead = "If you cannot reach the cluster, a copy needs only a few directories."
         _print_page(sanitise(f"{lead} {advice}"))
 
 
-def _print_defects(text: str) -> None:
-    named = defects.find_named(text)
+def _print_defects(paste: Paste) -> None:
+    named = defects.find_named(paste)
     for defect in named:
         _print_page(defects.render_page(defect))
-    for defect in defects.find_logged(text):
+    for defect in defects.find_logged(paste):
         if defect not in named:
             _print_page(f"The defect {defect.id} can cause this line. {defects.LINE_IS_NO_PROOF}")
             _print_page(defects.render_page(defect))

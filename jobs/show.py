@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import codecs
 import json
 import re
-import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
-from pathlib import Path
 
 from jobs import self_check
 from pipeline.answers import questions
@@ -19,10 +16,11 @@ from pipeline.answers.consumers.application_list import print_applications
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.errors.symptoms import find_symptom
 from pipeline.answers.expired_rows import READ_AGAIN
+from pipeline.answers.paste.events import Paste, read_paste
 from pipeline.answers.texts.absent_names import is_whole
 from pipeline.answers.texts.mentions import find_mentions, parse_place
 from pipeline.answers.texts.pasted import describe_pasted
-from pipeline.answers.texts.pasted_answers import answer_errors, answer_text
+from pipeline.answers.texts.pasted_answers import answer_errors, answer_text, answer_tickets
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.earlier_formats import may_have_selection
 from pipeline.model.errors import AuditError, LostTable, UsageError
@@ -63,7 +61,8 @@ APPLICATIONS = "applications"
 ASK_BY_PSEUDONYM = (
     "The run is redacted, so ask for ids, groups and Streams topics by their pseudonyms"
 )
-MAX_TEXT_BYTES = 16 << 20
+_MAX_NAME_LENGTH = 32_767
+"""Kafka's protocol has no longer string."""
 _ID = re.compile(rf"[0-9a-f]{{{MIN_ID_LENGTH},64}}", re.IGNORECASE)
 _NAMES = ("topic", "transactional_id", "group_id", "code", "class")
 
@@ -174,15 +173,16 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
 
 
 def _show_without_run(question: str, output: str) -> int:
-    _print_answers(answer_errors(question), str, is_spaced=True)
+    paste = read_paste(question)
+    _print_answers(answer_errors(paste), str, is_spaced=True)
     if unfinished.is_marked(output):
         raise UsageError(
             unfinished.describe_next_step(output)
             or f"no run in {sanitise(output)}: its first audit has not finished"
         )
-    advice = find_mentions(question).advise_copy()
+    advice = find_mentions(paste).advise_copy()
     return _show_text_alone(
-        question,
+        paste,
         f"no run in {sanitise(output)}: --output must name the output folder of an audit. "
         f"First audit a running cluster with --bootstrap-server, or a copy with --input. {advice}",
     )
@@ -199,18 +199,28 @@ def _show_subject(
     target = screen.make_console()
     summary: PartialSummary = judgement or PartialSummary(run_id=newest.run_id)
     question = resolve_checkpoint(summary, question)
-    copies = open_copies(_allow_unneeded(newest.tables, summary, question), summary, findings)
-    is_answered = _show_answer(question, newest, copies, findings, ask, summary=judgement)
+    paste = read_paste(question)
+    copies = open_copies(
+        _allow_unneeded(newest.tables, summary, question, paste), summary, findings
+    )
+    may_be_name = len(question) <= _MAX_NAME_LENGTH
+    is_answered = may_be_name and _show_answer(
+        question, newest, copies, findings, ask, summary=judgement
+    )
     for writer in () if is_answered else list_table_writers(summary, question):
         screen.print_labelled(target, [("Table", f"{question} is an output of {writer}.")])
-        copies = open_copies(_allow_unneeded(newest.tables, summary, writer), summary, findings)
+        copies = open_copies(
+            _allow_unneeded(newest.tables, summary, writer, paste), summary, findings
+        )
         is_answered |= _show_answer(writer, newest, copies, findings, ask, summary=judgement)
     if not is_answered and question == APPLICATIONS:
         _show_applications(newest, ask, is_asked=True)
-    elif not is_answered and not _show_pasted(question, copies, ask):
+    elif not is_answered and not _show_pasted(question, paste, copies, ask):
         # It may be a group that has committed no offsets.
         newest.tables.require(bronze.GROUP_METADATA)
-        return _show_text_alone(question, _explain_no_match(question, summary, copies, findings))
+        return _show_text_alone(
+            paste, _explain_no_match(question, paste, summary, copies, findings)
+        )
     if copies and copies[0].has_earlier_nights:
         text = "This answer covers this run and the earlier nights that are kept."
         screen.print_labelled(target, [("Nights", text)])
@@ -250,17 +260,19 @@ def _print_answers(
             print()
 
 
-def _allow_unneeded(tables: RunTables, summary: PartialSummary, question: str) -> RunTables:
+def _allow_unneeded(
+    tables: RunTables, summary: PartialSummary, question: str, paste: Paste
+) -> RunTables:
     """Every name is tried as a group, but only the answer about a group needs its rebalances from bronze."""
     if not tables.find_loss(bronze.GROUP_METADATA):
         return tables
-    words = {question, *re.findall(r"[\w.-]+", question), *find_mentions(question).list_subjects()}
+    words = {question, *paste.words, *find_mentions(paste).list_subjects()}
     is_group = any(words & copy.groups for copy in open_copies(tables.allow_lost(), summary, ()))
     return tables if is_group else tables.allow_lost(bronze.GROUP_METADATA)
 
 
-def _show_text_alone(text: str, reason: str) -> int:
-    answer = describe_pasted(find_mentions(text))
+def _show_text_alone(paste: Paste, reason: str) -> int:
+    answer = describe_pasted(paste)
     if not answer:
         raise UsageError(reason)
     answer.facts.insert(
@@ -268,24 +280,6 @@ def _show_text_alone(text: str, reason: str) -> int:
     )
     _print_answers([answer], str)
     return 3
-
-
-def read_pasted(file: str) -> str:
-    """Returns the text of `--from`; `-` is standard input."""
-    try:
-        with sys.stdin.buffer if file == "-" else Path(file).open("rb") as stream:
-            content = stream.read(MAX_TEXT_BYTES + 1)
-    except OSError as error:
-        raise UsageError(f"--from {file}: {error.strerror}") from None
-    if len(content) > MAX_TEXT_BYTES:
-        raise UsageError(
-            f"--from {file} is larger than {MAX_TEXT_BYTES >> 20} MiB. Keep only the lines around the error"
-        )
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace").strip()
-    if not text or "\0" in text:
-        raise UsageError(f"--from {file} holds no text. To audit Kafka's own files, use --input")
-    return text
 
 
 def find_run(output: str, run_id: str) -> StoredRun:
@@ -389,17 +383,22 @@ def _print_views(
         print_view(target, view._replace(findings=own), ask)
 
 
-def _show_pasted(text: str, copies: Sequence[CopyTables], ask: rule_text.Ask) -> bool:
+def _show_pasted(text: str, paste: Paste, copies: Sequence[CopyTables], ask: rule_text.Ask) -> bool:
     """Prints the answer for each subject of a text; returns whether the run knows any."""
-    answers = answer_text(copies, text) if re.search(r"[\s=]", text) else []
-    _print_answers(answers or answer_errors(text), ask, is_spaced=not answers)
+    answers = answer_text(copies, paste) if re.search(r'[\s="]', text) else []
+    answers = answers or answer_tickets(copies, paste)
+    _print_answers(answers or answer_errors(paste), ask, is_spaced=not answers)
     return bool(answers)
 
 
 def _explain_no_match(
-    question: str, summary: PartialSummary, copies: Sequence[CopyTables], findings: list[Finding]
+    question: str,
+    paste: Paste,
+    summary: PartialSummary,
+    copies: Sequence[CopyTables],
+    findings: list[Finding],
 ) -> str:
-    mentions = find_mentions(question)
+    mentions = find_mentions(paste)
     is_name = "\n" not in question and len(question) < 300 and not mentions.rows
     subject = question if is_name else join_some(mentions.list_subjects()) or "this text"
     message = f"run {summary['run_id']} has nothing about {subject}"

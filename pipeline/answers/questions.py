@@ -13,6 +13,7 @@ from pipeline.answers.logs.partitions import answer_partition, answer_topic
 from pipeline.answers.logs.record_findings import name_findings
 from pipeline.answers.logs.record_replicas import find_batch
 from pipeline.answers.logs.records import answer_record, find_partition_txn
+from pipeline.answers.paste.events import Paste
 from pipeline.answers.producers.clients import answer_application, answer_epoch, answer_producer
 from pipeline.answers.producers.timeouts import total_timeouts
 from pipeline.answers.texts.mentions import (
@@ -165,10 +166,11 @@ def _list_names(copies: Sequence[CopyTables]) -> set[str]:
     return names
 
 
-def read_text(copies: Sequence[CopyTables], text: str) -> Mentions:
+def read_text(copies: Sequence[CopyTables], paste: Paste) -> Mentions:
     """Reads a pasted text with the help of the names in a run."""
     partitions = {name_partition(row) for copy in copies for row in copy.partitions.values()}
-    return find_mentions(text, partitions, _select_ids(copies, list_possible_ids(text)))
+    groups = {group for copy in copies for group in copy.groups}
+    return find_mentions(paste, partitions, _select_ids(copies, list_possible_ids(paste)), groups)
 
 
 def list_questions(copies: Sequence[CopyTables], mentions: Mentions) -> list[str]:
@@ -181,7 +183,9 @@ def list_questions(copies: Sequence[CopyTables], mentions: Mentions) -> list[str
     names |= _select_ids(copies, [*tasks, *labelled, *mentions.words])
     subjects += [task_id for task_id in tasks if task_id in names]
     subjects.sort(key=lambda subject: mentions.failed.isdisjoint((subject, tasks.get(subject))))
-    for place in filter(None, map(parse_place, mentions.places)):
+    for place in filter(
+        None, map(parse_place, {place.partition("@")[0] for place in mentions.places})
+    ):
         names -= {place.topic, f"{place.topic}-{place.partition}"}
     subjects += _list_producers_of_unknown_ids(mentions, names)
     subjects += [word for word in mentions.words if word in names]

@@ -14,6 +14,7 @@ from pyspark.sql import SparkSession
 
 from jobs import cli, show
 from pipeline.answers.copy_tables import CopyTables, open_copies
+from pipeline.answers.paste.events import read_paste
 from pipeline.answers.producers import endings
 from pipeline.answers.producers.timeouts import describe_timeouts
 from pipeline.answers.questions import answer
@@ -193,7 +194,9 @@ def test_the_log_of_the_flink_job_is_answered(flink: Path) -> None:
     assert total.match(text)
     assert total.match(_read_first_lines(flink, "show", "orders-sink"))
     assert text.count("ABORTED") == 2
-    assert list_causes(*answer_text(_open_copies(flink), "\n".join(log))) == {"proven:timeout"}
+    assert list_causes(*answer_text(_open_copies(flink), read_paste("\n".join(log)))) == {
+        "proven:timeout"
+    }
     assert "orders-sink-0-6" in text
     assert has_facts(text, 38, "fl-out-0", 671, 715)
 

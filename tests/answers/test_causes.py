@@ -10,6 +10,7 @@ from pipeline.answers.answer_text import print_answer
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.errors.client_errors import ERRORS
 from pipeline.answers.errors.symptoms import SYMPTOMS, find_symptom
+from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_errors, answer_text
 from pipeline.model.advice import Step
 from pipeline.model.finding import Coordinates
@@ -126,7 +127,9 @@ def test_the_logs_decide_why_a_producer_id_is_gone(tmp_path, last_epoch, followi
     rows["coordinator"][1]["producer_epoch"] = last_epoch
     rows["coordinator"][2] |= following
     rows["coordinator"][4]["is_current"] = False
-    answers = answer_text(_open(tmp_path, rows), f"{WRITER}: InvalidPidMappingException")
+    answers = answer_text(
+        _open(tmp_path, rows), read_paste(f"{WRITER}: InvalidPidMappingException")
+    )
     assert [list_causes(each) for each in answers] == [{f"proven:{cause}"}] * 2
 
 
@@ -142,7 +145,9 @@ def test_the_logs_decide_why_a_producer_id_is_gone(tmp_path, last_epoch, followi
 def test_an_error_gets_its_cause_only_from_conclusive_logs(tmp_path, text, changes, causes):
     rows = _abort(cause="timeout")
     rows["replica"][2] |= changes
-    answers = answer_text(_open(tmp_path, rows), f"{text} InvalidProducerEpochException")
+    answers = answer_text(
+        _open(tmp_path, rows), read_paste(f"{text} InvalidProducerEpochException")
+    )
     assert list_causes(answers[-1]) == causes
 
 
@@ -155,20 +160,24 @@ def test_an_error_gets_its_cause_only_from_conclusive_logs(tmp_path, text, chang
     ],
 )  # fmt: skip
 def test_the_offset_in_an_error_of_spark_decides_its_cause(tmp_path, line, cause):
-    answers = answer_text(_open(tmp_path, _abort(cause="client_abort")), line)
+    answers = answer_text(_open(tmp_path, _abort(cause="client_abort")), read_paste(line))
     assert list_causes(answers[-1]) == {f"proven:{cause}"}
 
 
 def test_the_text_of_an_error_can_refute_a_cause():
-    (send,) = answer_errors("Error encountered sending record: InvalidTxnStateException")
+    (send,) = answer_errors(
+        read_paste("Error encountered sending record: InvalidTxnStateException")
+    )
     assert list_causes(send) == {"open:send_after_timeout", "open:partition_not_added"}
     for error in ERRORS:
-        assert not any("proven" in cause for cause in list_causes(*answer_errors(error.names[0])))
+        assert not any(
+            "proven" in cause for cause in list_causes(*answer_errors(read_paste(error.names[0])))
+        )
 
 
 def test_the_id_in_the_timeout_line_of_a_broker_is_answered(tmp_path):
     line = "Completed rollback of ongoing transaction for transactionalId payments-1 due to timeout"
-    answers = answer_text(_open(tmp_path, _abort(cause="timeout")), line)
+    answers = answer_text(_open(tmp_path, _abort(cause="timeout")), read_paste(line))
     assert {"proven:timeout", "Transaction aborted at its timeout"} <= list_codes(*answers)
 
 
@@ -191,7 +200,7 @@ def test_a_small_lag_is_explained_by_what_is_left(tmp_path, commits, causes):
     copies = _open(tmp_path, rows)
     assert list_causes(ask(copies, "billing")) == causes
     table = f"GROUP TOPIC PARTITION CURRENT-OFFSET LAG\nbilling orders 0 {commits[0]} 1"
-    assert list_causes(*answer_text(copies, table)) == causes
+    assert list_causes(*answer_text(copies, read_paste(table))) == causes
 
 
 @pytest.mark.parametrize("offset", [2, 9])
@@ -213,7 +222,9 @@ def test_a_pasted_log_gets_the_rewind_and_the_findings_of_its_group(tmp_path):
         )
         for name in ("regressed", "mixed")
     ]
-    first, *_ = answer_text(_open(tmp_path, rows, findings), "partition orders-1, groupId=billing")
+    first, *_ = answer_text(
+        _open(tmp_path, rows, findings), read_paste("partition orders-1, groupId=billing")
+    )
     assert first.facts[0].kind == "rewind"
     assert list_numbers(first, "WARNING")[:2] == [2, 0]
     assert "open:set_from_outside" not in list_causes(first)
@@ -229,7 +240,9 @@ def test_only_a_topic_that_was_not_read_is_asked_for(tmp_path, listed, is_whole)
         f'{{"entry_kind": "checkpoint", "topic": "__consumer_offsets", "partition": {listed}}}'
     )
     rows["entry"].append(stored_output.row(bronze.ENTRY, kind="sidecar", detail=checkpoint))
-    codes = list_codes(*answer_text(_open(tmp_path, rows), "groupId=olap at orders-0 offset 0"))
+    codes = list_codes(
+        *answer_text(_open(tmp_path, rows), read_paste("groupId=olap at orders-0 offset 0"))
+    )
     assert ("copy" in codes) != is_whole
     assert ("open:offsets_elsewhere" in codes) == is_whole
 

@@ -9,6 +9,7 @@ from confluent_kafka import KafkaError
 from kafka.errors import for_code
 
 from pipeline.answers.errors.client_errors import ERRORS, find_errors, render_page
+from pipeline.answers.paste.events import read_paste
 from pipeline.detect.pages import CLASSES
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
@@ -47,7 +48,7 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
     ],
 )
 def test_errors_are_found_in_what_people_paste(text: str, names: list[str]) -> None:
-    assert [error.names[0] for error in find_errors(text)] == names
+    assert [error.names[0] for error in find_errors(read_paste(text))] == names
 
 
 @pytest.mark.parametrize("error", ERRORS, ids=lambda error: error.names[0])
@@ -60,7 +61,7 @@ def test_a_page_names_what_exists(error: object) -> None:
 def test_each_name_belongs_to_one_error() -> None:
     for error in ERRORS:
         for name in error.names:
-            assert find_errors(name) == [error]
+            assert find_errors(read_paste(name)) == [error]
 
 
 @pytest.mark.parametrize(
@@ -72,7 +73,7 @@ def test_what_the_installed_clients_print_is_known(code: int, error: object) -> 
     if code > 0:
         texts += [str(for_code(code)()), f"kafka.errors.{for_code(code).__name__}"]
     for text in texts:
-        assert find_errors(f"send failed: {text}") == [error], text
+        assert find_errors(read_paste(f"send failed: {text}")) == [error], text
 
 
 @pytest.mark.parametrize(
@@ -147,5 +148,5 @@ def test_what_the_installed_clients_print_is_known(code: int, error: object) -> 
     ],
 )
 def test_a_line_gets_one_advice(text: str, name: str) -> None:
-    (error,) = find_errors(text)
+    (error,) = find_errors(read_paste(text))
     assert error.names[0] == name

@@ -6,6 +6,7 @@ from jobs import explain
 from pipeline.answers.errors.client_errors import find_errors
 from pipeline.answers.errors.defects import describe_detection, find_logged, find_named
 from pipeline.answers.errors.symptoms import find_symptom
+from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_errors
 from pipeline.model.errors import UsageError
 from pipeline.replay.known_defects import get_defect, list_broker_defects, read_defects
@@ -32,7 +33,7 @@ ERROR_LINES = {
 
 def test_a_line_that_two_defects_cause_leads_to_both():
     line = "IllegalStateException: Cannot fence producer with epoch\n  equal to Short.MaxValue since this"
-    assert [defect.id for defect in find_logged(line)] == ["KAFKA-20090", "KAFKA-19367"]
+    assert [defect.id for defect in find_logged(read_paste(line))] == ["KAFKA-20090", "KAFKA-19367"]
 
 
 def test_each_ticket_is_explained_with_its_fixes_and_classes(capsys):
@@ -46,26 +47,26 @@ def test_each_ticket_is_explained_with_its_fixes_and_classes(capsys):
     "text", ["kafka-14053", "14053", "KAFKA-12671", "Is this browse/KAFKA-14053?"]
 )
 def test_a_ticket_has_several_spellings(text):
-    assert find_named(text) == [get_defect(14053)]
+    assert find_named(read_paste(text)) == [get_defect(14053)]
 
 
 def test_other_numbers_are_no_known_defect():
-    assert find_named("connected to kafka-9144 at offset 17507") == []
+    assert find_named(read_paste("connected to kafka-9144 at offset 17507")) == []
     with pytest.raises(UsageError, match="KAFKA-175070"):
         explain.run("kafka-175070")
 
 
 @pytest.mark.parametrize(("name", "line"), DEFECT_LINES.items())
 def test_a_line_of_a_broker_leads_to_its_defect(capsys, name, line):
-    assert [defect.id for defect in find_logged(line)] == [name]
-    assert "known_defect" in list_codes(*answer_errors(line))
+    assert [defect.id for defect in find_logged(read_paste(line))] == [name]
+    assert "known_defect" in list_codes(*answer_errors(read_paste(line)))
     assert explain.run(line) == 0
     assert name in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("name", "line"), ERROR_LINES.items())
 def test_a_line_of_a_client_leads_to_its_error(name, line):
-    assert [error.names[0] for error in find_errors(line)] == [name]
+    assert [error.names[0] for error in find_errors(read_paste(line))] == [name]
 
 
 @pytest.mark.parametrize(

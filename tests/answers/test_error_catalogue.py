@@ -7,6 +7,7 @@ import pytest
 from jobs import explain
 from pipeline.answers.errors.client_errors import ERRORS, find_errors
 from pipeline.answers.errors.symptoms import SYMPTOMS, find_symptom, list_closest
+from pipeline.answers.paste.events import read_paste
 from pipeline.model.errors import UsageError
 
 LINES = {
@@ -45,13 +46,13 @@ DESCRIPTIONS = {
 
 @pytest.mark.parametrize(("text", "name"), LINES.items())
 def test_an_error_without_a_transaction_is_named(capsys, text, name):
-    assert [error.names[0] for error in find_errors(text)] == [name]
+    assert [error.names[0] for error in find_errors(read_paste(text))] == [name]
     assert explain.run(text) == 0
     assert "TRANSACTIONAL_ID" not in capsys.readouterr().out
 
 
 def test_lines_that_differ_only_in_their_code_both_count():
-    assert len(find_errors("ERROR val=90\nERROR val=47")) == 2
+    assert len(find_errors(read_paste("ERROR val=90\nERROR val=47"))) == 2
 
 
 @pytest.mark.parametrize(("text", "name"), DESCRIPTIONS.items())
@@ -74,4 +75,4 @@ def test_entries_refer_to_entries_that_exist():
     errors, symptoms = {error.names[0] for error in ERRORS}, {symptom.name for symptom in SYMPTOMS}
     assert all(errors.issuperset(error.replaces) for error in ERRORS)
     assert all(symptoms.issuperset(symptom.replaces) for symptom in SYMPTOMS)
-    assert not any(map(find_errors, symptoms))
+    assert not any(map(find_errors, map(read_paste, symptoms)))

@@ -13,6 +13,7 @@ from pyspark import cloudpickle
 from jobs import cli
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.overview import NONE_OPEN_IN_READ_PART, build_overview
+from pipeline.answers.paste.events import read_paste
 from pipeline.answers.producers import timeouts
 from pipeline.answers.questions import answer, list_questions
 from pipeline.answers.texts.mentions import find_mentions
@@ -205,11 +206,13 @@ def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypa
     ],
 )
 def test_subjects_are_found_in_pasted_text(text: str, subjects: list[str]) -> None:
-    assert find_mentions(text).list_subjects() == subjects
+    assert find_mentions(read_paste(text)).list_subjects() == subjects
 
 
 def test_no_copy_is_advised_of_what_was_answered() -> None:
-    advice = find_mentions("groupId=billing partition orders-0").advise_copy(["orders-0"])
+    advice = find_mentions(read_paste("groupId=billing partition orders-0")).advise_copy(
+        ["orders-0"]
+    )
     assert has_parts(advice, "log.dirs ... __consumer_offsets-* ... __transaction_state-*")
     assert "orders-0" not in advice
 
@@ -220,7 +223,7 @@ def test_a_connect_task_is_found_by_its_log_and_its_cluster(tmp_path: Path, text
     changes["owner"] = {"transactional_id": "connect-cluster-loaders"}
     output = _write(tmp_path, changes, "loaders-lines-1", "other-lines-1")
     copies = open_copies(RunTables(output, RUN_ID), summary(), [])
-    assert list_questions(copies, find_mentions(text)) == ["loaders-lines-1"]
+    assert list_questions(copies, find_mentions(read_paste(text))) == ["loaders-lines-1"]
     assert ask(copies, "loaders").facts[0].label == "OPEN"
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from jobs import cli
 from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.paste.events import read_paste
 from pipeline.answers.questions import answer, answer_timeouts, list_questions, read_text
 from pipeline.answers.texts.mentions import find_mentions
 from pipeline.answers.texts.pasted import describe_pasted
@@ -57,7 +58,7 @@ MARKER = "baseOffset: 21 producerId: 7 isTransactional: true isControl: true\n"
     ],
 )
 def test_offsets_and_epochs_are_used_or_named(text, subjects, unused):
-    mentions = find_mentions(text, {"orders-0", "orders-1"}, {"pay"})
+    mentions = find_mentions(read_paste(text), {"orders-0", "orders-1"}, {"pay"})
     assert (mentions.list_subjects(), mentions.unused) == (subjects, unused)
 
 
@@ -85,7 +86,7 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
     copies = open_copies(
         RunTables(stored_output.write(tmp_path, rows, summary()), RUN_ID), summary(), []
     )
-    (subject,) = list_questions(copies, read_text(copies, text))
+    (subject,) = list_questions(copies, read_text(copies, read_paste(text)))
     answers = answer_timeouts(copies, [subject]) + answer(copies, subject)
     labels = dict.fromkeys(fact.label for each in answers for fact in each.facts)
     assert [label for label in labels if label != "Others"] == outcomes
@@ -133,7 +134,7 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
 def test_a_table_or_dump_is_read_without_an_audit(tmp_path, capsys, text, part):
     assert cli.run(["show", text, "--output", str(tmp_path)]) == 3
     printed = capsys.readouterr().out
-    result = describe_pasted(find_mentions(text))
+    result = describe_pasted(read_paste(text))
     assert has_parts(" ".join(printed.split()), part) if " " in part else part in list_codes(result)
     assert result.steps[-1].command in map(str.strip, printed.splitlines())
     assert " abort --" not in printed

@@ -3,6 +3,7 @@
 import pytest
 
 from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.answers.texts.refusals import Outcome
 from pipeline.tables.run_tables import RunTables
@@ -32,8 +33,10 @@ def _ask(root, sequences, refused, end, replica):
     )
     return answer_text(
         copies,
-        f"Out of order sequence number for producer 7 at offset 10 in partition orders-0: {refused} "
-        f"(incoming seq. number), {end} (current end sequence number)",
+        read_paste(
+            f"Out of order sequence number for producer 7 at offset 10 in partition orders-0: {refused} "
+            f"(incoming seq. number), {end} (current end sequence number)"
+        ),
     )
 
 

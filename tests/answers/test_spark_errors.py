@@ -3,6 +3,7 @@
 import pytest
 
 from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.answers.texts.spark_errors import find_job_offsets
 from pipeline.tables.run_tables import RunTables
@@ -40,15 +41,15 @@ def copies(tmp_path_factory):
     ],
 )
 def test_the_answer_begins_with_the_offset_of_the_job(copies, text, kind, numbers):
-    facts = [fact for answer in answer_text(copies, text) for fact in answer.facts]
+    facts = [fact for answer in answer_text(copies, read_paste(text)) for fact in answer.facts]
     assert facts[0].kind == kind
     assert has_facts(facts[0].text, *numbers)
     assert "CLEAR" not in {fact.label for fact in facts}
 
 
 def test_the_other_partitions_count_only_beside_a_loss():
-    assert not find_job_offsets(LISTED)
-    offsets = find_job_offsets(f"{UNREAD.format(140)}\n{LISTED}")
+    assert not find_job_offsets(read_paste(LISTED))
+    offsets = find_job_offsets(read_paste(f"{UNREAD.format(140)}\n{LISTED}"))
     assert [offset[:4] for offset in offsets] == [
         ("orders", 0, 140, True),
         ("orders", 1, 70, False),
@@ -61,5 +62,9 @@ def test_offsets_that_were_not_copied_are_not_called_deleted(tmp_path):
         replica |= {"deleted_below_offset": 100, "copied_from_offset": 330, "log_end_offset": 400}
     output = stored_output.write(tmp_path, rows, summary())
     copies = open_copies(RunTables(output, RUN_ID), summary(), ())
-    facts = [fact for answer in answer_text(copies, UNREAD.format(140)) for fact in answer.facts]
+    facts = [
+        fact
+        for answer in answer_text(copies, read_paste(UNREAD.format(140)))
+        for fact in answer.facts
+    ]
     assert facts[0].kind == "before_copy"

@@ -3,7 +3,8 @@
 import pytest
 
 from pipeline.answers.answer import Answer, Fact
-from pipeline.answers.texts.resets import LoggedReset, find_logged_resets
+from pipeline.answers.paste.events import read_paste
+from pipeline.answers.texts.resets import LoggedReset, Order, find_logged_resets
 from pipeline.detect.consumer_history import DETECTOR
 from pipeline.gold.findings import run_detector
 from tests.applications.plain_consumers import CASES, write_consumers
@@ -81,7 +82,10 @@ _PYTHON = "TopicPartition(topic='a-b', partition=1)"
 @pytest.mark.parametrize(
     ("text", "wanted"),
     [
-        (f"{_LOST}, resetting offset\n{_CONTINUED}", [("g", "a-b", 1, 7, 30)]),
+        (
+            f"{_LOST}, resetting offset\n{_CONTINUED}",
+            [("g", "a-b", 1, 7, 30, False, Order.AS_PASTED)],
+        ),
         (
             f"{_LOST}, resetting offset\n{_CONTINUED.replace('=g', '=h')}",
             [("g", "a-b", 1, 7, None)],
@@ -95,7 +99,7 @@ _PYTHON = "TopicPartition(topic='a-b', partition=1)"
         (
             f"Fetch offset 7 is out of range for topic-partition {_PYTHON}\n"
             f"Resetting offset for partition {_PYTHON} to offset 30.",
-            [(None, "a-b", 1, 7, 30)],
+            [(None, "a-b", 1, 7, 30, False, Order.AS_PASTED)],
         ),
         (
             "[thrd:main]: a-b [1]: offset reset (at offset 7, broker 1) to END: Broker: Offset out of range",
@@ -104,7 +108,7 @@ _PYTHON = "TopicPartition(topic='a-b', partition=1)"
     ],
 )
 def test_a_log_shows_a_reset(text, wanted):
-    assert find_logged_resets(text) == [LoggedReset(*fields) for fields in wanted]
+    assert find_logged_resets(read_paste(text)) == [LoggedReset(*fields) for fields in wanted]
 
 
 def test_clear_is_withdrawn_beside_a_warning():

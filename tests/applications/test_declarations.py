@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from jobs import show
+from pipeline.answers.paste.files import read_text_file
 from pipeline.model.errors import ConfigError
 from pipeline.run import rejudge, step_settings
 from pipeline.settings.config import Config, load
@@ -223,7 +224,7 @@ def test_show_warns_of_a_member_that_rewinds(spark, tmp_path, capsys):
     for step in json.loads((REWINDS / "check.json").read_text())["steps"]:
         question = step["args"][1]
         if question == "--from":
-            question = show.read_pasted(step["args"][2].format(here=REWINDS))
+            question = read_text_file(step["args"][2].format(here=REWINDS))
         capsys.readouterr()
         assert show.run(question, str(tmp_path / "out")) in step["exit"]
         answer = capsys.readouterr().out

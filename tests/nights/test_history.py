@@ -19,6 +19,7 @@ from jobs import cli
 from pipeline.answers import questions
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.expired_rows import EXPIRED
+from pipeline.answers.paste.events import read_paste
 from pipeline.answers.producers.id_history import trace_writer
 from pipeline.answers.texts.mentions import Writer
 from pipeline.answers.texts.pasted_answers import answer_text
@@ -309,7 +310,7 @@ def test_blocked_readers_and_committed_offsets_do_not_expire(expired, full):
 @commits.remember_listings()
 def test_expired_rows_neither_prove_nor_refute_a_cause(expired, last_night):
     def list_causes(run: kta.Run) -> set[str]:
-        answers = answer_text([open_copy(run)], "transactionalId=unseen-1 failed")
+        answers = answer_text([open_copy(run)], read_paste("transactionalId=unseen-1 failed"))
         return {
             cause.name
             for answer in answers

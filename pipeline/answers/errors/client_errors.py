@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from pipeline.answers.answer import Cause, Explanation, WeighedCause, weigh
 from pipeline.answers.errors.entries import Clues, build_fields, read_catalogue
 from pipeline.answers.errors.resending import Sender, Written, list_resend_steps
-from pipeline.answers.texts.mentions import clean_text
+from pipeline.answers.paste.events import Paste
 from pipeline.model.installation import LAUNCHER
 
 
@@ -88,12 +88,13 @@ _ORDINARY = (
 _CODE = re.compile(
     r"(?:\bval=|unknown error code |how did this happen\? error code = |\berr-(?=\d+\?))(-?\d{1,3})\b"
 )
-_ENTRY_START = re.compile(r"\n(?=.{0,40}?(?:\d\d:\d\d:\d\d|%\d\||\b(?:DEBUG|INFO|WARN|ERROR)\b))")
+_VARYING = re.compile(r"\d(?:[\da-f-]{6,}\b|\d*)")
+"""Numbers and random ids."""
 
 
-def find_errors(text: str) -> list[ClientError]:
+def find_errors(paste: Paste) -> list[ClientError]:
     """Returns the errors in a name, a line or a whole stack trace, in the order in which they appear."""
-    text = _join_entries(clean_text(text))
+    text = _join_distinct_events(paste)
     places = _locate_errors(text) or _locate_fallbacks(text.lower())
     replaced = {name for error in places for name in error.replaces}
     return sorted(
@@ -136,12 +137,13 @@ def _locate_fallbacks(line: str) -> dict[ClientError, int]:
     }
 
 
-def _join_entries(text: str) -> str:
-    """Puts each entry of a log on one line, so that no pattern spans two. It leaves out repetitions."""
-    entries: dict[tuple[str, ...], str] = {}
-    for entry in _ENTRY_START.split(text):
-        entries.setdefault((re.sub(r"\d+", "0", entry), *_CODE.findall(entry.lower())), entry)
-    return "\n".join(" ".join(entry.split()) for entry in entries.values())
+def _join_distinct_events(paste: Paste) -> str:
+    """Leaves out repetitions. Each event is one line, so that no pattern spans two."""
+    texts: dict[tuple[str, ...], str] = {}
+    for event in paste.events:
+        text = event.text
+        texts.setdefault((_VARYING.sub("0", text), *_CODE.findall(text.lower())), text)
+    return "\n".join(texts.values())
 
 
 def _find_starts(patterns: Sequence[str], line: str) -> list[int]:

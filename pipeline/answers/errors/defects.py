@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from pipeline.answers.answer import Answer, Fact
-from pipeline.answers.texts.mentions import clean_text
+from pipeline.answers.paste.events import Paste
 from pipeline.model.advice import Step
 from pipeline.model.installation import get_launcher
 from pipeline.replay.known_defects import Defect, Detection, FirstTry, read_defects
@@ -22,21 +22,21 @@ FIRST_TRIES = {
 _TICKET = re.compile(r"(?:kafka[-_ ]?)?(\d{4,6})", re.IGNORECASE | re.ASCII)
 
 
-def parse_ticket(text: str) -> str | None:
+def parse_ticket(paste: Paste) -> str | None:
     """Returns `KAFKA-17507` for a text that is only this ticket or its number."""
-    match = _TICKET.fullmatch(clean_text(text).strip())
+    match = _TICKET.fullmatch(paste.text)
     return f"KAFKA-{match[1]}" if match else None
 
 
-def find_named(text: str) -> list[Defect]:
+def find_named(paste: Paste) -> list[Defect]:
     """Returns the defects whose ids are in a text. In a longer text, `kafka-9144` may be a host, so case matters."""
-    words = {parse_ticket(text), *re.findall(r"[\w-]+", clean_text(text))}
+    words = {parse_ticket(paste), *(part for word in paste.words for part in word.split("."))}
     return [defect for defect in read_defects().values() if words & {defect.id, *defect.other_ids}]
 
 
-def find_logged(text: str) -> list[Defect]:
+def find_logged(paste: Paste) -> list[Defect]:
     """Returns the defects that can make Kafka log a line of the text."""
-    text = " ".join(clean_text(text).lower().split())
+    text = "\n".join(paste.lines).lower()
     return [
         defect
         for defect in read_defects().values()
@@ -48,17 +48,21 @@ def _to_pattern(log_line: str) -> str:
     return ".{0,400}?".join(map(re.escape, log_line.lower().split("...")))
 
 
-def answer_logged(text: str) -> list[Answer]:
-    """Returns a short answer for each defect whose line is in a pasted text."""
-    answers = []
-    for defect in find_logged(text):
-        warning = f"The text has a line that {defect.cite()} can cause. {defect.title}. {LINE_IS_NO_PROOF}"
-        command = f"{get_launcher()} explain {defect.id}"
-        step = Step(
-            "Read what this defect does, and which findings show it:", command, kind="explain"
-        )
-        answers.append(Answer([Fact("Warning", warning, "known_defect")], steps=[step]))
-    return answers
+def answer_defects(paste: Paste) -> list[Answer]:
+    """Returns a short answer for each defect whose line or ticket is in a pasted text."""
+    facts = {}
+    # To `show`, a number alone is a producer id.
+    for defect in [] if paste.text.isdigit() else find_named(paste):
+        text = f"The text names {defect.cite()}. {defect.title}. The audit {describe_detection(defect)}."
+        facts[defect.id] = Fact("Defect", text, "named_defect")
+    for defect in find_logged(paste):
+        text = f"The text has a line that {defect.cite()} can cause. {defect.title}. {LINE_IS_NO_PROOF}"
+        facts[defect.id] = Fact("Warning", text, "known_defect")
+    advice = "Read what this defect does, and which findings show it:"
+    return [
+        Answer([fact], steps=[Step(advice, f"{get_launcher()} explain {ticket}", kind="explain")])
+        for ticket, fact in facts.items()
+    ]
 
 
 def describe_detection(defect: Defect) -> str:

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from pipeline.answers.answer import Cause
 from pipeline.answers.errors.entries import build_fields, read_catalogue
-from pipeline.answers.texts.mentions import clean_text
+from pipeline.answers.paste.characters import clean_text
 from pipeline.model.advice import Step
 from pipeline.model.installation import LAUNCHER
 

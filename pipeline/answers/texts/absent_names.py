@@ -57,7 +57,10 @@ def is_whole(copy: CopyTables, topic: str) -> bool:
 
 
 def answer_absent(copy: CopyTables, name: str, *, is_group: bool) -> Iterator[Part]:
-    """Says nothing if the topic that would hold the name was not read whole."""
+    """Says nothing if the topic that would hold the name was not read whole, or if the name may be cut off."""
+    pieces = [list(copy.groups)] if is_group else copy.ids.search(name)
+    if any(other.startswith((f"{name} ", f"{name}: ")) for piece in pieces for other in piece):
+        return
     topic, noun, causes = (
         (OFFSETS_TOPIC, "group", _GROUP_CAUSES)
         if is_group

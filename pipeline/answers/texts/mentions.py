@@ -8,7 +8,10 @@ from dataclasses import dataclass, field
 from itertools import zip_longest
 from typing import NamedTuple
 
-from pipeline.answers.texts.tool_tables import Cells, split_tables
+from pipeline.answers.paste.characters import clean_text
+from pipeline.answers.paste.events import Paste, list_words
+from pipeline.answers.texts.labelled_names import GROUP, TRANSACTIONAL_ID, find_names, list_readings
+from pipeline.answers.texts.tool_tables import Cells
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 MAX_DIRECTORIES = 10
@@ -19,7 +22,6 @@ _AT_OFFSET = r"(?: ?@ ?|[,:]? (?i:(?:at )?offset)[ =:]{1,3})"
 _PLACE = re.compile(rf"{_PARTITION}(?:{_AT_OFFSET}{_NUMBER})?", re.ASCII)
 _BRACKETED_PARTITION = re.compile(rf"(?<=\w) ?\[(\d{{1,9}})\](?={_AT_OFFSET}-?\d)", re.ASCII)
 """librdkafka and kcat write `orders [3] at offset 12`."""
-_COLOUR = re.compile(r"\x1b\[[0-9;:]*[mK]")
 _CONNECT_TASK = re.compile(r"\[([^\[\]|]+)\|task(-\d+)[\]|]|SourceTask\{id=([^{}]+)\}")
 _NAMED_PARTITION = re.compile(
     rf"(?i:partitions?|record\(s\) for|offset [\d,._]{{1,23}} (?:in|of))[ =:\['\"]{{1,3}}{_PARTITION}",
@@ -49,9 +51,6 @@ _SPARK_PLACE = re.compile(
     r"(?:even after seeking to offset (\d+)(?: got offset \d+)?|(\d+)(?= after polling))"
 )
 """Spark names the partition and the offset that it could not read without any label."""
-_BROKER_ID = re.compile(r"\btransactionalId:? (?=[^\s=:'\"]+ (?:due to|with|and)\b)")
-"""A broker writes no `=` before the id."""
-_WRAPPED_NUMBER = re.compile(r"\b(offsets?|epoch|partition) ?\r?\n[> ]*(?=\d+\b(?![-:/]))")
 _ANY_OFFSET = re.compile(r"(?i)offsets?[ =:\"'#]{1,4}(\d(?:[\w,.']| (?=\d{3}\b)){0,30})")
 _RANGE = re.compile(r"(\d{1,18})(?: to | ?- ?|\.\.)(\d{1,18})\b", re.ASCII)
 _PRODUCER = re.compile(
@@ -64,23 +63,12 @@ _EPOCH = re.compile(
 )
 """The epoch of a producer. After `], ` stands that of a leader, as in `LeaderAndEpoch{leader=Optional[1], epoch=5}`."""
 _PRODUCER_REFUSED = re.compile(r"(?i)producer(?:(?:Id)? \d+|'s epoch) at offset")
-_VALUE = r"(?:['\"]? ?[=:] ?| (?=['\"]))(?:'([^']+)'|\"([^\"]+)\"|([^\s,\]})'\"]*[^\s,\]})'\":;.]))"
-_TRANSACTIONAL_ID = re.compile(rf"(?i)\btransactional[._ -]?id{_VALUE}")
-_GROUP = re.compile(rf"(?i)\bgroup[._-]?id{_VALUE}")
 _FAILURE = re.compile(r"ERROR|FATAL|Exception|is out of range")
 _WRITER = re.compile(r"(?:(.+?) )??(?:producer (\d{1,18}) ?)?(?:epoch (\d{1,5}))?", re.ASCII)
-_DUMP_LINE = re.compile(
-    r"\b(?:baseOffset|offset): \d+ (?:lastOffset|position|producerId|count|CreateTime|LogAppendTime|endTxnMarker): "
-)
-_TYPOGRAPHY = (
-    dict.fromkeys([*range(0x2010, 0x2016), 0x2212], "-")
-    | dict.fromkeys([0x2018, 0x2019], "'")
-    | dict.fromkeys([0x201C, 0x201D, 0x201E], '"')
-    | dict.fromkeys([*range(0x200B, 0x2010), 0x2060, 0xAD, 0xFEFF, *b"`*"], "")
-    | {code: chr(code - 0xFEE0) for code in range(0xFF01, 0xFF5F)}
-)
-"""What editors and chats make of dashes and quotes, what they add, and the full-width forms of ASCII."""
-_ODD_BLANK = re.compile(r"&nbsp;|(?<!\d)[^\S \t\r\n]|[^\S \t\r\n](?!\d{3}\b)")
+_PLACE_WORDS = ("offset", "partition", "record", "@")
+_WRITER_WORDS = ("transaction", "producer", "epoch", "pid{")
+"""The patterns are slow, so they are tried only on lines that have one of their words."""
+_LEADING_TIME = re.compile(r"^\[?[\d/-]{8,10}[T ][\d:.,]{8,}\]?")
 
 
 class Writer(NamedTuple):
@@ -113,13 +101,7 @@ class MentionedPlace(NamedTuple):
     offset: int | None
 
 
-def clean_text(text: str) -> str:
-    """Undoes what terminals, editors and chats do to a text. Blanks that group digits stay."""
-    return _ODD_BLANK.sub(" ", _COLOUR.sub("", text).translate(_TYPOGRAPHY))
-
-
 def _normalise(line: str) -> str:
-    line = _BROKER_ID.sub("transactionalId=", re.sub(r"[ \t]+", " ", line))
     line = _SPARK_PLACE.sub(r"partition \2-\3 offset \4\5", line)
     return _BRACKETED_PARTITION.sub(r"-\1", line)
 
@@ -130,7 +112,7 @@ def _parse_offset(number: str) -> int:
 
 def parse_place(text: str) -> MentionedPlace | None:
     """Reads `orders-3`, `orders-3@1200`, `orders-3 offset 1,200` or `orders [3] at offset 1200`."""
-    match = _PLACE.fullmatch(_normalise(clean_text(text)))
+    match = _PLACE.fullmatch(_normalise(re.sub(r"[ \t]+", " ", clean_text(text))))
     if match is None:
         return None
     return MentionedPlace(match[1], int(match[2]), _parse_offset(match[3]) if match[3] else None)
@@ -150,7 +132,6 @@ class Mentions:
         words: All its words. Some of them may be names that occur in the tables.
         unused: Offsets and epochs that could not be read, or not be assigned to anything.
         rows: The rows of tables of Kafka's tools.
-        dump_lines: The lines of kafka-dump-log.sh.
     """
 
     places: list[str] = field(default_factory=list)
@@ -162,7 +143,6 @@ class Mentions:
     words: list[str] = field(default_factory=list)
     unused: list[str] = field(default_factory=list)
     rows: list[Cells] = field(default_factory=list)
-    dump_lines: list[str] = field(default_factory=list)
 
     def list_subjects(self) -> list[str]:
         """Returns all that the text clearly names, each once, beginning with what its errors name."""
@@ -191,53 +171,54 @@ class Mentions:
 
 
 def find_mentions(
-    text: str, partitions: Collection[str] = (), ids: Collection[str] = ()
+    paste: Paste,
+    partitions: Collection[str] = (),
+    ids: Collection[str] = (),
+    groups: Collection[str] = (),
 ) -> Mentions:
-    """Reads a pasted text. The partitions and transactional ids of a run are recognised without a label too."""
-    mentions = Mentions()
-    text = _WRAPPED_NUMBER.sub(r"\1 ", clean_text(text))
-    lines: list[str] = []
+    """The partitions and transactional ids of a run are recognised without a label too."""
+    mentions = Mentions(words=paste.words, rows=list(paste.rows))
+    mentions.producers = [
+        f"producer {number}" for line in paste.dump_lines for number in _PRODUCER.findall(line)
+    ]
+    lines = _list_lines(paste)
+    topics = {name.rpartition("-")[0].lower() for name in partitions}
+    words = {word.lower() for word in paste.words}
+    place_words = [*_PLACE_WORDS, *topics & (words | {word.rpartition("-")[0] for word in words})]
     offsets: list[int] = []
     epochs: list[int] = []
-    for item in split_tables(text):
-        if not isinstance(item, str):
-            mentions.rows.append(item)
-        elif _DUMP_LINE.search(item) or item.startswith("Dumping "):
-            mentions.dump_lines.append(item)
-            mentions.producers += [f"producer {number}" for number in _PRODUCER.findall(item)]
-            continue
-        line = _to_line(item)
-        places, loose_offsets = _find_places(line, partitions, mentions.unused)
-        writers, loose_epochs = _find_writers(line, ids)
-        lines.append(line)
-        offsets += loose_offsets
-        epochs += loose_epochs
+    for line in lines:
+        lower = line.lower()
+        places: list[str] = []
+        writers: list[Writer] = []
+        if any(word in lower for word in place_words):
+            places, loose_offsets = _find_places(_normalise(line), partitions, mentions.unused)
+            offsets += loose_offsets
+        if any(word in lower for word in _WRITER_WORDS):
+            writers, loose_epochs = _find_writers(line, ids)
+            epochs += loose_epochs
+        mentions.groups += find_names(GROUP, line, groups)
         _add_line(mentions, line, places, writers)
     if not mentions.places:  # A form has topic and partition on lines of their own.
         mentions.places = list(map("-".join, _TOPIC_AND_PARTITION.findall(" ".join(lines))))
-    mentions.words = _list_words(text)
     if epochs and not mentions.transactional_ids:
         mentions.transactional_ids = [word for word in mentions.words if word in ids]
     _assign_loose(mentions, offsets, epochs)
     return mentions
 
 
-def list_possible_ids(text: str) -> list[str]:
-    """Returns the words that `find_mentions` may look up in its `ids`."""
-    text = _WRAPPED_NUMBER.sub(r"\1 ", clean_text(text))
-    return _list_words(" ".join([text, *map(_to_line, split_tables(text))]))
+def list_possible_ids(paste: Paste) -> set[str]:
+    """Returns the texts that `find_mentions` may look up in its `ids`."""
+    readings = {
+        name for line in _list_lines(paste) for name in list_readings(TRANSACTIONAL_ID, line)
+    }
+    return readings.union(paste.words)
 
 
-def _to_line(item: str | Cells) -> str:
-    return _normalise(item) if isinstance(item, str) else _label_cells(item)
-
-
-def _list_words(text: str) -> list[str]:
-    return list(dict.fromkeys(word.rstrip(".") for word in re.findall(r"[\w.-]+", text)))
-
-
-def _find_values(pattern: re.Pattern[str], line: str) -> list[str]:
-    return [name for name in map("".join, pattern.findall(line)) if name != "null"]
+def _list_lines(paste: Paste) -> list[str]:
+    """Leaves out the lines that differ from an earlier one only in their time."""
+    lines = dict.fromkeys(_LEADING_TIME.sub("", line) for line in paste.lines)
+    return [*map(_label_cells, paste.rows), *lines]
 
 
 def _label_cells(row: Cells) -> str:
@@ -258,7 +239,6 @@ def _add_line(mentions: Mentions, line: str, places: list[str], writers: list[Wr
     mentions.connect_tasks += tasks
     mentions.places += places
     mentions.transactional_ids += ids
-    mentions.groups += _find_values(_GROUP, line)
     has_record = any("@" in place for place in places)
     mentions.producers += [
         str(writer)
@@ -338,10 +318,10 @@ def _find_places(
 
 def _find_writers(line: str, known: Collection[str]) -> tuple[list[Writer], list[int]]:
     """Returns the writers of a line, and its epochs without a writer."""
-    ids = _find_values(_TRANSACTIONAL_ID, line)
+    ids = find_names(TRANSACTIONAL_ID, line, known)
     producers, epochs = (list(map(int, pattern.findall(line))) for pattern in (_PRODUCER, _EPOCH))
     if epochs and not ids:
-        ids = [word for word in _list_words(line) if word in known]
+        ids = [word for word in list_words(line) if word in known]
     if not ids and not producers:
         return [], epochs
     is_one_writer = len(set(ids)) <= 1 and len(set(producers)) <= 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from pipeline.answers.answer import Answer, Fact
-from pipeline.answers.texts.mentions import Mentions
+from pipeline.answers.paste.events import Paste
 from pipeline.answers.texts.tool_tables import describe_rows
 from pipeline.model.advice import Step
 from pipeline.model.installation import get_launcher
@@ -13,15 +13,15 @@ from pipeline.report.words import join_some
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND, describe_transactions
 
 
-def describe_pasted(mentions: Mentions, audited: Collection[str] = ()) -> Answer:
+def describe_pasted(paste: Paste, audited: Collection[str] = ()) -> Answer:
     """The answer is empty for a text without a table or a dump.
 
     Args:
         audited: The partitions that a run has answered. Their lag gets no possible causes here.
     """
-    answer = Answer().add(describe_rows(mentions.rows, audited))
-    if not all(line.startswith("Dumping ") for line in mentions.dump_lines):
-        transactions = join_some(describe_transactions(mentions.dump_lines), "; ")
+    answer = Answer().add(describe_rows(paste.rows, audited))
+    if not all(line.startswith("Dumping ") for line in paste.dump_lines):
+        transactions = join_some(describe_transactions(paste.dump_lines), "; ")
         shown = (
             f"These lines show the following transactions: {transactions}. " if transactions else ""
         )

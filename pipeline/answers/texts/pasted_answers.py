@@ -9,13 +9,14 @@ from pipeline.answers import questions
 from pipeline.answers.answer import Answer, Fact, Part
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.errors.client_errors import find_errors
-from pipeline.answers.errors.defects import answer_logged
+from pipeline.answers.errors.defects import answer_defects, find_named
 from pipeline.answers.errors.entries import Clues
 from pipeline.answers.expired_rows import EXPIRED, describe_expired
 from pipeline.answers.logs.partitions import cite_finding
+from pipeline.answers.paste.events import Paste
 from pipeline.answers.producers.id_history import trace_writer
 from pipeline.answers.texts.absent_names import answer_absent
-from pipeline.answers.texts.mentions import Mentions, parse_place, parse_writer
+from pipeline.answers.texts.mentions import Mentions, find_mentions, parse_place, parse_writer
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.answers.texts.refusals import (
     Outcome,
@@ -25,31 +26,32 @@ from pipeline.answers.texts.refusals import (
     list_refuted_causes,
     remove_refusals,
 )
-from pipeline.answers.texts.resets import describe_reset, find_logged_resets
+from pipeline.answers.texts.resets import describe_order, describe_reset, find_logged_resets
 from pipeline.answers.texts.spark_errors import describe_job_offset, find_job_offsets
 from pipeline.model.advice import Step
 from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
+from pipeline.model.text import format_count
 from pipeline.report.words import MAX_NAMED, join_some, name_partition
 
 MAX_QUESTIONS = 10
 """How many subjects of a pasted text are answered."""
 
 
-def answer_text(copies: Sequence[CopyTables], text: str) -> list[Answer]:
+def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[Answer]:
     """Returns nothing if the run knows nothing about any subject of the text."""
-    mentions = questions.read_text(copies, text)
+    mentions = questions.read_text(copies, paste)
     subjects = questions.list_questions(copies, mentions)
     answers = {
         subject: questions.answer(copies, subject) or _answer_absent(copies, subject, mentions)
         for subject in subjects[:MAX_QUESTIONS]
     }
-    job = _answer_spark_job(copies[0], text)
+    job = _answer_spark_job(copies[0], paste)
     if not job and not any(answers.values()):
         return []
     _add_findings(copies[0], answers)
-    resets = _answer_resets(copies[0], text, answers)
-    refusals = find_refusals(text)
+    resets = _answer_resets(copies[0], paste, answers)
+    refusals = find_refusals(paste)
     refused = _answer_refusals(copies[0], refusals)
     result = [*filter(None, [job, resets, refused]), *questions.answer_timeouts(copies, subjects)]
     for answer in chain.from_iterable(sorted(answers.values(), key=_is_ordinary)):
@@ -59,9 +61,10 @@ def answer_text(copies: Sequence[CopyTables], text: str) -> list[Answer]:
     if refusals:
         clues = _add_refusal_clues(clues, copies[0], refusals, refused)
     result += answer_errors(
-        text, clues._replace(shown=clues.shown | {fact.kind for fact in job.facts})
+        paste, clues._replace(shown=clues.shown | {fact.kind for fact in job.facts})
     )
-    pasted = describe_pasted(mentions, set(map(name_partition, copies[0].partitions.values())))
+    result += _compare_tickets(copies[0], paste)
+    pasted = describe_pasted(paste, set(map(name_partition, copies[0].partitions.values())))
     if pasted:
         note = "The pasted text may be older or newer than the audit. By itself, it shows the following."
         pasted.facts.insert(0, Fact("Note", note))
@@ -70,6 +73,32 @@ def answer_text(copies: Sequence[CopyTables], text: str) -> list[Answer]:
             answer.withdraw_clear()
     rest = Answer().add(_list_unanswered(copies[0], mentions, subjects, answers))
     return [*result, *filter(None, (pasted, rest))]
+
+
+def answer_tickets(copies: Sequence[CopyTables], paste: Paste) -> list[Answer]:
+    """Answers a text that names known defects, and nothing that a run could hold."""
+    if not copies or paste.text.isdigit() or not find_named(paste):
+        return []
+    if paste.rows or paste.dump_lines or find_mentions(paste).list_subjects():
+        return []
+    return [*answer_errors(paste), *_compare_tickets(copies[0], paste)]
+
+
+def _compare_tickets(copy: CopyTables, paste: Paste) -> Iterator[Answer]:
+    """Lists the findings that each named defect can cause."""
+    for defect in find_named(paste):
+        findings = [
+            finding
+            for finding in copy.findings
+            if f"{finding.code}/{finding.label}" in defect.classes
+        ]
+        if findings:
+            count = format_count(len(findings), "finding")
+            text = f"The run has {count} of a kind that {defect.id} can cause. That does not prove this cause."
+        else:
+            text = f"The run has no finding of a kind that {defect.id} can cause. That does not rule out the defect."
+        answer = Answer([Fact("Defect", text, "defect_findings")])
+        yield answer.add(cite_finding("Finding", finding) for finding in findings[:MAX_NAMED])
 
 
 def _drop_repeats(answer: Answer, earlier: Sequence[Answer], subjects: Collection[str]) -> None:
@@ -85,9 +114,9 @@ def _drop_repeats(answer: Answer, earlier: Sequence[Answer], subjects: Collectio
     answer.steps = list(filter(is_needed, answer.steps))
 
 
-def _answer_spark_job(copy: CopyTables, text: str) -> Answer:
+def _answer_spark_job(copy: CopyTables, paste: Paste) -> Answer:
     result = Answer()
-    for offset in find_job_offsets(text):
+    for offset in find_job_offsets(paste):
         result.add(describe_job_offset(copy, offset))
     if rest := result.facts[MAX_QUESTIONS:]:
         more = (
@@ -98,12 +127,13 @@ def _answer_spark_job(copy: CopyTables, text: str) -> Answer:
     return result
 
 
-def _answer_resets(copy: CopyTables, text: str, answers: Mapping[str, list[Answer]]) -> Answer:
+def _answer_resets(copy: CopyTables, paste: Paste, answers: Mapping[str, list[Answer]]) -> Answer:
     """A group whose own log shows a skip is not CLEAR, whatever its commits show."""
     result = Answer()
-    resets = find_logged_resets(text)
+    resets = find_logged_resets(paste, copy.groups)
     for reset in resets[:MAX_QUESTIONS]:
         result.add(describe_reset(copy, reset))
+    result.add(describe_order(resets))
     if rest := resets[MAX_QUESTIONS:]:
         names = join_some([f"{reset.topic}-{reset.partition}" for reset in rest])
         result.add(
@@ -140,9 +170,9 @@ def _add_refusal_clues(
     )
 
 
-def answer_errors(text: str, clues: Clues | None = None) -> list[Answer]:
-    """Returns an answer for each error and each line of a known defect. Without clues, only the text counts."""
-    clues = (clues or Clues())._replace(text=text.lower())
+def answer_errors(paste: Paste, clues: Clues | None = None) -> list[Answer]:
+    """Returns an answer for each error and each known defect. Without clues, only the text counts."""
+    clues = (clues or Clues())._replace(text=paste.text.lower())
     errors = [
         Answer(
             [Fact("Error", f"{error.names[0]}: {error.happened}", error.names[0])],
@@ -155,11 +185,11 @@ def answer_errors(text: str, clues: Clues | None = None) -> list[Answer]:
                 )
             ],
         )
-        for error in find_errors(text)
+        for error in find_errors(paste)
     ]
     # If the log has shown why a batch was refused, its line needs no guess.
     is_explained = not clues.proven.isdisjoint((Outcome.OVERTAKEN, Outcome.OLD_RETRY))
-    return [*errors, *answer_logged(remove_refusals(text) if is_explained else text)]
+    return [*errors, *answer_defects(remove_refusals(paste) if is_explained else paste)]
 
 
 def _is_ordinary(answers: Iterable[Answer]) -> bool:

@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 
 from pipeline.answers.answer import Fact
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.answers.texts.mentions import clean_text
+from pipeline.answers.paste.events import Paste
 from pipeline.model.text import format_count
 from pipeline.report.words import Row
 from schemas import bronze
@@ -50,19 +50,24 @@ class Refusal(NamedTuple):
     end_sequence: int
 
 
-def find_refusals(text: str) -> list[Refusal]:
+def find_refusals(paste: Paste) -> list[Refusal]:
     """Returns each refused batch once, however often it was retried."""
     refusals: dict[Refusal, Refusal] = {}
-    for match in _REFUSED.finditer(" ".join(clean_text(text).split())):
+    for match in _REFUSED.finditer(paste.text):
         numbers = {name: int(value) for name, value in match.groupdict().items() if name != "topic"}
         refusal = Refusal(match["topic"], **numbers)
         refusals.setdefault(refusal._replace(offset=0), refusal)
     return list(refusals.values())
 
 
-def remove_refusals(text: str) -> str:
-    """Returns the rest of a text."""
-    return _REFUSED.sub("", " ".join(clean_text(text).split()))
+def remove_refusals(paste: Paste) -> Paste:
+    """Returns the rest of the events."""
+    return Paste(
+        [
+            event._replace(lines=tuple(_REFUSED.sub("", line) for line in event.lines))
+            for event in paste.events
+        ]
+    )
 
 
 def list_refuted_causes(copy: CopyTables, refusal: Refusal) -> set[str]:

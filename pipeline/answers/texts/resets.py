@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from enum import Enum, auto
+from itertools import pairwise, zip_longest
 from typing import NamedTuple
 
 import pyarrow.compute as pc
@@ -11,7 +14,8 @@ import pyarrow.compute as pc
 from pipeline.answers.answer import Fact, Part
 from pipeline.answers.consumers.group_history import find_log_start
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.answers.texts.mentions import clean_text, find_mentions
+from pipeline.answers.paste.events import LogEvent, Paste
+from pipeline.answers.texts.labelled_names import GROUP, find_names
 from pipeline.detect.consumers.skips import divide_offsets
 from pipeline.model.advice import Step
 from pipeline.model.text import format_count
@@ -19,9 +23,10 @@ from schemas import silver
 
 _PYTHON_PARTITION = re.compile(r"TopicPartition\(topic='([\w.-]+)', partition=(\d+)\)")
 _PARTITION = r"(?P<topic>[\w.-]{1,249})-(?P<partition>\d{1,9})\b"
-_OFFSET = r"(?:position FetchPosition\{offset=|offset )(?P<offset>\d{1,18})\b"
+_OFFSET = r"(?:position FetchPosition\{offset=(?!\d+(?:$| \w|\.\.\.|\u2026))|offset )(?P<offset>\d{1,18})\b"
+"""It does not match a position that may have been cut inside its number."""
 _OUT_OF_RANGE = re.compile(
-    rf"Fetch {_OFFSET}.{{0,500}}? is out of range for "
+    rf"Fetch {_OFFSET}(?:(?!Fetch |Resetting ).){{0,500}}? is out of range for "
     rf"(?P<resets>topic-|(?=partition \S+ resetting))?partition {_PARTITION}"
 )
 """kafka-python writes "topic-partition", and logs the line only if it resets."""
@@ -30,9 +35,21 @@ _LIBRDKAFKA = re.compile(
     r"(?<![\w.-])(?P<topic>[\w.-]{1,249}) \[(?P<partition>\d{1,9})\]: offset reset \(at offset "
     r"(?P<offset>\d{1,18})\b.{0,80}?\) to (?!(?:offset )?INVALID)"
     r"(?:cached BEGINNING (?:offset )+(?P<next_offset>\d{1,18})\b|(?:offset )?(?P<to_start>BEGINNING))?"
-    r".{0,300}Offset out of range"
+    r"(?:(?!offset reset ).){0,300}Offset out of range"
 )
 """From `rd_kafka_offset_reset`. The target is INVALID with auto.offset.reset=error, which moves nothing."""
+_CLIENT = re.compile(r"\bclientId=([^,\]]+)")
+_MAX_RESET_S = 3600
+"""A reset takes one request and one poll. A much later line belongs to another reset or to a seek."""
+
+
+class Order(Enum):
+    """What is known about the order of a consumer's lines."""
+
+    KNOWN = auto()
+    AS_PASTED = auto()
+    """No times show it, but the lines form complete pairs only from top to bottom."""
+    UNKNOWN = auto()
 
 
 class LoggedReset(NamedTuple):
@@ -44,42 +61,144 @@ class LoggedReset(NamedTuple):
     offset: int
     next_offset: int | None = None
     is_to_start: bool = False
+    order: Order = Order.KNOWN
 
 
-def find_logged_resets(text: str) -> list[LoggedReset]:
-    """Pairs the lines of each group and partition. A seek logs the second line too, so that alone says nothing."""
+class _Message(NamedTuple):
+    """A match of one of the three patterns."""
+
+    event: LogEvent
+    match: re.Match[str]
+    group_id: str | None
+    client_id: str | None
+
+    @property
+    def is_continued(self) -> bool:
+        return self.match.re is _CONTINUED
+
+    @property
+    def position(self) -> LoggedReset:
+        match = self.match
+        return LoggedReset(
+            self.group_id, match["topic"], int(match["partition"]), int(match["offset"])
+        )
+
+
+def find_logged_resets(paste: Paste, groups: Collection[str] = ()) -> list[LoggedReset]:
+    """Pairs the lines of each consumer and partition. A seek logs the second line too, so that alone says nothing."""
     resets: list[LoggedReset] = []
-    waiting: dict[tuple[str | None, str, int], re.Match[str]] = {}
-    for line in _PYTHON_PARTITION.sub(r"\1-\2", clean_text(text)).splitlines():
-        match = _OUT_OF_RANGE.search(line) or _CONTINUED.search(line) or _LIBRDKAFKA.search(line)
-        if match is None:
-            continue
-        key = next(iter(find_mentions(line).groups), None), match["topic"], int(match["partition"])
-        if match.re is _LIBRDKAFKA:
-            end = int(match["next_offset"]) if match["next_offset"] else None
-            resets.append(LoggedReset(*key, int(match["offset"]), end, bool(match["to_start"])))
-        elif match.re is not _CONTINUED:
-            waiting[key] = match
-        elif lost := waiting.pop(key, None):
-            resets.append(LoggedReset(*key, int(lost["offset"]), int(match["offset"])))
-    resets += [
-        LoggedReset(*key, int(lost["offset"]))
-        for key, lost in waiting.items()
-        if lost["resets"] is not None
+    by_reader: dict[object, list[_Message]] = defaultdict(list)
+    for event in paste.events:
+        for message in _find_messages(event, groups):
+            match = message.match
+            if match.re is _LIBRDKAFKA:
+                end = int(match["next_offset"]) if match["next_offset"] else None
+                resets.append(
+                    message.position._replace(next_offset=end, is_to_start=bool(match["to_start"]))
+                )
+                continue
+            messages = by_reader[
+                event.log, message.group_id, message.client_id, match["topic"], match["partition"]
+            ]
+            is_repeated = (
+                messages
+                and messages[-1].match[0] == match[0]
+                and messages[-1].event.time == event.time
+            )
+            if not is_repeated:
+                messages.append(message)
+    for messages in by_reader.values():
+        resets += _pair_messages(messages)
+    paired = {
+        reset._replace(next_offset=None, order=Order.KNOWN)
+        for reset in resets
+        if reset.next_offset is not None
+    }
+    return [reset for reset in dict.fromkeys(resets) if reset not in paired]
+
+
+def _find_messages(event: LogEvent, groups: Collection[str]) -> Iterator[_Message]:
+    """Without times and levels, several messages are one event. Each then has its consumer's name before it."""
+    text = event.text
+    if "out of range" not in text and "Resetting offset" not in text:
+        return
+    text = _PYTHON_PARTITION.sub(r"\1-\2", text)
+    matches = [
+        match
+        for pattern in (_OUT_OF_RANGE, _CONTINUED, _LIBRDKAFKA)
+        for match in pattern.finditer(text)
     ]
-    return list(dict.fromkeys(resets))
+    start = 0
+    for match in sorted(matches, key=lambda match: match.start()):
+        before = text[start : match.start()]
+        names = find_names(GROUP, before, groups)
+        if not names and len(matches) == 1:
+            names = find_names(GROUP, text, groups)
+        clients = _CLIENT.findall(before)
+        yield _Message(event, match, names[-1] if names else None, clients[-1] if clients else None)
+        start = match.end()
+
+
+def _pair_messages(messages: Sequence[_Message]) -> Iterator[LoggedReset]:
+    order = _decide_order(messages)
+    for lost, following in zip_longest(messages, messages[1:]):
+        if lost.is_continued:
+            continue
+        reset = lost.position._replace(order=order)
+        if order is Order.UNKNOWN:
+            yield reset
+        elif following and following.is_continued and _is_soon_after(lost.event, following.event):
+            yield reset._replace(next_offset=following.position.offset)
+        elif lost.match["resets"] is not None:
+            yield reset
+
+
+def _decide_order(messages: Sequence[_Message]) -> Order:
+    kinds = [message.is_continued for message in messages]
+    if not any(kinds) or all(
+        first.event.is_before(second.event) for first, second in pairwise(messages)
+    ):
+        return Order.KNOWN
+    return Order.AS_PASTED if kinds == [False, True] * (len(kinds) // 2) else Order.UNKNOWN
+
+
+def _is_soon_after(first: LogEvent, second: LogEvent) -> bool:
+    return (
+        not (first.time and second.time) or second.time.seconds - first.time.seconds <= _MAX_RESET_S
+    )
+
+
+def describe_order(resets: Sequence[LoggedReset]) -> Iterator[Part]:
+    """Says so if the times of the lines do not show their order."""
+    orders = {reset.order for reset in resets}
+    if Order.UNKNOWN in orders:
+        text = (
+            "The text also has lines with `Resetting offset`, but no times that show the order of the lines. So it is "
+            "not known which of them belong together."
+        )
+        yield Fact("UNKNOWN", text, "unknown_order")
+        yield Step("Export the log with its times, and repeat this command.", kind="paste_times")
+    if Order.AS_PASTED in orders:
+        text = "No times show the order of these lines. This answer holds only if the oldest line is the first."
+        yield Fact("Note", text, "order_as_pasted")
 
 
 def describe_reset(copy: CopyTables, reset: LoggedReset) -> Iterator[Part]:
-    """Names the offsets that were skipped or read again."""
-    group, topic, partition, first, end, is_to_start = reset
+    """Names the offsets that were skipped, as far as the text and the log show them."""
+    group, topic, partition, first, end, is_to_start, _ = reset
     replica = copy.partitions.get((topic, partition))
     start = find_log_start(copy, (topic, partition))
     reader = f"group {group}" if group else "a consumer"
     lead = f"The text shows that {reader} was out of range at offset {first} of {topic}-{partition}"
     if end is not None and end < first:
-        text = f"{lead}, and continued at {end}. So it reads offsets {end} to {first - 1} again."
-        yield Fact("WARNING", text, "logged_rewind")
+        text = (
+            f"{lead}, and continued at {end}. So it was beyond the end of the log. If the topic was created again or "
+            "the log was truncated, the same offsets now hold other records."
+        )
+        if end > 0:
+            text += f" The consumer has then skipped any new records below offset {end}."
+        text += f" It receives a record twice only if one that it had read is still at offset {end} or later."
+        yield Fact("WARNING", text, "logged_beyond_end")
         return
     if end is not None and end > first:
         text = (
@@ -93,6 +212,9 @@ def describe_reset(copy: CopyTables, reset: LoggedReset) -> Iterator[Part]:
         end = _find_next_commit(copy, reset) or replica["log_end_offset"]
         text = f"{lead}, but not where it continued. It skipped from there up to offset {end - 1} at most."
     else:
+        if end is None:
+            text = f"{lead}, but not at which offset it continued. It may have skipped records, or read some again."
+            yield Fact("UNKNOWN", text, "logged_reset")
         return
     yield Fact("SKIPPED", f"{text} {divide_offsets(first, end, start)}", "logged_skip")
     yield Step(

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pipeline.answers.answer import Fact, Part, weigh
 from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES, JOB_AHEAD_CAUSES, LogStart
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.answers.texts.mentions import clean_text
+from pipeline.answers.paste.events import Paste
 from pipeline.detect.common.spark_advice import AFTER_LOWER_END, AFTER_REMOVAL
 from pipeline.detect.consumers.skips import divide_offsets
 from pipeline.model.advice import Step
@@ -27,7 +27,7 @@ _MESSAGES = (
     rf"Added partition {_PARTITION} starts from (?P<batch_end>\d{{1,18}}) instead of {_OFFSET}",
 )
 """The conditions `KAFKA_DATA_LOSS` of Spark 4, and the texts of `KafkaDataConsumer` in Spark 3."""
-_COMMITTED = re.compile(r"Current Committed Offsets: (.*?)(?:Current Available|$)")
+_COMMITTED = re.compile(r"Current Committed Offsets: (.*?)(?:Current Available|$)", re.MULTILINE)
 _TOPIC = re.compile(r'"([\w.-]{1,249})": ?\{([^{}]*)\}')
 _ENTRY = re.compile(r'"(\d{1,9})": ?(\d{1,18})\b')
 
@@ -49,18 +49,17 @@ class JobOffset(NamedTuple):
     batch_end: int | None = None
 
 
-def find_job_offsets(text: str) -> list[JobOffset]:
+def find_job_offsets(paste: Paste) -> list[JobOffset]:
     """Spark stops at the first partition with a loss, so the committed offsets of the others count too."""
-    text = " ".join(clean_text(text).replace('\\"', '"').replace("\\n", " ").split())
     offsets: dict[tuple[str, int, int], JobOffset] = {}
     for pattern in _MESSAGES:
-        for match in re.finditer(pattern, text, re.ASCII):
+        for match in re.finditer(pattern, paste.text, re.ASCII):
             key = match["topic"], int(match["partition"]), int(match["offset"])
             ends = map(match.groupdict().get, ("seen_end", "batch_end"))
             seen_end, batch_end = (int(end) if end else None for end in ends)
             offsets.setdefault(key, JobOffset(*key, seen_end=seen_end, batch_end=batch_end))
     failed = {(job.topic, job.partition) for job in offsets.values()}
-    for sources in _COMMITTED.findall(text) if failed else ():
+    for sources in _COMMITTED.findall(paste.text) if failed else ():
         listed = [
             JobOffset(topic, int(partition), int(offset), is_failed=False)
             for topic, entries in _TOPIC.findall(sources)

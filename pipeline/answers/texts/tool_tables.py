@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pipeline.answers.answer import Cause, Explanation, Fact, Part, weigh
@@ -38,6 +38,7 @@ _NAMES = ("topic", "transactionalId", "groupId", "partitions")
 _STATE = re.compile(
     r"Empty|Ongoing|(Prepare|Complete)(Commit|Abort)|PrepareEpochFence|Dead|Unknown"
 )
+_HEADING = re.compile(r"[\w()>|\s-]+")
 _NUMBER = re.compile(r"-?\d{1,18}", re.ASCII)
 _WITHOUT_HEADINGS = (
     ("coordinator", "transactionalId", "producerId", "epoch", "state", "timeout_ms", "", "duration_ms", "partitions"),
@@ -81,17 +82,21 @@ class _Reading(NamedTuple):
     explanation: Explanation | None = None
 
 
-def split_tables(text: str) -> Iterator[str | Cells]:
-    """Yields the cells of each row of a table, and other lines as they are. An empty table gives one empty row."""
+def read_rows(lines: Iterable[str]) -> dict[int, Cells]:
+    """Returns the cells of each row of a table, by the index of its line. An empty table gives one empty row."""
     columns: list[str] = []
-    has_rows = False
-    for line in text.splitlines():
+    heading_index = 0
+    rows: dict[int, Cells] = {}
+    for index, line in enumerate(lines):
+        if not columns and not _HEADING.fullmatch(line) and not _STATE.search(line):
+            continue
         bare = line.strip("> |\t")
         words = bare.replace("|", " ").split()
         if len(_COLUMNS.keys() & words) > 1 and all(
             re.fullmatch(r"[A-Z][\w()-]+", word) for word in words
         ):
             columns = [_COLUMNS.get(word, "") for word in words]
+            heading_index = index
             continue
         cells = [cell.strip() for cell in re.split(r"[\t|]", bare)]
         row = _read_row(columns, words) or _read_row(columns, cells)
@@ -100,10 +105,9 @@ def split_tables(text: str) -> Iterator[str | Cells]:
                 row = guessed
         if not row and any(map(str.isalnum, line)) and len(words) != len(columns):
             columns = []
-        has_rows = has_rows or bool(row)
-        yield row or line
-    if columns and not has_rows:
-        yield {}
+        if row:
+            rows[index] = row
+    return {heading_index: {}} if columns and not rows else rows
 
 
 def _read_row(columns: Sequence[str], cells: Sequence[str]) -> Cells:
