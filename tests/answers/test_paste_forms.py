@@ -3,6 +3,7 @@
 import gzip
 import json
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 
@@ -144,6 +145,12 @@ def test_a_defect_is_not_made_of_two_lines_without_times():
     )
 
 
+def test_an_exact_error_does_not_hide_a_general_one_of_another_event():
+    exact = "ERROR TimeoutException: Topic a not present in metadata after 60000 ms."
+    errors = find_errors(read_paste(f"{exact}\nERROR TimeoutException"))
+    assert [error.names[0] for error in errors] == ["Timeout before a send", "TimeoutException"]
+
+
 def test_a_stack_trace_stays_with_its_container():
     paste = read_paste("a-1 | ERROR first\nb-1 | INFO second\na-1 | Caused by: third")
     assert [event.lines for event in paste.events] == [
@@ -206,6 +213,8 @@ def test_the_answer_says_what_the_text_leaves_open(output, text, kind):
 
 
 def test_a_ticket_alone_is_answered_but_not_its_number(output, capsys):
+    Path(output, "runs", RUN_ID).mkdir(parents=True)
+    Path(output, "runs", RUN_ID, "findings.jsonl").touch()
     assert cli.run(["show", "KAFKA-17507", "--output", output]) == 0
     assert "explain KAFKA-17507" in capsys.readouterr().out
     assert cli.run(["show", "17507", "--output", output]) == 2

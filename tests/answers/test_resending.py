@@ -9,6 +9,7 @@ import pytest
 from pipeline.answers.errors import resending
 from pipeline.answers.errors.client_errors import ERRORS, find_errors, render_page
 from pipeline.answers.errors.resending import Sender, Written, list_resend_steps
+from pipeline.answers.paste.events import read_paste
 
 LINES = {
     'KafkaError{code=_PURGE_INFLIGHT,val=-151,str="Local: Purged in flight"}': Written.UNKNOWN,
@@ -32,12 +33,12 @@ LINES = {
 
 @pytest.mark.parametrize(("line", "written"), LINES.items())
 def test_a_line_says_whether_its_records_were_written(line, written):
-    assert [error.written for error in find_errors(line)] == [written]
+    assert [error.written for error in find_errors(read_paste(line))] == [written]
 
 
 def test_each_certain_entry_has_a_line_above():
     certain = {error for error in ERRORS if error.written in (Written.YES, Written.NO)}
-    assert certain <= {error for line in LINES for error in find_errors(line)}
+    assert certain <= {error for line in LINES for error in find_errors(read_paste(line))}
 
 
 @pytest.mark.parametrize("sender", Sender)
@@ -61,7 +62,7 @@ def test_records_that_may_be_written_are_not_sent_without_a_check(sender):
     ],
 )
 def test_a_page_has_the_value_and_its_step(name, written, step):
-    page = render_page(*find_errors(name))
+    page = render_page(*find_errors(read_paste(name)))
     assert f"Records written: {written}\n" in page
     assert step in page
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from bisect import bisect
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 from pipeline.answers.answer import Cause, Explanation, WeighedCause, weigh
@@ -95,46 +98,54 @@ _VARYING = re.compile(r"\d(?:[\da-f-]{6,}\b|\d*)")
 def find_errors(paste: Paste) -> list[ClientError]:
     """Returns the errors in a name, a line or a whole stack trace, in the order in which they appear."""
     text = _join_distinct_events(paste)
-    places = _locate_errors(text) or _locate_fallbacks(text.lower())
-    replaced = {name for error in places for name in error.replaces}
-    return sorted(
-        (error for error in places if error.names[0] not in replaced), key=places.__getitem__
-    )
-
-
-def _index_stems(text: str) -> dict[str, str]:
-    """Returns the words that may name an error, by their stems. The whole text counts as a word too."""
-    whole = _find_stem(text)
-    spellings = {name for error in ERRORS for name in error.names}
-    stems = {
-        stem: word
-        for word in dict.fromkeys(re.findall(r"\w+", text))
-        if (stem := _find_stem(word)) not in _ORDINARY or word in spellings or _PREFIX.match(word)
+    places = list(_locate_errors(text)) or list(_locate_fallbacks(text))
+    breaks = [match.start() for match in re.finditer("\n", text)]
+    # An error replaces another only within one event. In another event, that one is about something else.
+    replaced = {(bisect(breaks, start), name) for start, error in places for name in error.replaces}
+    errors = {
+        error.names[0]: error
+        for start, error in sorted(places, key=itemgetter(0))
+        if (bisect(breaks, start), error.names[0]) not in replaced
     }
-    if whole not in _ORDINARY or " " not in text:
-        stems[whole] = text
+    return list(errors.values())
+
+
+def _index_stems(text: str) -> dict[str, list[str]]:
+    """Returns the words that may name an error, by their stems."""
+    spellings = {name for error in ERRORS for name in error.names}
+    stems = defaultdict(list)
+    for word in set(re.findall(r"\w+", text)):
+        if (stem := _find_stem(word)) not in _ORDINARY or word in spellings or _PREFIX.match(word):
+            stems[stem].append(word)
     return stems
 
 
-def _locate_errors(text: str) -> dict[ClientError, int]:
-    """Returns where each error first appears with a name, a message or a code."""
-    line = text.lower()
+def _locate_errors(text: str) -> Iterator[tuple[int, ClientError]]:
+    """Yields each place where an error appears with a name, a message or a code. The whole text can be a name too."""
+    lower = _to_lower(text)
     stems = _index_stems(text)
-    codes = {int(match[1]): match.start() for match in _CODE.finditer(line)}
-    places: dict[ClientError, int] = {}
+    whole = _find_stem(text)
+    may_be_name = whole not in _ORDINARY or " " not in text
+    codes = list(_CODE.finditer(lower))
     for error in ERRORS:
-        starts = [text.find(stems[stem]) for stem in map(_find_stem, error.names) if stem in stems]
-        starts += _find_starts(error.messages, line)
-        starts += [codes[code] for code in error.codes if code in codes]
-        if starts:
-            places[error] = min(starts)
-    return places
+        own_stems = set(map(_find_stem, error.names))
+        starts = [0] if may_be_name and whole in own_stems else []
+        starts += _find_starts(
+            [rf"\b{word}\b" for stem in own_stems for word in stems.get(stem, ())], text
+        )
+        starts += _find_starts(error.messages, lower)
+        starts += [match.start() for match in codes if int(match[1]) in error.codes]
+        yield from ((start, error) for start in starts)
 
 
-def _locate_fallbacks(line: str) -> dict[ClientError, int]:
-    return {
-        error: min(starts) for error in ERRORS if (starts := _find_starts(error.fallbacks, line))
-    }
+def _locate_fallbacks(text: str) -> Iterator[tuple[int, ClientError]]:
+    lower = _to_lower(text)
+    return ((start, error) for error in ERRORS for start in _find_starts(error.fallbacks, lower))
+
+
+def _to_lower(text: str) -> str:
+    """Changes only ASCII, so that every character keeps its place."""
+    return text.encode().lower().decode()
 
 
 def _join_distinct_events(paste: Paste) -> str:
@@ -147,7 +158,7 @@ def _join_distinct_events(paste: Paste) -> str:
 
 
 def _find_starts(patterns: Sequence[str], line: str) -> list[int]:
-    return [match.start() for pattern in patterns if (match := re.search(pattern, line))]
+    return [match.start() for pattern in patterns for match in re.finditer(pattern, line)]
 
 
 def _find_stem(name: str) -> str:

@@ -40,7 +40,7 @@ _MAJORITY = 9
 
 
 class LogEvent(NamedTuple):
-    """One message with its stack trace, or a paragraph of a text that is no log.
+    """One message with its stack trace, or a text that is no log.
 
     Attributes:
         lines: A line that was wrapped is one line again.
@@ -106,7 +106,7 @@ def list_words(text: str) -> list[str]:
 
 
 def read_paste(text: str) -> Paste:
-    """Reads a log, a ticket or the output of a tool, in any of the forms of `docs/reference/pasted-logs.md`."""
+    """Reads a log, a ticket or the output of a tool, in any of the forms of `docs/reference/answers.md`."""
     lines = list(_clean_lines(unpack_exports(split_lines(text))))
     rows = read_rows(line.text for line in lines)
     dump_lines = []
@@ -140,11 +140,9 @@ def _group_lines(lines: Iterable[Line]) -> list[list[Line]]:
         is_start = has_header(line.text)
         if line.is_record or is_start:
             source = line.source
-        if not (line.text.strip() or line.fields):
-            open_groups.pop(source, None)
-        elif not is_start and source in open_groups and _belongs_to(open_groups[source][0], line):
+        if not is_start and source in open_groups and _belongs_to(open_groups[source][0], line):
             open_groups[source].append(line)
-        else:
+        elif line.text.strip() or line.fields:
             open_groups[source] = [line]
             groups.append(open_groups[source])
     return groups
@@ -154,6 +152,8 @@ def _belongs_to(first: Line, line: Line) -> bool:
     """Whether a line without a header continues the event that begins with `first`."""
     if not line.is_record:
         return True
+    if line.fields and not line.text:
+        return False
     if (
         first.time
         and line.time
@@ -166,9 +166,12 @@ def _belongs_to(first: Line, line: Line) -> bool:
 def _build_event(group: Sequence[Line]) -> LogEvent:
     first = group[0]
     lines = _unwrap(group)
-    if first.fields:
-        lines[0] += f" {clean_text(first.fields)}"
-    return LogEvent(tuple(map(_squeeze_blanks, lines)), first.source, find_event_time(first))
+    own_fields, *later_fields = dict.fromkeys(line.fields for line in group)
+    lines[0] += f" {clean_text(own_fields)}"
+    lines += map(clean_text, later_fields)
+    return LogEvent(
+        tuple(filter(None, map(_squeeze_blanks, lines))), first.source, find_event_time(first)
+    )
 
 
 def _squeeze_blanks(text: str) -> str:

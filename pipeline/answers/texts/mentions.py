@@ -40,7 +40,7 @@ _LOOSE_PARTITION = re.compile(
 )
 """Much else looks like this, so it counts only for a partition of the run."""
 _OFFSETS = re.compile(
-    rf"(?i)(?:offsets?(?: is| was| number)?[ =:\"'#]{{1,4}}|\brecord #?|(?<=\d) ?@ ?){_NUMBER}"
+    rf"(?i)(?:offsets?(?: is| was| number)?[ =:\"'#]{{1,4}}|\brecord #?|(?<=\d) ?@ ?(?!\d\d?:\d\d:)){_NUMBER}"
     rf"(?:(?:, |,? and | or | to | ?- ?|\.\.){_NUMBER}(?! ?(?:records?|messages?|times|ms)\b))*",
     re.ASCII,
 )
