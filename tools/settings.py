@@ -55,6 +55,8 @@ A setting that you leave out, or write without a value, has its default. `conf/a
 can start from a copy of it. Options on the command line override the file. For Spark's own settings, see
 [Your Spark settings](operations.md#your-spark-settings).
 
+The file may have up to 1 MiB, and so may a file of suppressions. The number of entries has no other limit.
+
 The audit checks the file before it reads any log. If a key is unknown, or a value has the wrong type or is out of
 range, the audit names the file and the line, and exits with 2.
 

@@ -408,6 +408,8 @@ class Client:
                 return ask(channel)
             except Unreachable as failure:
                 failures.append(failure)
+        if self.connection.ignored_login and not self._brokers:
+            raise Unreachable(f"{failures[0]}. {self.connection.ignored_login}")
         raise failures[0]
 
 
@@ -582,7 +584,7 @@ class _Channel:
         if prefix.startswith(_TLS_ALERT):
             raise LoginFailed(
                 f"{self} expects TLS. Set security.protocol to SSL or SASL_SSL in "
-                "the file that you pass with --command-config."
+                f"the file that you pass with --command-config. {self._connection.ignored_login}".rstrip()
             )
         size = int.from_bytes(prefix)
         if size > _LARGEST_ANSWER_BYTES:

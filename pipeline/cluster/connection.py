@@ -21,6 +21,10 @@ _PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _BLANKS = "".join(map(chr, range(ord(" ") + 1)))
 """What Kafka trims from a setting after it has resolved the variables (Java's `String.trim`)."""
 _NOT_UTF_8 = "the file was not saved as UTF-8."
+_PREFIXED_LOGIN = re.compile(
+    r"(?<!\S)((?:[a-z-]+\.)+?)(?:security\.protocol|sasl\.mechanism|sasl\.jaas\.config)\b"
+)
+_JAAS_SECTION = re.compile(r"\bKafka(?:Client|Server)\b|\};")
 _VARIABLE = re.compile(r"\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}")
 
 
@@ -41,6 +45,7 @@ class Connection:
     Attributes:
         command_config: The path of client.properties, for printed commands. Tasks do not read it.
         address_map: The address to dial for an advertised one.
+        ignored_login: Why client.properties has no effect on the login, if it seems to be meant for one.
     """
 
     bootstrap: tuple[Address, ...]
@@ -51,6 +56,7 @@ class Connection:
     request_timeout_s: float = 30
     tls: Tls | None = None
     sasl: Sasl | None = None
+    ignored_login: str = ""
 
     @property
     def bootstrap_server(self) -> str:
@@ -112,7 +118,30 @@ def _apply_properties(connection: Connection, path: str) -> Connection:
         or connection.request_timeout_s,
         tls=read_tls(properties) if protocol.endswith("SSL") else None,
         sasl=read_sasl(properties) if protocol.startswith("SASL") else None,
+        ignored_login=_describe_ignored_login(written, path),
     )
+
+
+def _describe_ignored_login(properties: Mapping[str, str], path: str) -> str:
+    """Kafka ignores unknown settings, so such a file is no error. Any word of it may be a secret."""
+    if not properties or "security.protocol" in properties:
+        return ""
+    names = " ".join(properties)
+    has_login = any(name.startswith(("sasl.", "ssl.")) for name in properties)
+    if prefixed := _PREFIXED_LOGIN.search(names):
+        reason = f"Its names have the prefix '{prefixed[1]}'. Remove that prefix."
+    elif has_login:
+        return f"The settings for SASL and TLS in {path} are ignored, because it lacks security.protocol."
+    elif any(
+        "LoginModule" in name + value for name, value in properties.items()
+    ) and _JAAS_SECTION.search(names):
+        reason = (
+            "It is a JAAS file. Write a properties file with security.protocol, sasl.mechanism, and the login "
+            "module's entry as the value of sasl.jaas.config."
+        )
+    else:
+        reason = "It needs lines with Kafka's own names, such as security.protocol=SASL_SSL."
+    return f"{path} has no known setting for a login, so PLAINTEXT was used. {reason}"
 
 
 def _read_properties(path: str, encoding: str) -> dict[str, str]:

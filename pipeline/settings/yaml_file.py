@@ -6,8 +6,10 @@ decides instead (`pipeline.settings.values`).
 
 from __future__ import annotations
 
+import codecs
 import re
 import unicodedata
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -18,6 +20,7 @@ from pipeline.model.text import sanitise
 
 MAX_BYTES = 1 << 20
 _NULL = "tag:yaml.org,2002:null"
+_EMPTY_LIST = re.compile(r": +\[ *\]\s*$")
 _ODD_SPACE = re.compile(
     r"(?:^[ -]*|(?:^|[{,]) *(?:- +)?\w[\w.-]*(?::|(?=.:)))([\xa0\u2000-\u200b\u202f\u3000])",
     re.ASCII,
@@ -51,11 +54,27 @@ _Loader.add_constructor(_NULL, _Loader.construct_yaml_null)
 for _tag in ("bool", "int", "float", "timestamp"):
     _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_yaml_str)
 _Loader.add_constructor("tag:yaml.org,2002:binary", _Loader.construct_undefined)
+
+
+class _FastLoader(_Loader):
+    """Takes its events from libyaml. `CSafeLoader` itself would resolve aliases, and crash on deep nesting."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__("")
+        parser = yaml.CSafeLoader(text)
+        self.check_event = parser.check_event
+        self.peek_event = parser.peek_event
+        self.get_event = parser.get_event
+
+
 _HINTS = {
     "expected alphabetic or numeric character": "If a value begins with * or &, put it in quotes.",
     "found character '\\t'": "Indent with spaces, not with tabs.",
     "that cannot start any token": "If a value begins with this character, put it in quotes.",
     "mapping values are not allowed": "Look for an extra colon, or for indentation that differs from the line above.",
+    "expected <block end>": "Check the indentation and the quotes of this line.",
+    "escape": "Put a value with backslashes in single quotes.",
+    "unhashable key": "If this is a placeholder such as {{ name }}, replace it with its value.",
 }
 """Advice to add to messages of the YAML library."""
 _SETTINGS_SHAPE = "settings of the form NAME: VALUE, with a space after the colon."
@@ -86,43 +105,104 @@ def read(path: str, shape: str = _SETTINGS_SHAPE) -> YamlFile:
         ConfigError: The file is unreadable or too large, is not a YAML mapping, or sets a key twice.
     """
     shown = sanitise(path)
-    odd_space = ""
+    text = _read_text(path)
+    odd_space = _describe_odd_space(text, shown)
     try:
-        with Path(path).open("rb") as file:
-            text = file.read(MAX_BYTES + 1)
-        if len(text) > MAX_BYTES:
-            raise ConfigError(f"{shown}: the file is larger than the limit of {MAX_BYTES:,} bytes.")
-        odd_space = _describe_odd_space(text.decode("utf-8"), shown)
-        loader = _Loader(text.decode("utf-8"))
-        node = loader.get_single_node()
+        node = _compose(text)
         lines = _map_key_lines(node, "", shown)
-        values = loader.construct_document(node) if node is not None else {}
-    except UnicodeDecodeError:
-        raise ConfigError(
-            f"{shown}: the file is not valid UTF-8. Save it with that encoding."
-        ) from None
-    except (OSError, OverflowError, RecursionError, ValueError) as error:
-        reason = getattr(error, "strerror", None) or str(error).partition("\n")[0]
-        raise ConfigError(f"{shown}: {sanitise(reason)}") from None
+        values = _Loader("").construct_document(node) if node is not None else {}
     except yaml.MarkedYAMLError as error:
-        raise ConfigError(odd_space or _describe_syntax_error(error, shown)) from None
-    except yaml.YAMLError as error:
-        raise ConfigError(f"{shown}: {sanitise(str(error).splitlines()[0])}") from None
-    if values is None or isinstance(values, Blank):
-        values = {}
-    if not isinstance(values, dict) or not all(isinstance(key, str) for key in values):
-        raise ConfigError(odd_space or f"{shown}: the file must contain {shape}")
+        line, problem = _describe_syntax_error(error, text)
+        raise ConfigError(odd_space or f"{shown}:{line}: {sanitise(problem)}") from None
+    except yaml.reader.ReaderError as error:
+        line = text.count("\n", 0, error.position) + 1
+        raise ConfigError(
+            f"{shown}:{line}: YAML does not allow the invisible character U+{error.character:04X}. Remove it."
+        ) from None
+    if node is None or values is None or isinstance(values, Blank):
+        return YamlFile(path, {}, lines, odd_space)
+    if not isinstance(values, dict):
+        raise ConfigError(
+            odd_space or f"{shown}:{node.start_mark.line + 1}: the file must contain {shape}"
+        )
     return YamlFile(path, values, lines, odd_space)
 
 
-def _describe_syntax_error(error: yaml.MarkedYAMLError, path: str) -> str:
+def _read_text(path: str) -> str:
+    shown = sanitise(path)
+    try:
+        with Path(path).open("rb") as file:
+            content = file.read(MAX_BYTES + 1)
+    except (OSError, ValueError) as error:
+        raise ConfigError(
+            f"{shown}: {sanitise(getattr(error, 'strerror', None) or str(error))}"
+        ) from None
+    if len(content) > MAX_BYTES:
+        raise ConfigError(f"{shown}: the file is larger than the limit of {MAX_BYTES:,} bytes.")
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    try:
+        return content.decode("utf-16" if is_utf16 else "utf-8")
+    except UnicodeDecodeError as error:
+        line = content.count(b"\n", 0, error.start) + 1
+        raise ConfigError(
+            f"{shown}:{line}: the file is not valid UTF-8. Save it with that encoding."
+        ) from None
+
+
+def _compose(text: str) -> yaml.Node | None:
+    """What libyaml refuses is parsed again in Python, which accepts a little more and names the wrong character."""
+    if yaml.__with_libyaml__:
+        with suppress(yaml.YAMLError, RecursionError, ValueError):
+            return _FastLoader(text).get_single_node()
+    loader = _Loader(text)
+    try:
+        return loader.get_single_node()
+    except RecursionError:
+        problem = "the values are nested too deeply"
+    except (OverflowError, ValueError):
+        problem = "this escape is no character"
+    raise yaml.MarkedYAMLError(problem=problem, problem_mark=loader.get_mark())
+
+
+def _describe_syntax_error(error: yaml.MarkedYAMLError, text: str) -> tuple[int, str]:
+    """Returns the line that must change, which can be above the one in which the parser stopped, and the reason."""
     line = error.problem_mark.line + 1 if error.problem_mark else 1
+    start_line = error.context_mark.line + 1 if error.context_mark else line
     problem = error.problem or "not YAML"
-    hint = next((f". {hint}" for words, hint in _HINTS.items() if words in problem), "")
-    return f"{path}:{line}: {sanitise(problem)}{hint}"
+    if empty_line := _find_empty_list_above(text, line):
+        return (
+            empty_line,
+            f"remove the [] from this line. It means an empty list, but line {line} adds an entry.",
+        )
+    if "another document" in problem:
+        return (
+            line,
+            "the line --- begins a second YAML document, but the file must have only one. Remove that line.",
+        )
+    if "unexpected end of stream" in problem:
+        return start_line, "a quote is opened here and never closed."
+    if "could not find expected ':'" in problem:
+        return start_line, "a key needs a colon, and a space after it."
+    if "flow" in (error.context or "") and start_line != line:
+        return line, f"{problem}. The bracket of line {start_line} is still open."
+    return line, problem + next(
+        (f". {hint}" for words, hint in _HINTS.items() if words in problem), ""
+    )
+
+
+def _find_empty_list_above(text: str, line: int) -> int | None:
+    """Returns the line of `key: []`, if the given line is an entry directly below it."""
+    rows = [row.partition("#")[0].strip() for row in text.splitlines()[:line]]
+    filled = [(number, row) for number, row in enumerate(rows, 1) if row]
+    match filled:
+        case [*_, (number, key), (_, entry)] if _EMPTY_LIST.search(key) and entry.startswith("- "):
+            return number
+    return None
 
 
 def _describe_odd_space(text: str, shown: str) -> str:
+    if text.isascii():
+        return ""
     for number, line in enumerate(text.split("\n"), 1):
         if match := _ODD_SPACE.search(line.partition("#")[0]):
             name = f"{unicodedata.name(match[1]).lower()} (U+{ord(match[1]):04X})"
@@ -148,8 +228,12 @@ def _map_key_lines(node: yaml.Node | None, prefix: str, shown: str) -> dict[str,
             lines_by_key |= _map_key_lines(value, f"{prefix}{index}.", shown)
     if isinstance(node, yaml.MappingNode):
         for key, value in node.value:
+            if not isinstance(key, yaml.ScalarNode):
+                continue  # The constructor refuses it.
             name = f"{prefix}{key.value}"
             line = key.start_mark.line + 1
+            if key.tag == _NULL and not prefix:
+                raise ConfigError(f"{shown}:{line}: this line lacks the name of a setting")
             if value.value == "" and (mistake := describe_missing_space(key.value)):
                 raise ConfigError(f"{shown}:{line}: {mistake}")
             if name in lines_by_key:

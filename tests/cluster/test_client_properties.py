@@ -10,6 +10,7 @@ import pytest
 from pipeline.cluster import client
 from pipeline.cluster.connection import Address, load_connection
 from pipeline.cluster.login_files import MAX_BYTES
+from pipeline.cluster.messages import Unreachable
 from pipeline.model.errors import UsageError
 from pipeline.model.installation import ROOT
 from tests.lab.secured import KEY_PASSWORD, PASSWORD, write_stores
@@ -208,3 +209,24 @@ def test_every_file_has_a_size_limit(load, stores):
     sasl = load(f"{OAUTH}sasl.oauthbearer.token.endpoint.url={(stores / 'huge').as_uri()}").sasl
     with pytest.raises(UsageError, match=limit):
         sasl.fetch_token()
+
+
+@pytest.mark.parametrize(
+    ("text", "part"),
+    [
+        (f"kafka.security.protocol=SSL\nkafka.ssl.key.password={PASSWORD}", "'kafka.'"),
+        ("spring.kafka.properties.security.protocol=SSL", "'spring.kafka.properties.'"),
+        (f'KafkaClient {{\n a.PlainLoginModule required\n password="{PASSWORD}";\n}};', "JAAS"),
+        ("KAFKA_SECURITY_PROTOCOL=SSL", "security.protocol="),
+        ("sasl.mechanism=PLAIN", "security.protocol"),
+    ],
+)
+def test_a_failed_connection_says_why_the_file_had_no_effect(load, text, part):
+    with (
+        mock.patch("socket.create_connection", side_effect=ConnectionResetError),
+        pytest.raises(Unreachable) as raised,
+    ):
+        client.Client(load(text)).read_metadata()
+    assert part in str(raised.value)
+    assert PASSWORD not in str(raised.value)
+    assert not load(f"{text}\nsecurity.protocol=PLAINTEXT").ignored_login

@@ -80,7 +80,7 @@ def test_the_command_line_overrides_the_file():
         ("gate:\n  rules:\n    - {severity: all}", ":3: gate.rules.0.severity"),
         ("suppressions: [a]", ":1: suppressions: "),
         pytest.param("# " + "x" * (1 << 20), "1,048,576", id="large"),
-        pytest.param("[" * 20_000, "recursion", id="deep"),
+        pytest.param("[" * 20_000, ":1: ", id="deep"),
     ],
 )  # fmt: skip
 def test_names_the_mistake_and_its_place(tmp_path, text, message):

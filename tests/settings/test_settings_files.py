@@ -36,3 +36,31 @@ def test_a_document_with_only_comments_is_empty(write):
 def test_an_entry_outside_the_list_of_suppressions_gets_a_hint(write):
     with pytest.raises(ConfigError, match="'suppressions'"):
         suppressions.load(write("code: lso_pinned"))
+
+
+@pytest.mark.parametrize(
+    ("content", "part"),
+    [
+        (b"applications: [] # none\n\n  - group: a", "[]"),
+        (b"applications: []\n- group: a", "[]"),
+        (b"---\nredact: true", "---"),
+        (b"run_id: a\x07", "U+0007"),
+        (b"# \xe9", "UTF-8"),
+        (b"run_id: 'a\nredact: true\n", ""),
+        (b"redact\nkeep_runs: 1", ""),
+        (b"~: 1", ""),
+        (b"run_id: {{ id }}", "{{"),
+        (b'run_id: "\\UFFFFFFFF"', ""),
+        pytest.param(b"inputs: " + b"[" * 2000, "", id="nested"),
+    ],
+)
+def test_a_syntax_error_names_the_line_to_change(tmp_path, content, part):
+    (tmp_path / "a.yaml").write_bytes(b"deep: true\n" + content)
+    with pytest.raises(ConfigError, match=r"a\.yaml:2: ") as raised:
+        config.load(str(tmp_path / "a.yaml"), {})
+    assert part in str(raised.value)
+
+
+def test_a_file_that_powershell_wrote_is_read(tmp_path):
+    (tmp_path / "a.yaml").write_text("keep_runs: 3\r\n", encoding="utf-16")
+    assert config.load(str(tmp_path / "a.yaml"), {}).keep_runs == 3
