@@ -107,7 +107,9 @@ def _apply_properties(connection: Connection, path: str) -> Connection:
     }
     protocol = properties.get("security.protocol", "PLAINTEXT").upper()
     if protocol not in _PROTOCOLS:
-        raise ConfigError(f"security.protocol must be one of {', '.join(_PROTOCOLS)}.")
+        raise ConfigError(
+            f"security.protocol must be one of {', '.join(_PROTOCOLS)}, without quotes."
+        )
     return replace(
         connection,
         command_config=path,

@@ -115,6 +115,11 @@ FORMS = {
     "mail": wrap(plain, 72, initial_indent="> > ", subsequent_indent="> > "),
     "wrapped compose": wrap(prefix("app-1  | "), 100),
     "terminal": cut(plain, 80),
+    "indented terminal": lambda log: textwrap.indent(cut(plain, 80)(log), "    "),
+    "terminal in a ticket": lambda log: (
+        f"At 12:59:59 we saw {'this ' * 30}\n\n{cut(plain, 80)(log)}"
+    ),
+    "line numbers": stamp("17:%T.%f INFO"),
     "trimmed terminal": cut(plain, 97, str.rstrip),
     "JSON lines": json_lines(logstash),
     "JSON in a terminal": cut(json_lines(logstash), 80),

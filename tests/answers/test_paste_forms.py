@@ -116,6 +116,15 @@ def test_an_order_that_no_times_show_is_not_called_known(form):
     ]
 
 
+def test_a_viewer_may_reverse_only_the_lines_whose_times_differ():
+    newer = add_times(lost(400), continued(500), start=START + timedelta(seconds=9), step_s=0)
+    older = add_times(lost(100), continued(200), step_s=0)
+    assert list_resets(plain(newer + older)) == [
+        (100, None, Order.UNKNOWN),
+        (400, None, Order.UNKNOWN),
+    ]
+
+
 def test_a_log_without_dates_passes_midnight():
     log = add_times(lost(100), continued(200), start=START.replace(hour=23), step_s=2)
     for entries in (log, log[::-1]):

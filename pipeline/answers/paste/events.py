@@ -45,7 +45,8 @@ class LogEvent(NamedTuple):
     Attributes:
         lines: A line that was wrapped is one line again.
         source: The pod, container or file, if the paste names it.
-        sequence: Orders the events of one source that have the same time. It is 0 if their order is not known.
+        sequence: Orders the events of one source that have the same time. It is 0 if their order is not known,
+            and negative if the newest event was pasted first.
     """
 
     lines: tuple[str, ...]

@@ -75,8 +75,10 @@ def _unpack_json(lines: Sequence[Line]) -> Iterator[Line]:
                     unpacked = list(_unpack_value(value, line))
                 else:
                     unpacked = list(lines[index : index + count])
-            except (ValueError, RecursionError):
-                count = 1
+            except RecursionError:
+                yield from lines[index:]
+                return
+            except ValueError:
                 unpacked = _unpack_pieces(line)
         yield from unpacked
         index += count

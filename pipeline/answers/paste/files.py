@@ -9,6 +9,7 @@ import re
 import sys
 import zlib
 from pathlib import Path
+from textwrap import dedent
 from typing import BinaryIO
 
 from pipeline.model.errors import UsageError
@@ -40,7 +41,7 @@ def read_text_file(file: str) -> str:
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     text = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace")
     is_binary = "\0" in text and _BINARY.search(_HOLE.sub("", text))
-    text = _HOLE.sub("\n", text).strip()
+    text = dedent(_HOLE.sub("\n", text)).strip()
     if is_binary or not text:
         raise UsageError(
             f"--from {file} holds no text in UTF-8. To audit Kafka's own files, use --input"

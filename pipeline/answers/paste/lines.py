@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
+from textwrap import dedent
 from typing import NamedTuple
 
 from pipeline.answers.paste.characters import remove_colours
@@ -13,7 +14,7 @@ from pipeline.answers.paste.times import LogTime, find_time
 MIN_WIDTH = 40
 """No text is wrapped at fewer columns."""
 _HEADER_LENGTH = 200
-_USUAL_WIDTHS = (80, 100, 120, 132, 160, 200)
+_USUAL_WIDTHS = (80, 100, 120, 132, 160)
 _LEVEL = r"(?:TRACE|DEBUG|INFO|WARN|WARNING|ERROR|FATAL|SEVERE)\b"
 _ISO_TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)"
 _HEADER = re.compile(
@@ -76,7 +77,7 @@ def is_stack_trace(text: str) -> bool:
 
 def split_lines(text: str) -> list[Line]:
     """Returns the lines without their prefixes. A line that was cut at a fixed column is whole again."""
-    rows = _QUOTE.sub("", remove_colours(text)).replace("\r\r\n", "\n").splitlines()
+    rows = dedent(_QUOTE.sub("", remove_colours(text))).replace("\r\r\n", "\n").splitlines()
     rows = list(_join_partial_lines(_join_cut_rows(rows)))
     lines = list(map(_take_prefix, rows))
     # The first cell of a table can look like the name of a container.
@@ -124,14 +125,19 @@ def _join_cut_rows(rows: Sequence[str]) -> Sequence[str]:
 
 def _find_cuts(rows: Sequence[str]) -> set[int]:
     """Returns the rows that continue in the next one, unless the text is wrapped between words or not at all."""
-    width = max((len(row) for row in rows if _begins_log_line(row)), default=0)
+    continued = [
+        (index, row, following)
+        for index, (row, following) in enumerate(pairwise(rows))
+        if following and not _is_clear_start(following)
+    ]
+    width = max((len(row) for _, row, _ in continued if _begins_log_line(row)), default=0)
     if width < MIN_WIDTH:
         return set()
     cuts = set()
     word_wraps = 0
-    for index, (row, following) in enumerate(pairwise(rows)):
+    for index, row, following in continued:
         has_room = len(row) + len(following.partition(" ")[0]) < width
-        if has_room or not following or _is_clear_start(following):
+        if has_room:
             continue
         if len(row) < width - 1:
             word_wraps += 1
@@ -139,7 +145,8 @@ def _find_cuts(rows: Sequence[str]) -> set[int]:
             cuts.add(index)
     # Repetitions of one message have the same length without any wrapping.
     full_rows = {re.sub(r"\d", "0", rows[index]) for index in cuts if len(rows[index]) == width}
-    is_regular = len(full_rows) >= (2 if width in _USUAL_WIDTHS else 3)
+    is_terminal = width in _USUAL_WIDTHS or width > max(_USUAL_WIDTHS)
+    is_regular = len(full_rows) >= (2 if is_terminal else 3)
     return cuts if is_regular and len(cuts) > 4 * word_wraps else set()
 
 

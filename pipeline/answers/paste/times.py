@@ -13,13 +13,13 @@ _UTC = "UTC"
 _LOCAL = "local"
 _DATE_LENGTH = 24
 _TIME = re.compile(
-    r"(?P<hour>\d\d?):(?P<minute>\d\d):(?P<second>\d\d)(?:[.,:](?P<fraction>\d{1,9})(?![\d/]|-\d\d-))?"
+    r"(?P<hour>\d\d?):(?P<minute>\d\d):(?P<second>\d\d)(?!:\d\d\b)(?:[.,:](?P<fraction>\d{1,9})(?![\d/]|-\d\d-))?"
     r"(?: ?(?P<half>[AP]M)\b)?(?P<zone>Z| UTC| ?(?P<zone_hours>[+-]\d\d):?(?P<zone_minutes>\d\d)\b)?",
     re.ASCII,
 )
 _ISO_DATE = re.compile(r"(\d{4})[-/.](\d\d)[-/.](\d\d)[T ,;_\t]{1,2}$", re.ASCII)
 _OTHER_DATE = re.compile(
-    r"(?:\d\d?[-/. ](?:\d\d?|[A-Z][a-z]{2})[-/. ]\d{2,4}|[A-Z][a-z]{2} +\d\d?(?:,? \d{4})?|\b\d\d-\d\d|\d{4})[ ,@:T]+$"
+    r"(?:\d\d?[-/. ](?:\d\d?|[A-Z][a-z]{2})[-/. ]\d{2,4}|[A-Z][a-z]{2} +\d\d?(?:,? \d{4})?|\b\d\d-\d\d)[ ,@:T]+$"
 )
 _EPOCH = re.compile(r"(?:%\d\|)?(\d{10})(?:\.(\d{1,9})|((?:\d{3}){0,3}))\b", re.ASCII)
 """Seconds, milliseconds, microseconds or nanoseconds. librdkafka puts its level before them."""

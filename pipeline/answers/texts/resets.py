@@ -145,9 +145,8 @@ def _pair_messages(messages: Sequence[_Message]) -> Iterator[LoggedReset]:
         if lost.is_continued:
             continue
         reset = lost.position._replace(order=order)
-        if order is Order.UNKNOWN:
-            yield reset
-        elif following and following.is_continued and _is_soon_after(lost.event, following.event):
+        is_followed = order is not Order.UNKNOWN and following and following.is_continued
+        if is_followed and _is_soon_after(lost.event, following.event):
             yield reset._replace(next_offset=following.position.offset)
         elif lost.match["resets"] is not None:
             yield reset
@@ -155,11 +154,17 @@ def _pair_messages(messages: Sequence[_Message]) -> Iterator[LoggedReset]:
 
 def _decide_order(messages: Sequence[_Message]) -> Order:
     kinds = [message.is_continued for message in messages]
-    if not any(kinds) or all(
-        first.event.is_before(second.event) for first, second in pairwise(messages)
-    ):
+    if not any(kinds):
         return Order.KNOWN
-    return Order.AS_PASTED if kinds == [False, True] * (len(kinds) // 2) else Order.UNKNOWN
+    are_pairs = kinds == [False, True] * (len(kinds) // 2)
+    steps = list(pairwise(message.event for message in messages))
+    if not all(first.is_before(second) for first, second in steps):
+        return Order.AS_PASTED if are_pairs else Order.UNKNOWN
+    # A viewer that shows the newest line first may not have reversed the lines of the same time.
+    has_reversed_tie = any(
+        first.time == second.time and first.sequence < 0 for first, second in steps
+    )
+    return Order.UNKNOWN if has_reversed_tie and not are_pairs else Order.KNOWN
 
 
 def _is_soon_after(first: LogEvent, second: LogEvent) -> bool:
