@@ -92,7 +92,7 @@ _CODE = re.compile(
     r"(?:\bval=|unknown error code |how did this happen\? error code = |\berr-(?=\d+\?))(-?\d{1,3})\b"
 )
 _VARYING = re.compile(r"\d(?:[\da-f-]{6,}\b|\d*)")
-"""Numbers and random ids."""
+"""Numbers and hexadecimal ids."""
 
 
 def find_errors(paste: Paste) -> list[ClientError]:

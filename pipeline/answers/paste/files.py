@@ -42,7 +42,7 @@ def read_text_file(file: str) -> str:
     text = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace")
     is_binary = "\0" in text and _BINARY.search(_HOLE.sub("", text))
     text = dedent(_HOLE.sub("\n", text)).strip()
-    if is_binary or not text:
+    if not text or is_binary or _BINARY.match(text):
         raise UsageError(
             f"--from {file} holds no text in UTF-8. To audit Kafka's own files, use --input"
         )
