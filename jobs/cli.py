@@ -225,6 +225,8 @@ def _run_doctor(conf: str | None, **values: Any) -> int:
     config = job.load_config({name: value for name, value in values.items() if value}, conf)
     if conf:
         print(f"ok     settings {sanitise(conf)}")
+    if config.applications:
+        print("later  Only an audit opens the declared groups, tables and checkpoints.")
     return doctor.run(config.inputs, config.output)
 
 

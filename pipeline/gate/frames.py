@@ -28,7 +28,7 @@ class Judged(NamedTuple):
         findings: All findings, including the suppressed ones.
         shown: The findings that the selection includes.
         doubts: What could not be judged although it is in scope.
-        as_of_ms: The newest time that a broker wrote, if any log holds one.
+        as_of_ms: The time that the copy reaches, if it is known.
         name_finding: Returns the class and place of a finding, as the reports write them.
         duplicate_keys: What `keys.count_duplicate_keys` gave in the audit.
         records: The measurements for `gate.records`, if the audit had such rules.

@@ -376,6 +376,12 @@ def read_detector_states(facts: RunFacts) -> dict[str, DetectorState]:
     }
 
 
+def find_copy_time_ms(coverage: CoverageSummary) -> int | None:
+    """Returns the time that the copy reaches. A fetched log reaches its fetch, even if nothing was written lately."""
+    times_ms = (coverage["last_broker_ms"], coverage.get("fetched_ms"))
+    return max(filter(None, times_ms), default=None)
+
+
 def count_findings(findings: list[Finding]) -> Counts:
     """Counts findings by severity, class, certainty and status."""
     current = [finding for finding in findings if finding.status in CURRENT]

@@ -130,7 +130,8 @@ def _print_suppression(target: Console, finding: Finding) -> None:
     print_line(
         target,
         "To accept this finding after you have dealt with it, complete this entry and add it "
-        f"under `suppressions:` in your file of suppressions.{limit}",
+        "under `suppressions:` in your file of suppressions. Your settings file must name that file, as in "
+        f"`suppressions: suppressions.yaml`.{limit}",
         prefix="  ",
     )
     for line in format_entry(finding):

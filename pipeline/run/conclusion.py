@@ -38,6 +38,7 @@ from pipeline.model.summary import (
     Summary,
     SuppressionUsage,
     count_findings,
+    find_copy_time_ms,
     read_detector_states,
 )
 from pipeline.model.text import sanitise
@@ -183,7 +184,7 @@ def conclude(
         findings=findings,
         shown=shown,
         doubts=list_messages(select_for_groups(doubts, config.selection.group, group_topics)),
-        as_of_ms=facts["coverage"]["last_broker_ms"],
+        as_of_ms=find_copy_time_ms(facts["coverage"]),
         now_ms=config.now_ms,
         name_finding=format_reference,
         duplicate_keys=facts["duplicate_keys"],

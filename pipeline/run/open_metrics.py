@@ -10,7 +10,7 @@ from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.producers.transactions import find_open_since
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
-from pipeline.model.summary import Summary
+from pipeline.model.summary import Summary, find_copy_time_ms
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
 from pipeline.report.applications.read import read_applications
@@ -63,11 +63,11 @@ def _list_gauges(
         "verdict", "1 for the verdict of the run, 0 for the others.", verdicts, ("verdict",)
     )
     now_ms = summary["timing"].get("now_ms")
-    end_ms = summary["coverage"]["last_broker_ms"]
+    end_ms = find_copy_time_ms(summary["coverage"])
     yield _Gauge("run_timestamp_seconds", "When the audit ran.", _measure_seconds(0, now_ms))
     yield _Gauge(
         "copy_age_seconds",
-        "From the newest broker time in the copy to the audit.",
+        "From the fetch, or else from the newest broker time in the copy, to the audit.",
         _measure_seconds(end_ms, now_ms),
     )
     if not summary["coverage"]["replicas"]:

@@ -16,7 +16,7 @@ from pipeline.gold.findings import is_selected
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.query import Span
-from pipeline.model.summary import CoverageSummary
+from pipeline.model.summary import CoverageSummary, find_copy_time_ms
 from pipeline.model.text import sanitise
 from pipeline.report.words import format_utc
 from pipeline.settings.patterns import find_misspelt, find_unmatched, fits, split, suggest
@@ -153,9 +153,7 @@ def check(
             f"{options}: each is in the copy, but nothing in it belongs to all of them"
         )
     if not any(is_selected(finding, selection) for finding in findings):
-        # A fetched log reaches the time of its fetch, even if nothing was written lately.
-        ends_ms = filter(None, (coverage["last_broker_ms"], coverage.get("fetched_ms")))
-        _check_times(selection, coverage["first_broker_ms"], max(ends_ms, default=None))
+        _check_times(selection, coverage["first_broker_ms"], find_copy_time_ms(coverage))
 
 
 def _search_share(patterns: dict[str, str], pieces: Iterator[pa.Table]) -> _NameSearch:

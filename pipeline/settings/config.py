@@ -81,7 +81,7 @@ class Config(Strict):
         output: the folder or address for tables and reports.
         stage: the last step to run. With `audit`, all steps run.
         run_id: the name of the run. If the output has a run of this name, that run is replaced. By default, the name
-            is made of the newest time in the logs and a hash.
+            is made of the newest time that a broker wrote in the logs, and a hash.
         cluster_id: the id of the cluster. Set it if the input has no `meta.properties`.
         as_of_ms: the time that the verdict is about. By default, this is the newest time that a broker wrote in any
             log. A time after the end of the logs does not make a transaction count as older.

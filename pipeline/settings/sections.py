@@ -109,8 +109,8 @@ class Gate(Strict):
         require: the detectors that must be able to check the input. If one cannot, the run does not pass. By default,
             these are the detectors for which the input has the necessary logs.
         rules: other thresholds for some detectors or topics.
-        max_copy_age_ms: the run fails if the newest time that a broker wrote in the logs is older than this. By
-            default, the copy may have any age.
+        max_copy_age_ms: the run fails if the copy is older than this. The age counts from the fetch, or else from the
+            newest time that a broker wrote, such as that of a marker. By default, the copy may have any age.
         suites: your own suites of Great Expectations. They do not change the name of a run.
         data_docs: write the Data Docs of Great Expectations into the run's folder.
     """

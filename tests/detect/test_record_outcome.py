@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.detect.common.hanging_advice import OUTCOME_UNKNOWN, STOP_PRODUCER
+from pipeline.detect.common.hanging_advice import OUTCOME_UNKNOWN, STOP_BEFORE_ABORT, STOP_PRODUCER
 from tests.detect.small import OTHER, STATE_TOPIC, TAGS, TOPIC, start
 from tests.support import builders, harness, log_layout
 from tests.support.builders import ABORT, EMPTY, NOW_MS, ONGOING
@@ -191,6 +191,8 @@ def test_the_advice_follows_from_what_is_proven(audit_of_hang, basis, actions, a
     assert hang["advice"].startswith(OUTCOME_UNKNOWN.partition("{")[0]) == (
         hang["record_outcome"] == "unknown"
     )
+    is_choice = hang["record_outcome"] == "unknown" and "abort" in actions
+    assert (STOP_BEFORE_ABORT.format(records="records") in hang["advice"]) == is_choice
     if accusation is not ...:
         accused = [row["code"] for row in findings if row["code"] in ACCUSATIONS]
         assert accused == ([accusation] if accusation else [])

@@ -90,6 +90,20 @@ def test_an_unknown_age_is_not_zero(
     assert (metrics["blocked_partitions"], metrics["copy_age_seconds"]) == (is_open, 1.5)
 
 
+@pytest.mark.parametrize(("fetched_s_ago", "exit_code"), [(60, 0), (7200, 1)])
+def test_a_quiet_cluster_is_as_old_as_its_fetch(tmp_path, fetched_s_ago, exit_code):
+    run = summary()
+    now_ms = run["coverage"]["last_broker_ms"] + 86_400_000
+    run["timing"]["now_ms"] = now_ms
+    run["coverage"]["fetched_ms"] = now_ms - fetched_s_ago * 1000
+    output = stored_output.write(tmp_path / "out", stored_output.tables(), run)
+    settings = tmp_path / "audit.yaml"
+    settings.write_text(f"now_ms: {now_ms}\ngate: {{max_copy_age_ms: 1h}}")
+    assert cli.run(["gate", "--output", output, "--conf", str(settings)]) == exit_code
+    metrics = parse_metrics(Path(output, "runs/latest/metrics.prom").read_text())
+    assert metrics["copy_age_seconds"] == fetched_s_ago
+
+
 def test_show_says_that_the_first_audit_has_not_finished(tmp_path, capsys):
     """Only an output in which no audit has started gets the advice to start one."""
     assert cli.run(["show", "--output", str(tmp_path)]) == 2

@@ -61,6 +61,10 @@ OUTCOME_UNKNOWN = (
     "The outcome is not known. The {records} may have been committed, and only the marker "
     "may have been lost."
 )
+STOP_BEFORE_ABORT = (
+    "If you choose to abort, and the application may commit in this partition before you are done, stop it first. Its "
+    "next commit would also commit the hanging {records}. Start it again when the hang has ended."
+)
 _REPEAT_AFTER_ERROR = "If you get any other error, fix it and repeat this step."
 _ALREADY_DELETED = "The records have already been deleted, so an abort does not hide any of them."
 
@@ -74,6 +78,7 @@ class Stage(IntEnum):
     SAVE = auto()
     STOP = auto()
     COMMIT = auto()
+    STOP_FOR_ABORT = auto()
     CHECK = auto()
     ABORT = auto()
     OLD_ABORT = auto()
@@ -306,6 +311,7 @@ class Hang:
         yield self._finish_commit(
             "If you choose to commit, follow this step and skip the later ones."
         )
+        yield Step(STOP_BEFORE_ABORT.format(records=records), stage=Stage.STOP_FOR_ABORT)
         yield from self._check_and_abort(
             "If you choose to abort and the check allows it, abort the transaction"
         )
