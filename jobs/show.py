@@ -22,6 +22,7 @@ from pipeline.answers.texts.mentions import find_mentions, parse_place
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.answers.texts.pasted_answers import answer_errors, answer_text, answer_tickets
 from pipeline.gold.affected_ranges import load_ranges
+from pipeline.model.credentials import redact
 from pipeline.model.earlier_formats import may_have_selection
 from pipeline.model.errors import AuditError, LostTable, UsageError
 from pipeline.model.finding import Coordinates, Finding
@@ -400,7 +401,7 @@ def _explain_no_match(
 ) -> str:
     mentions = find_mentions(paste)
     is_name = "\n" not in question and len(question) < 300 and not mentions.rows
-    subject = question if is_name else join_some(mentions.list_subjects()) or "this text"
+    subject = redact(question) if is_name else join_some(mentions.list_subjects()) or "this text"
     message = f"run {summary['run_id']} has nothing about {subject}"
     if is_name:
         names = {name for finding in findings for name in map(finding.get_column, _NAMES) if name}

@@ -81,6 +81,14 @@ def zoned(time, message):
     return logstash(time.astimezone(zone), message)
 
 
+def docker_parts(time, message):
+    text = json.dumps({"context": "x " * 8165} | logstash(time, message)) + "\n"
+    return "\n".join(
+        json.dumps({"log": part, "stream": "stdout", "time": iso(time)}, separators=(",", ":"))
+        for part in (text[:16384], text[16384:])
+    )
+
+
 plain = each(line)
 FORMS = {
     "plain": plain,
@@ -99,6 +107,15 @@ FORMS = {
     "Tomcat's time": stamp("%d-%b-%Y %T.%f INFO"),
     "Kibana's page": stamp("%b %d, %Y @ %T.%f\n"),
     "logfmt": each(lambda time, message: f'ts={iso(time)} level=info msg="{message}"'),
+    "logfmt with the time last": each(lambda time, message: f'msg="{message}" time={iso(time)}'),
+    "Python dictionaries": each(lambda *entry: repr(logstash(*entry))),
+    "java.util.logging": stamp("%b %d, %Y %I:%M:%S %p org.apache.kafka.Client poll\nINFO:"),
+    "terminal codes": lambda log: plain(log).replace(
+        "offset", "\x1b]0;title\x07\x1b[?25loffset\x1b(B\x1b[m"
+    ),
+    "tail": lambda log: f"==> app.log <==\n{plain(log)}",
+    "Docker's parts": each(docker_parts),
+    "CSV for Excel": lambda log: "sep=,\n" + FORMS["CSV"](log),
     "kubectl": prefix("[pod/app-0/main] {iso} "),
     "compose": prefix("\x1b[36mapp-1  |\x1b[0m "),
     "journalctl": prefix("{time:%b %d %T} node java[812]: "),

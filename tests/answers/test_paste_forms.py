@@ -16,7 +16,7 @@ from pipeline.answers.paste.files import MAX_TEXT_BYTES, read_text_file
 from pipeline.answers.texts.mentions import find_mentions, list_possible_ids
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.answers.texts.refusals import Refusal, find_refusals
-from pipeline.answers.texts.resets import LoggedReset, Order, find_logged_resets
+from pipeline.answers.texts.resets import LoggedReset, Order, find_cut_resets, find_logged_resets
 from pipeline.answers.texts.spark_errors import JobOffset, find_job_offsets
 from pipeline.model.errors import UsageError
 from pipeline.tables.run_tables import RunTables
@@ -76,6 +76,7 @@ def assert_is_read(text):
         LoggedReset("scan-loader", "orders", 0, 100, 200),
         LoggedReset("scan-loader", "orders", 0, 400, 500),
     ]
+    assert not find_cut_resets(paste)
     assert find_refusals(paste) == [Refusal("pay", 1, 7, 9, 0, 5)]
     assert find_job_offsets(paste) == [JobOffset("views", 2, 390, seen_end=5)]
     assert [defect.id for defect in find_logged(paste)] == ["KAFKA-15591"]
@@ -125,6 +126,13 @@ def test_a_viewer_may_reverse_only_the_lines_whose_times_differ():
     ]
 
 
+def test_overlapping_resets_of_one_client_id_are_not_paired():
+    log = add_times(lost(100), lost(400), continued(200), continued(500))
+    assert list_resets(plain(log)) == [(100, None, Order.MIXED), (400, None, Order.MIXED)]
+    retry = add_times(lost(100), lost(100), continued(200))
+    assert list_resets(plain(retry)) == [(100, 200, Order.KNOWN)]
+
+
 def test_a_log_without_dates_passes_midnight():
     log = add_times(lost(100), continued(200), start=START.replace(hour=23), step_s=2)
     for entries in (log, log[::-1]):
@@ -139,8 +147,9 @@ def test_a_log_without_dates_passes_midnight():
         plain(add_times(lost(100), continued(200).replace("loader-3", "loader-4"))),
         plain(add_times(lost(100), continued(200).partition("0, ")[0])),
         f"a-1 | {plain(LOG[:1])}\na-2 | {plain(LOG[1:2])}",
+        f"==> a.log <==\n{plain(LOG[:1])}\n\n==> b.log <==\n{plain(LOG[1:2])}",
     ],
-    ids=["next day", "earlier", "other client", "cut number", "other container"],
+    ids=["next day", "earlier", "other client", "cut number", "other container", "other file"],
 )
 def test_an_unrelated_line_does_not_end_a_reset(text):
     assert list_resets(text) == [(100, None, Order.KNOWN)]
@@ -202,7 +211,21 @@ def test_the_run_decides_where_an_id_ends(text):
 
 @pytest.fixture(scope="module")
 def output(tmp_path_factory):
-    return stored_output.write(tmp_path_factory.mktemp("output"), stored_output.tables(), summary())
+    folder = stored_output.write(
+        tmp_path_factory.mktemp("output"), stored_output.tables(), summary()
+    )
+    Path(folder, "runs", RUN_ID).mkdir(parents=True)
+    Path(folder, "runs", RUN_ID, "findings.jsonl").touch()
+    return folder
+
+
+def test_a_line_without_an_answer_is_quoted_without_its_password(output, capsys):
+    assert (
+        cli.run(["show", 'PlainLoginModule required password="planted";', "--output", output]) == 2
+    )
+    message = capsys.readouterr().err
+    assert "PlainLoginModule" in message
+    assert "planted" not in message
 
 
 @pytest.mark.parametrize(
@@ -210,6 +233,8 @@ def output(tmp_path_factory):
     [
         (plain(add_times(lost(500), continued(30))), "logged_beyond_end"),
         (lost(500), "logged_reset"),
+        (plain(add_times(lost(100), lost(400), continued(200))), "mixed_resets"),
+        (plain(add_times(lost(100)[:150], continued(200)[:150])), "cut_reset"),
         (f"{continued(200)}\n{lost(100)}", "unknown_order"),
         (f"{lost(100)}\n{continued(200)}", "order_as_pasted"),
         ("Is partition orders-0 hit by KAFKA-17507?", "named_defect"),
@@ -222,8 +247,6 @@ def test_the_answer_says_what_the_text_leaves_open(output, text, kind):
 
 
 def test_a_ticket_alone_is_answered_but_not_its_number(output, capsys):
-    Path(output, "runs", RUN_ID).mkdir(parents=True)
-    Path(output, "runs", RUN_ID, "findings.jsonl").touch()
     assert cli.run(["show", "KAFKA-17507", "--output", output]) == 0
     assert "explain KAFKA-17507" in capsys.readouterr().out
     assert cli.run(["show", "17507", "--output", output]) == 2

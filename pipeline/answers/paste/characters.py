@@ -5,7 +5,11 @@ from __future__ import annotations
 import html
 import re
 
-_COLOUR = re.compile(r"(?:\x1b|\^\[|#033|\\(?:u001[bB]|x1[bB]|033))\[[0-9;:]*[mK]")
+_TERMINAL_CODE = re.compile(
+    r"(?:\x1b|\^\[|#033|\\(?:u001[bB]|x1[bB]|033))\[[0-9;:]*[mK]"
+    r"|\x1b(?:\[[0-?]*[@-~]|\([B0]|\][^\x07\x1b\n]*(?:\x07|\x1b\\))"
+)
+"""Colours, also in escaped form, and the codes for the cursor, the character set, titles and links."""
 _TYPOGRAPHY = (
     dict.fromkeys([*range(0x2010, 0x2016), 0x2212], "-")
     | dict.fromkeys([0x2018, 0x2019], "'")
@@ -24,13 +28,13 @@ _ESCAPED_BREAK = re.compile(r"\\r\\n|\\n(?![a-z])|\\n(?=org\.|java\.)|#012(?!\d{
 _ESCAPED_TAB = re.compile(r"\\t(?=at )|#011(?=at )")
 
 
-def remove_colours(text: str) -> str:
-    return _COLOUR.sub("", text)
+def remove_terminal_codes(text: str) -> str:
+    return _TERMINAL_CODE.sub("", text)
 
 
 def clean_text(text: str) -> str:
     """Removes colours, Markdown's emphasis and typography. Blanks that group digits stay."""
-    text = remove_colours(text).replace("`", "").replace("*", "").replace("&nbsp;", " ")
+    text = remove_terminal_codes(text).replace("`", "").replace("*", "").replace("&nbsp;", " ")
     return text if text.isascii() else _ODD_BLANK.sub(" ", text.translate(_TYPOGRAPHY))
 
 

@@ -30,6 +30,9 @@ _LOST_BREAK = re.compile(
     r" (?=\[?\d{4}-\d\d-\d\d[T ][\d:.,]{8,}\S{0,7} +(?:\[[^\]]{1,200}\] +)?(?:DEBUG|INFO|WARN|ERROR) )(?<=.{80})"
 )
 """A web form, or a shell variable without quotes, puts all events into one line."""
+_TIME_AND_METHOD = re.compile(r"\w{3} \d\d, \d{4} \d\d?:\d\d:\d\d [AP]M [\w.$]+(?: [\w$<>]+)?")
+_LEVEL_AND_MESSAGE = re.compile(r"[A-Z]+: ")
+"""The two lines that java.util.logging writes for an event."""
 _BLANKS = re.compile(r"[ \t]+")
 _NUMBER = re.compile(r"\d+\b(?![-:/])")
 _SENTENCE = re.compile(r"\[?[A-Z][a-z]+:? |\[\w+[ =]|[-\t]|\d+\. ")
@@ -138,7 +141,7 @@ def _group_lines(lines: Iterable[Line]) -> list[list[Line]]:
     open_groups: dict[str, list[Line]] = {}
     source = ""
     for line in lines:
-        is_start = has_header(line.text)
+        is_start = has_header(line.text) and not _is_second_line(open_groups.get(line.source), line)
         if line.is_record or is_start:
             source = line.source
         if not is_start and source in open_groups and _belongs_to(open_groups[source][0], line):
@@ -147,6 +150,12 @@ def _group_lines(lines: Iterable[Line]) -> list[list[Line]]:
             open_groups[source] = [line]
             groups.append(open_groups[source])
     return groups
+
+
+def _is_second_line(group: Sequence[Line] | None, line: Line) -> bool:
+    return bool(
+        group and _LEVEL_AND_MESSAGE.match(line.text) and _TIME_AND_METHOD.fullmatch(group[-1].text)
+    )
 
 
 def _belongs_to(first: Line, line: Line) -> bool:

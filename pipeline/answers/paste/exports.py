@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import json
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
@@ -37,6 +38,9 @@ _FILE_POSITION = "log.offset"
 """Filebeat's position in the log file, which is no offset of Kafka."""
 _JSON_START = re.compile(r'\s*(?:\{\s*(?:"|$)|\[\s*(?:["{\[]|$))')
 _BETWEEN_OBJECTS = re.compile(r'(?<=\}),? ?(?=\{")')
+_EXCEL_HINT = re.compile(r"sep=.")
+_DOCKER_RECORD = re.compile(r'\{"log":"(?P<log>.*)","stream":"(?P<stream>stdout|stderr)",.*\}')
+_DOCKER_PART_BYTES = 16 << 10
 _DECODER = json.JSONDecoder(strict=False, parse_int=str, parse_float=str)
 
 
@@ -44,11 +48,35 @@ def unpack_exports(lines: Sequence[Line]) -> Iterator[Line]:
     """Replaces each record by the lines of its message. What cannot be parsed stays as it is."""
     if records := _read_csv(lines):
         return _unpack_value(records, Line(""))
-    return _unpack_json(lines)
+    return _unpack_json(_join_docker_parts(lines))
+
+
+def _join_docker_parts(lines: Sequence[Line]) -> list[Line]:
+    """Docker divides a long line into several records. Only the last of them ends with a line break."""
+    joined = []
+    unfinished: dict[tuple[str, str], list[tuple[Line, str]]] = defaultdict(list)
+    for line in lines:
+        record = _DOCKER_RECORD.fullmatch(line.text)
+        if record is None:
+            joined.append(line)
+            continue
+        parts = unfinished[line.source, record["stream"]]
+        parts.append((line, record["log"]))
+        if record["log"].endswith(r"\n"):
+            message = "".join(text for _, text in parts)
+            joined.append(line._replace(text='{"log":"' + message + line.text[record.end("log") :]))
+            parts.clear()
+        elif len(record["log"].encode(errors="replace")) < _DOCKER_PART_BYTES:
+            # A log shipper has removed the line breaks, so these records are whole.
+            joined += [part for part, _ in parts]
+            parts.clear()
+    return joined + [part for parts in unfinished.values() for part, _ in parts]
 
 
 def _read_csv(lines: Sequence[Line]) -> list[dict[str, str]]:
     """Returns nothing unless the first line names a column of messages, and all rows fit it."""
+    if lines and _EXCEL_HINT.fullmatch(lines[0].text):
+        lines = lines[1:]
     for delimiter in ",;\t":
         rows = csv.reader(
             (f"{line.original}\n" for line in lines), delimiter=delimiter, strict=True

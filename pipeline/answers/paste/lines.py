@@ -8,7 +8,7 @@ from itertools import pairwise
 from textwrap import dedent
 from typing import NamedTuple
 
-from pipeline.answers.paste.characters import remove_colours
+from pipeline.answers.paste.characters import remove_terminal_codes
 from pipeline.answers.paste.times import LogTime, find_time
 
 MIN_WIDTH = 40
@@ -26,6 +26,12 @@ _STACK_TRACE = re.compile(
 )
 _CLEAR_START = re.compile(rf"\[?(?:[\d/-]{{8,10}}[T ])?\d\d:\d\d:\d\d|%\d\||\[?{_LEVEL}|\[?\{{\"")
 _LEADING_TIME = re.compile(r"\[?\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d[.,]\d")
+_TIME_FIELD = re.compile(
+    r"""(?:\{'|(?:msg|message|level)=).*[ {]'?(?:@?timestamp|time|ts|asctime)(?:="?|': ')"""
+    r"(?P<time>\d{4}-\d\d-\d\d[T ]\d\d:\d\d:[\d.,:Z+-]+)"
+)
+"""In logfmt and in a dictionary that Python has printed, the time may follow the message."""
+_FILE_HEADING = re.compile(r"==> (.+) <==")
 _QUOTE = re.compile(r"^ ?(?:> ?)+", re.MULTILINE)
 _PARTIAL_LINE = re.compile(rf"{_ISO_TIME} std(?:out|err) P ")
 """A container runtime divides a long line, and marks all parts but the last."""
@@ -59,13 +65,15 @@ class Line(NamedTuple):
 
 
 def has_header(text: str) -> bool:
-    """Whether a line begins as a logger begins an event, with a time or a level."""
-    return not is_stack_trace(text) and bool(_HEADER.match(text))
+    """Whether a line has the time or the level with which a logger marks a new event."""
+    return not is_stack_trace(text) and bool(_HEADER.match(text) or _TIME_FIELD.match(text))
 
 
 def find_event_time(line: Line) -> LogTime | None:
     """A collector's time is that of the arrival. So the logger's own counts, if it has a date and a fraction."""
     if line.time is None:
+        if field := _TIME_FIELD.match(line.text):
+            return find_time(field["time"])
         return find_time(line.text[:_HEADER_LENGTH]) if has_header(line.text) else None
     own = find_time(line.text) if _LEADING_TIME.match(line.text) else None
     return own or line.time
@@ -77,7 +85,7 @@ def is_stack_trace(text: str) -> bool:
 
 def split_lines(text: str) -> list[Line]:
     """Returns the lines without their prefixes. A line that was cut at a fixed column is whole again."""
-    rows = dedent(_QUOTE.sub("", remove_colours(text))).replace("\r\r\n", "\n").splitlines()
+    rows = dedent(_QUOTE.sub("", remove_terminal_codes(text))).replace("\r\r\n", "\n").splitlines()
     rows = list(_join_partial_lines(_join_cut_rows(rows)))
     lines = list(map(_take_prefix, rows))
     # The first cell of a table can look like the name of a container.
@@ -85,7 +93,17 @@ def split_lines(text: str) -> list[Line]:
     for line in lines:
         if line.source not in sources and (line.time or _begins_log_line(line.text)):
             sources.add(line.source)
-    return [line if line.source in sources else Line(row, row) for line, row in zip(lines, rows)]
+    lines = [line if line.source in sources else Line(row, row) for line, row in zip(lines, rows)]
+    return list(_take_file_headings(lines))
+
+
+def _take_file_headings(lines: Sequence[Line]) -> Iterator[Line]:
+    """Given several files, `tail` and `head` name each one above its lines."""
+    file = ""
+    for line in lines:
+        if heading := _FILE_HEADING.fullmatch(line.text):
+            file = heading[1]
+        yield line._replace(source=file) if file and not line.source else line
 
 
 def _begins_log_line(text: str) -> bool:

@@ -16,6 +16,7 @@ from pipeline.answers.logs.partitions import cite_finding
 from pipeline.answers.paste.events import Paste
 from pipeline.answers.producers.id_history import trace_writer
 from pipeline.answers.texts.absent_names import answer_absent
+from pipeline.answers.texts.labelled_names import GROUP, find_names
 from pipeline.answers.texts.mentions import Mentions, find_mentions, parse_place, parse_writer
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.answers.texts.refusals import (
@@ -26,7 +27,13 @@ from pipeline.answers.texts.refusals import (
     list_refuted_causes,
     remove_refusals,
 )
-from pipeline.answers.texts.resets import describe_order, describe_reset, find_logged_resets
+from pipeline.answers.texts.resets import (
+    describe_cut_resets,
+    describe_order,
+    describe_reset,
+    find_cut_resets,
+    find_logged_resets,
+)
 from pipeline.answers.texts.spark_errors import describe_job_offset, find_job_offsets
 from pipeline.model.advice import Step
 from pipeline.model.escaping import quote_words
@@ -139,8 +146,12 @@ def _answer_resets(copy: CopyTables, paste: Paste, answers: Mapping[str, list[An
         result.add(
             [Fact("More", f"The text also shows resets in {names}. Paste their lines alone.")]
         )
-    for reset in resets if result else ():
-        for answer in answers.get(reset.group_id or "", ()):
+    groups = {reset.group_id for reset in resets if reset.group_id}
+    if cut_events := find_cut_resets(paste):
+        result.add(describe_cut_resets())
+        groups.update(name for text in cut_events for name in find_names(GROUP, text, copy.groups))
+    for group in groups if result else ():
+        for answer in answers.get(group, ()):
             answer.withdraw_clear()
     return result
 

@@ -30,6 +30,8 @@ _OUT_OF_RANGE = re.compile(
     rf"(?P<resets>topic-|(?=partition \S+ resetting))?partition {_PARTITION}"
 )
 """kafka-python writes "topic-partition", and logs the line only if it resets."""
+_OUT_OF_RANGE_START = "Fetch position FetchPosition{"
+"""The Java consumer begins no other message with these words."""
 _CONTINUED = re.compile(rf"Resetting offset for partition {_PARTITION} to {_OFFSET}")
 _LIBRDKAFKA = re.compile(
     r"(?<![\w.-])(?P<topic>[\w.-]{1,249}) \[(?P<partition>\d{1,9})\]: offset reset \(at offset "
@@ -50,6 +52,8 @@ class Order(Enum):
     AS_PASTED = auto()
     """No times show it, but the lines form complete pairs only from top to bottom."""
     UNKNOWN = auto()
+    MIXED = auto()
+    """A reset begins before another has ended. Consumers in different processes often have the same client id."""
 
 
 class LoggedReset(NamedTuple):
@@ -75,6 +79,10 @@ class _Message(NamedTuple):
     @property
     def is_continued(self) -> bool:
         return self.match.re is _CONTINUED
+
+    @property
+    def begins_reset(self) -> bool:
+        return self.match.re is _OUT_OF_RANGE and self.match["resets"] is not None
 
     @property
     def position(self) -> LoggedReset:
@@ -141,14 +149,15 @@ def _find_messages(event: LogEvent, groups: Collection[str]) -> Iterator[_Messag
 
 def _pair_messages(messages: Sequence[_Message]) -> Iterator[LoggedReset]:
     order = _decide_order(messages)
+    can_pair = order in (Order.KNOWN, Order.AS_PASTED)
     for lost, following in zip_longest(messages, messages[1:]):
         if lost.is_continued:
             continue
         reset = lost.position._replace(order=order)
-        is_followed = order is not Order.UNKNOWN and following and following.is_continued
+        is_followed = can_pair and following and following.is_continued
         if is_followed and _is_soon_after(lost.event, following.event):
             yield reset._replace(next_offset=following.position.offset)
-        elif lost.match["resets"] is not None:
+        elif lost.begins_reset:
             yield reset
 
 
@@ -164,13 +173,40 @@ def _decide_order(messages: Sequence[_Message]) -> Order:
     has_reversed_tie = any(
         first.time == second.time and first.sequence < 0 for first, second in steps
     )
-    return Order.UNKNOWN if has_reversed_tie and not are_pairs else Order.KNOWN
+    if has_reversed_tie and not are_pairs:
+        return Order.UNKNOWN
+    is_mixed = any(_are_two_resets(first, second) for first, second in pairwise(messages))
+    return Order.MIXED if is_mixed else Order.KNOWN
+
+
+def _are_two_resets(first: _Message, second: _Message) -> bool:
+    """One consumer may be out of range twice in a row, but at the same offset."""
+    if not (first.begins_reset and second.begins_reset):
+        return False
+    return first.position != second.position and _is_soon_after(first.event, second.event)
 
 
 def _is_soon_after(first: LogEvent, second: LogEvent) -> bool:
     return (
         not (first.time and second.time) or second.time.seconds - first.time.seconds <= _MAX_RESET_S
     )
+
+
+def find_cut_resets(paste: Paste) -> list[str]:
+    """Returns the events in which a consumer is out of range, but whose end a pager or a viewer has cut off."""
+    texts = (event.text for event in paste.events)
+    return [
+        text for text in texts if _OUT_OF_RANGE_START in text and not _OUT_OF_RANGE.search(text)
+    ]
+
+
+def describe_cut_resets() -> Iterator[Part]:
+    text = (
+        "A line with `Fetch position` is incomplete. A consumer logs such a line when its offset is out of range, so "
+        "it may have skipped records."
+    )
+    yield Fact("UNKNOWN", text, "cut_reset")
+    yield Step("Repeat this command with the whole lines.", kind="paste_whole_lines")
 
 
 def describe_order(resets: Sequence[LoggedReset]) -> Iterator[Part]:
@@ -183,6 +219,15 @@ def describe_order(resets: Sequence[LoggedReset]) -> Iterator[Part]:
         )
         yield Fact("UNKNOWN", text, "unknown_order")
         yield Step("Export the log with its times, and repeat this command.", kind="paste_times")
+    if Order.MIXED in orders:
+        text = (
+            "In this text, one reset of a partition begins before another has ended. The lines may come from several "
+            "consumers, or some may be missing. So it is not known which of them belong together."
+        )
+        yield Fact("UNKNOWN", text, "mixed_resets")
+        yield Step(
+            "Repeat this command with the whole log of each consumer alone.", kind="paste_each_log"
+        )
     if Order.AS_PASTED in orders:
         text = "No times show the order of these lines. This answer holds only if the oldest line is the first."
         yield Fact("Note", text, "order_as_pasted")
