@@ -236,6 +236,12 @@ def _map_key_lines(node: yaml.Node | None, prefix: str, shown: str) -> dict[str,
                 raise ConfigError(f"{shown}:{line}: this line lacks the name of a setting")
             if value.value == "" and (mistake := describe_missing_space(key.value)):
                 raise ConfigError(f"{shown}:{line}: {mistake}")
+            if node.flow_style and value.value == "" and " " in key.value:
+                # This may be the rest of a query, which no message quotes.
+                raise ConfigError(
+                    f"{shown}:{line}: a part between the braces is not of the form NAME: VALUE. If a value contains "
+                    "a comma, put it in quotes."
+                )
             if name in lines_by_key:
                 raise ConfigError(
                     f"{shown}:{line}: {sanitise(name)} is set twice, first in line {lines_by_key[name]}"

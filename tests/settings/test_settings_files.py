@@ -64,3 +64,10 @@ def test_a_syntax_error_names_the_line_to_change(tmp_path, content, part):
 def test_a_file_that_powershell_wrote_is_read(tmp_path):
     (tmp_path / "a.yaml").write_text("keep_runs: 3\r\n", encoding="utf-16")
     assert config.load(str(tmp_path / "a.yaml"), {}).keep_runs == 3
+
+
+def test_a_query_that_a_comma_divides_is_not_quoted(write):
+    path = write("applications:\n- checkpoint: /a\n  outputs: {query: SELECT a, planted FROM b}")
+    with pytest.raises(ConfigError, match=":3: ") as raised:
+        config.load(path, {})
+    assert "planted" not in str(raised.value)
