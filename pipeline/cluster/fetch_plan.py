@@ -130,7 +130,12 @@ class Planner:
         cuttable = [key for key in self._partitions if self._may_cut(key.topic)]
         stable = self.list_offsets(cuttable, LATEST, read_committed=True)
         ends = self._list_ends()
-        visit = visit_cluster(self._client, self._config.selection.topics, ends)
+        unfetched = {
+            TopicPartition(failure.topic, failure.partition)
+            for failure in self.failures
+            if failure.partition is not None
+        }
+        visit = visit_cluster(self._client, self._config.selection.topics, ends, unfetched)
         log_starts = self.list_offsets(ends, EARLIEST)
         readable = (
             log_starts if settings.tiered_storage else self.list_offsets(ends, EARLIEST_LOCAL)

@@ -65,12 +65,16 @@ _MOVED = Obstacle("its coordinator or its producer changed during the check")
 
 
 def visit_cluster(
-    client: Client, topics: str | None = None, ends: Mapping[TopicPartition, int] | None = None
+    client: Client,
+    topics: str | None = None,
+    ends: Mapping[TopicPartition, int] | None = None,
+    unfetched: Collection[TopicPartition] = (),
 ) -> Visit:
     """Examines `__consumer_offsets` and the topics that fit some patterns, or all.
 
     Args:
         ends: The ends that a fetch has noted before this call.
+        unfetched: The partitions whose leaders did not answer that fetch. It reports them, so the visit does not.
 
     Raises:
         Unreachable: No broker can be reached. Any other failure becomes a doubt in the result.
@@ -95,6 +99,7 @@ def visit_cluster(
     examined: dict[str, dict[int, int]] = defaultdict(dict)
     for key in examined_keys:
         examined[key.topic][key.partition] = (ends or {}).get(key, 0)
+    unexamined = {key: cause for key, cause in visitor.unexamined.items() if key not in unfetched}
     dead_coordinators = {
         key: "the partition has no leader, so its transactional ids have no coordinator"
         for key, partition in visitor.metadata.partitions.items()
@@ -118,7 +123,7 @@ def visit_cluster(
     return visit.with_doubts(
         [
             *describe_follower_transactions(followers.transactions),
-            *_describe_unexamined(visitor.unexamined | dead_coordinators),
+            *_describe_unexamined(unexamined | dead_coordinators),
             *_describe_unexamined(followers.unexamined),
             *map(VisitDoubt, hidden.doubts),
             *groups.doubts,

@@ -143,9 +143,8 @@ def test_an_unclean_election_is_noticed(version, tmp_path):
         follower.start()
         wait_until(lambda: _read_partitions(lab)[key].leader is None)
         missing = run_fetch(copy, *address, exit_code=3)["missing"]
-        assert any(
-            "orders-0" in text and explain_error(NO_LEADER).cause in text for text in missing
-        )
+        (about_orders,) = (text for text in missing if "orders-0" in text)
+        assert explain_error(NO_LEADER).cause in about_orders
         lab.cluster.wait()
         _elect(lab, UNCLEAN)
         write_batches(lab, "orders", 3)
