@@ -19,13 +19,14 @@ from pipeline.storage import store
 from pipeline.storage.failures import FailureCause
 from tests.e2e.processes import (
     QUICK_JVM,
+    format_settings,
     hide_driver,
     run_command,
     run_standalone_cluster,
     write_script,
 )
 from tests.reliability.test_leaks import find_leaks
-from tests.storage import servers
+from tests.storage import servers, stores
 from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
@@ -121,6 +122,21 @@ def test_input_and_output_on_s3(audit: Audit, folder: Path, aws_variables: dict[
     assert any(b" DEBUG " in log.read_bytes() for log in folder.glob("worker-0/app-*/*/stderr"))
     assert " DEBUG " in (folder / path / "runs" / "night" / "spark.log").read_text()
     assert find_leaks(folder, [servers.KEY, servers.SECRET]) == []
+
+
+def test_input_and_output_on_azure(
+    audit: Audit, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The worker was started without Azure's variables, so the executors get them from Spark's settings."""
+    with stores.start_azure(tmp_path) as server:
+        server.use(monkeypatch)
+        stores.upload(SAMPLE / "logs", f"{server.root}/logs")
+        settings = {f"spark.executorEnv.{name}": value for name, value in server.variables.items()}
+        output = f"{server.root}/output"
+        process = audit(f"{server.root}/logs", output, "--spark", *format_settings(settings))
+        assert_findings_of_sample(process, output)
+        stores.download(output, folder / "azure")
+    assert find_leaks(folder, server.secrets) == []
 
 
 @pytest.mark.parametrize(
