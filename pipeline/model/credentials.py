@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from pipeline.model.address import Store, parse_address
 from pipeline.model.installation import PROGRAM
 
 HIDDEN = "***"
@@ -89,6 +90,14 @@ def redact(text: str) -> str:
     place, separator, options = _LOGIN.sub(f"{HIDDEN}@", text).partition("?")
     shown_options = "&".join(map(_redact_address_option, options.split("&")))
     return _hide_secret_parameters(place) + separator + shown_options
+
+
+def has_credentials(text: str) -> bool:
+    """Whether `redact` hides more of an address than the name of an Azure container, which looks like a user."""
+    address = parse_address(text)
+    if address.store is Store.AZURE:
+        text = re.sub(r"(?<=://)[\w-]+@", "", text, count=1)
+    return address.is_remote and redact(text) != text
 
 
 def redact_message(text: str) -> str:

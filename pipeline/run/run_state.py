@@ -22,7 +22,7 @@ from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.inventory import LogDir, Plan
-from pipeline.model.credentials import redact
+from pipeline.model.credentials import has_credentials
 from pipeline.replay.coordinator_activity import CoordinatorActivity
 from pipeline.replay.log_coverage import Coverage
 from pipeline.storage.files import MARK, REMOTE, get_kind
@@ -66,7 +66,7 @@ def decode_state(content: bytes) -> RunState:
 
 def hide_private_parts(plan: Plan, *, is_redacted: bool) -> Plan:
     """Empties the path of each file that cannot be read again without a secret, or whose path must not be stored."""
-    is_secret = cache(lambda address: redact(address) != address)
+    is_secret = cache(has_credentials)
 
     def is_private(path: str) -> bool:
         has_secret = get_kind(path) == REMOTE and is_secret(path.split(MARK)[2])

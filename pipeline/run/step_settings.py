@@ -12,6 +12,7 @@ from fnmatch import fnmatchcase
 from operator import attrgetter
 from typing import Any
 
+from pipeline.model.credentials import has_credentials
 from pipeline.model.errors import ConfigError
 from pipeline.settings.config import Config
 
@@ -58,8 +59,9 @@ def dump_settings(config: Config) -> dict[str, Any]:
         for entry in config.suppressions
         if "suppressions" not in withheld
     ]
+    if "publish" in withheld:
+        del values["publish"]
     if config.redact:
-        values.pop("publish", None)
         return values | {"cluster": {"command_config": cluster.command_config and "***"}}
     return values | {"cluster": cluster.model_dump(include={"bootstrap_server", "command_config"})}
 
@@ -92,7 +94,7 @@ def list_withheld(config: Config) -> list[str]:
     is_withheld = {
         "gate.suites": config.redact and config.gate.suites,
         "suppressions": config.redact and has_topics,
-        "publish": config.redact and config.publish,
+        "publish": config.publish and (config.redact or has_credentials(config.publish)),
         "applications": any(place.target not in (None, place.name) for place in locations),
     }
     return [name for name in is_withheld if is_withheld[name]]

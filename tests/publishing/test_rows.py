@@ -102,3 +102,18 @@ def test_a_missing_package_is_reported_before_the_audit(tmp_path, monkeypatch, c
     assert cli.run([*options, "--publish", "lake"]) == 2
     assert "pip install delta-spark==" in capsys.readouterr().err
     assert not (tmp_path / "bronze").exists()
+
+
+@pytest.mark.parametrize(
+    ("target", "is_stored"),
+    [
+        ("s3a://key:secret@lake/kafka", False),
+        ("abfss://lake@shop.dfs.core.windows.net/kafka?sig=secret", False),
+        ("abfss://lake@shop.dfs.core.windows.net/kafka", True),
+        ("dbfs:/Users/audit@example.com/kafka", True),
+    ],
+)
+def test_a_target_with_credentials_is_not_stored(target, is_stored):
+    config = Config(publish=target)
+    assert (target in str(step_settings.dump_settings(config))) == is_stored
+    assert step_settings.list_withheld(config) == ([] if is_stored else ["publish"])

@@ -11,6 +11,7 @@ import pytest
 
 from jobs import cli, doctor, lock
 from pipeline.inputs import remote
+from pipeline.inputs.plan import build_plan
 from pipeline.inputs.spark_checkpoint import (
     CheckpointProblem,
     UnreadableCheckpoint,
@@ -18,6 +19,7 @@ from pipeline.inputs.spark_checkpoint import (
 )
 from pipeline.model.errors import OutputLocked, StorageError, UsageError
 from pipeline.run.expiry import expire_runs
+from pipeline.run.run_state import hide_private_parts
 from pipeline.storage import clients, commits, files, store
 from pipeline.storage.failures import FailureCause
 from pipeline.tables import stored
@@ -26,6 +28,7 @@ from tests.e2e.processes import run_module
 from tests.storage import released, stores
 from tests.storage.servers import reserve_closed_port
 from tests.storage.test_object_store import THING
+from tests.support import builders
 from tests.support.spark_checkpoints import write_checkpoint
 
 MARKS = {"local": (), "hdfs": (pytest.mark.slow, pytest.mark.full)}
@@ -180,6 +183,13 @@ def test_an_input_is_listed_and_read(root):
     assert contents == {"broker-1/empty": b"", "broker-1/file": b"123"}
     with pytest.raises(UsageError, match=remote.NOT_FOUND):
         remote.list_files(f"{root}/missing")
+
+
+@on_remote
+def test_a_later_step_can_read_the_input_again(root):
+    store.write_bytes(f"{root}/broker-1/orders-0/{0:020d}.log", builders.batch(0, 2))
+    (segment,) = hide_private_parts(build_plan([root]), is_redacted=False).files
+    assert files.read_bounded(segment.path) == builders.batch(0, 2)
 
 
 @on_all
