@@ -13,9 +13,9 @@ from pipeline.storage import store
 
 LOG = "spark.log"
 _CAUSE = re.compile(
-    r"(?:Caused by: )?(?:[\w$]+\.)*([\w$]*(?:Error|Exception|Invalid)): (?!Traceback)(.+)"
+    r"(?:Caused by: |: )?(?:[\w$]+\.)*([\w$]*(?:Error|Exception|Invalid)): (?!Traceback)(.+)"
 )
-"""Matches the line of a Java or Python trace that names an exception."""
+"""Matches the line of a Java or Python trace that names an exception. Py4J puts a colon before the first."""
 
 
 def place_log(output: str) -> Path:

@@ -86,3 +86,8 @@ def test_a_file_that_vanishes_while_the_input_is_measured(
     (tmp_path / "kept").write_bytes(b"123")
     monkeypatch.setattr("os.walk", lambda path: [(path, [], ["vanished", "kept"])])
     assert run._measure_inputs([str(tmp_path)], 100) == 3
+
+
+def test_a_java_error_without_a_cause(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    error = Exception(f"An error occurred while calling o1.save.\n: java.io.IOException: {FULL}")
+    assert f"IOException: {FULL}" in fail_audit(error, tmp_path, monkeypatch)
