@@ -18,10 +18,12 @@ import pytest
 
 from pipeline.settings import secret
 from tests.e2e.processes import run_module
+from tests.lab.lab import wait_until
 from tests.storage import stores
 from tests.storage.servers import reserve_closed_port
-from tests.support import s3_server
+from tests.support import builders, s3_server
 from tests.support.recordings import recording
+from tests.support.spark_checkpoints import write_checkpoint
 
 KEY, SECRET = "AKIAINADDRESS0001", "Zq7SecretOfTheAddress"
 ENVIRONMENT = {
@@ -64,6 +66,8 @@ def run_audit(folder: Path, address: str, level: str, *options: str | Path) -> i
     confs = [word for name, value in settings.items() for word in ("--conf", f"{name}={value}")]
     arguments = ("--input", address, "--output", folder / "output", *options, "--spark", *confs)
     process = run_module("jobs", *arguments, **ENVIRONMENT, TMPDIR=str(folder / "temp"))
+    # Spark's blocks hold Hadoop's settings. The JVM removes them when it ends, just after the command.
+    wait_until(lambda: not any(folder.glob("temp/blockmgr-*")))
     (folder / "stdout").write_text(process.stdout)
     (folder / "stderr").write_text(process.stderr)
     return process.returncode
@@ -158,7 +162,9 @@ def test_no_secret_of_an_address_for_spark(tmp_path: Path, use: str) -> None:
     """Spark has no file system for the scheme, so it fails without a connection."""
     place = f"unknown://{KEY}:{SECRET}@lake/orders"
     table = {"table": place, "partition": "partition", "offset": "offset"}
-    job = {"group": "loader", "inputs": "h-topic", "outputs": table, "outputs_per_input": 1}
+    batches = [(builders.NOW_MS, {"h-topic": {0: 1}})]
+    checkpoint = write_checkpoint(tmp_path / "checkpoint", {"h-topic": {0: 0}}, batches)
+    job = {"checkpoint": str(checkpoint), "outputs": table, "outputs_per_input": 1}
     settings = tmp_path / "audit.yaml"
     settings.write_text(
         json.dumps({"applications": [job]} if use == "table" else {"publish": place})
