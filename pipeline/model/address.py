@@ -31,8 +31,11 @@ _STORES = {
 }
 _SYNONYMS = {"s3a": "s3", "s3n": "s3", "gcs": "gs", "wasb": "abfs", "wasbs": "abfss"}
 _FILE = re.compile(r"file:(?://[^/]*)?(?P<path>.*)", re.IGNORECASE | re.DOTALL)
+_STRAY = " \t\"'"
+"""A file of variables can leave these before an address. Its scheme is then unknown, and not a local folder."""
 _URI = re.compile(
-    r"(?P<scheme>[A-Za-z][A-Za-z0-9+.-]+):(?=/)(?://(?P<authority>[^/?]*))?(?P<path>[^?]*)(?P<options>.*)",
+    rf"(?P<scheme>[{_STRAY}]*[A-Za-z][A-Za-z0-9+.-]+):(?=/)"
+    r"(?://(?P<authority>[^/?]*))?(?P<path>[^?]*)(?P<options>.*)",
     re.DOTALL,
 )
 
@@ -65,6 +68,8 @@ class Address:
 
     def suggest_other_scheme(self) -> str:
         """Says what to use in place of an address that the audit has no client for."""
+        if self.scheme != self.scheme.lstrip(_STRAY):
+            return "Remove the blanks or quotation marks around the address"
         choices = ", ".join(f"{scheme}://" for scheme in _STORES)
         advice = f"Use a folder, or an address that begins with one of {choices}"
         if self.scheme == "dbfs":

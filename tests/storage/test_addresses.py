@@ -61,6 +61,12 @@ def test_a_wrong_form_is_refused(address):
     assert "hidden" not in str(raised.value)
 
 
+@pytest.mark.parametrize("address", [" s3://audits/prod", '"s3://audits/prod"'])
+def test_a_stray_character_makes_no_local_folder(address):
+    with pytest.raises(UsageError, match="--output"):
+        store.check_address(address)
+
+
 def read_account(patch, address=SHOP, **values):
     RunningStore("", {f"AZURE_STORAGE_{name}": value for name, value in values.items()}).use(patch)
     return azure.read_account(parse_address(address))
