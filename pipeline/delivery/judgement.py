@@ -144,6 +144,12 @@ class Judgement:
         # Rows that the copy cannot explain may hide that others are gone.
         return bool(read_history(tables, versions).removals)
 
+    def may_hide_lost_updates(self) -> bool:
+        """Whether records count as dropped although a MERGE updates the table's rows. Raises `WrongTable`."""
+        if not self.count(Fate.DROPPED):
+            return False
+        return read_history(self.windows.tables, self._earlier.decided_versions).has_merged_updates
+
     def count_unexpected_rows(self) -> int | None:
         """For a table by id. Its rows have no order, so the copy must hold the input of all of them."""
         windows = self.windows

@@ -416,7 +416,13 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
     if any(row.older_rows_removed is not None for row in rows):
         yield OLDER_ROWS_LIMIT
     for entry in facts.config.pipelines:
-        if entry.where and _has_selected_nothing(_list_rows(facts, entry)):
+        own_rows = _list_rows(facts, entry)
+        if any(row.dropped_count and row.has_merged_updates for row in own_rows):
+            yield sanitise(
+                f"lost updates in {entry.output_name}, which a MERGE writes (if it has one row for each Kafka key, "
+                "declare upserts: true)"
+            )
+        if entry.where and _has_selected_nothing(own_rows):
             yield sanitise(
                 f"the output of {entry.name}, because no due record meets its setting where"
             )

@@ -144,11 +144,11 @@ class _Stage:
             if missing is None or not missing.has_removed_rows():
                 raise
         self._older_rows[judgement] = check_older_rows(self._run, judgement, self._hash_key)
+        if (missing and missing.has_merged_updates) or judgement.may_hide_lost_updates():
+            self._with_merged_updates.add(judgement)
         if missing is None:
             return judgement.proven
         self._ranges.append(missing.ranges)
-        if missing.has_merged_updates:
-            self._with_merged_updates.add(judgement)
         return [part for part in judgement.proven if part.total.fate != Fate.LOST]
 
     def write(self) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from pipeline.detect.delivery import OLDER_ROWS_LIMIT
 from pipeline.detect.services.delivery_advice import DECLARE_UPSERTS, MAY_BE_ERASED
+from pipeline.report.run_text import list_partly_checked
 from tests.applications.simulated import Broker
 from tests.delivery.simulated_tables import TableJob, audit_tables
 from tests.support.builders import Rec
@@ -166,6 +167,9 @@ def merged(make):
     job.settings, job.is_upserted = {}, False
     night = yield None
     assert DECLARE_UPSERTS in night.findings[job.name]["lost"]["advice"]
+    job.settings = FILTER
+    night = yield {}
+    assert "upserts: true" in " ".join(list_partly_checked(night.result.summary, with_noun=True))
 
 
 def unassigned(make):
