@@ -264,7 +264,8 @@ class Judgement:
             self._require_same_topic()
             yield Fate.UNEXPECTED  # What is left of these are rows of a former topic.
             if self.count(Fate.LOST) and (count := windows.offsets.rows_without_offset):
-                text = f"its table lacks offsets, but also has {format_count(count, 'row')} without an offset"
+                rows = format_count(count, "row")
+                text = f"its table lacks offsets, but also has {rows} without a valid topic, partition or offset"
                 self._note(DeliveryObstacle.NOT_DECODED, text)
                 yield Fate.LOST
         if windows.selection and windows.selection.doubt:

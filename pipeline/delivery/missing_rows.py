@@ -62,6 +62,8 @@ _SETTLED_HERE = (
 """A range keeps these causes while it is missing. A later comparison can replace any other."""
 _IS_EXPLAINED = f"""(earlier AND earlier_note.cause IS NOT NULL
     AND (NOT lost OR earlier_note.cause IN {tuple(cause.value for cause in _SETTLED_HERE)}))"""
+_IS_UNDECIDED = f"(lost AND earlier AND earlier_note.cause <=> '{MissingCause.MAYBE_REMOVED}')"
+"""A version that the earlier run could not read may still show that these records had arrived."""
 
 
 class MissingRows(NamedTuple):
@@ -131,7 +133,8 @@ class _Explanation:
         for total in (part.total for part in self._losses):
             first_lost[total.key] = min(total.first_offset, first_lost.get(total.key, NO_END))
         was_seen = any(offset < self._zones[key].seen.stop for key, offset in first_lost.items())
-        if was_seen or self._windows.formers or self._entry.deletes == "allowed":
+        has_predecessor = self._windows.formers or self._is_other_table
+        if was_seen or has_predecessor or self._entry.deletes == "allowed":
             return True
         return bool(self._read_history(first_lost).removals)
 
@@ -243,7 +246,7 @@ class _Explanation:
             return {}  # There is no history to ask.
         rows = (
             overlay(self._run.spark, self._layers)
-            .where(f"({_IS_MISSING}) AND NOT {_IS_EXPLAINED}")
+            .where(f"({_IS_MISSING}) AND (NOT {_IS_EXPLAINED} OR {_IS_UNDECIDED})")
             .groupBy("topic", "partition")
             .agg(
                 F.expr(
@@ -327,7 +330,7 @@ class _Explanation:
         }
         cases = [
             _Case(
-                f"had_{number} AND NOT lacked_{number} AND {_IS_OWED}",
+                _format_had_row(number),
                 _choose_cause([removal]),
                 [removal],
             )
@@ -362,6 +365,8 @@ class _Explanation:
         """Returns the offsets whose rows can have come and gone without a trace."""
         if self._entry.deletes == "allowed" and not is_complete:
             return self._everything
+        if self._is_other_table:
+            return self._everything  # The history of the former table is gone.
         if not unexamined:
             return {}
         if self._may_repeat_older_ids:
@@ -382,7 +387,9 @@ class _Explanation:
         is_exact = F.expr(
             "CASE WHEN lost THEN lost_note.is_exact WHEN earlier THEN earlier_note.is_exact ELSE NOT restart END"
         )
-        note = F.when(F.expr(_IS_EXPLAINED), F.col("earlier_note"))
+        had_row = " OR ".join(map(_format_had_row, range(len(examined)))) or "false"
+        keeps_cause = f"{_IS_EXPLAINED} AND NOT ({_IS_UNDECIDED} AND ({had_row}))"
+        note = F.when(F.expr(keeps_cause), F.col("earlier_note"))
         for case in cases:
             condition = case.condition
             if case.cause.can_be_allowed or case.cause is MissingCause.MAYBE_REMOVED:
@@ -413,6 +420,10 @@ class _Explanation:
             F.lit(operations).cast("string").alias("operations"),
             is_exact.alias("is_exact"),
         )
+
+
+def _format_had_row(removal_number: int) -> str:
+    return f"had_{removal_number} AND NOT lacked_{removal_number} AND {_IS_OWED}"
 
 
 def _choose_cause(removals: Sequence[Removal]) -> MissingCause:

@@ -9,12 +9,12 @@ give the pieces 0 to 1 (`lost`), 2 to 3 (`lost` and `seen`), and 4 to 5 (`seen`)
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import reduce
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.model.keys import Partition
+from pipeline.spark.unions import unite
 from pipeline.tables.spark_reader import make_local_frame
 
 Zone = Mapping[Partition, range]
@@ -41,11 +41,9 @@ def overlay(spark: SparkSession, layers: Mapping[str, DataFrame | Zone]) -> Data
     zones = {name: layer for name, layer in layers.items() if isinstance(layer, Mapping)}
     frames = {name: layer for name, layer in layers.items() if not isinstance(layer, Mapping)}
     noted = [name for name, frame in frames.items() if "note" in frame.columns]
-    ranges = reduce(
-        lambda left, right: left.unionByName(right, allowMissingColumns=True),
-        (frame.withColumn("layer", F.lit(name)) for name, frame in frames.items()),
-        make_zones(spark, zones),
-    )
+    named = [frame.withColumn("layer", F.lit(name)) for name, frame in frames.items()]
+    # Without the checkpoint, the plans of the callers would be too deep for Spark Connect.
+    ranges = unite([make_zones(spark, zones), *named]).localCheckpoint(eager=False)
     edges = ranges.selectExpr(
         "*", "stack(2, first_offset, 1, last_offset + 1, -1) AS (offset, step)"
     )

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from functools import partial, reduce
+from functools import partial
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -26,6 +26,7 @@ from pipeline.records.identity import hash_columns
 from pipeline.records.offsets import measure_partitions, reduce_to_blocks
 from pipeline.settings.applications import EventId, Location, TableOutput
 from pipeline.settings.values import quote_name, split_schema_name
+from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
 from pipeline.tables.queries import register_view
 from schemas.delivery import DeliveryObstacle
@@ -305,7 +306,7 @@ def read_offsets(
     location = _name_together(tables)
     is_pinned = all(table.version is not None for table in tables)
     with explain_failure(location):
-        rows = _unite([_place_rows(table, topics) for table in tables])
+        rows = unite([_place_rows(table, topics) for table in tables])
         if hash_key:
             rows = rows.withColumn("key", hash_kafka_key(hash_key)).localCheckpoint()
         blocks = reduce_to_blocks(rows, is_pinned=is_pinned)
@@ -342,10 +343,6 @@ def _name_together(tables: Sequence[OpenedTable]) -> Location:
     return Location(" or ".join(table.output.location.name for table in tables), None)
 
 
-def _unite(frames: Sequence[DataFrame]) -> DataFrame:
-    return reduce(lambda left, right: left.union(right), frames)
-
-
 def _place_rows(table: OpenedTable, topics: Mapping[str, str]) -> DataFrame:
     """Numbers the topics, and makes the partition and the offset null unless the row can be that of an input."""
     location = table.output.location
@@ -379,7 +376,7 @@ def hash_rows(tables: Sequence[OpenedTable], hash_key: bytes) -> DataFrame:
     hash_batches = partial(_hash_batches, tables[0].by.input, hash_key)
     with explain_failure(_name_together(tables)):
         hashes = [table.rows.mapInArrow(hash_batches, _HASHES) for table in tables]
-        return _unite(hashes).localCheckpoint()
+        return unite(hashes).localCheckpoint()
 
 
 def _hash_batches(

@@ -83,6 +83,7 @@ _TITLES = {
     Effect.ABORTED: "{owner} delivered {records} of aborted transactions from {topic} to {output}",
     Effect.UNEXPECTED: "{owner} has no input for {records} in {output}",
 }
+_LOST_UPSERTS = "{owner} has not applied {records} of {topic}, so rows of {output} are missing, outdated or not deleted"
 _SAME_FAULT = ((READS_UNCOMMITTED, ABORTED), (SKIPPED, LOST))
 """The classes of `consumer_history` that show the cause of one of these."""
 
@@ -229,10 +230,11 @@ def _describe(
     arrived = sum(row.arrived_count or 0 for row in rows)
     output = entry.output_name if version is None else f"version {version} of {entry.output_name}"
     is_allowed = effect is Effect.REPEATED and entry.delivery == "at_least_once"
+    title = _LOST_UPSERTS if entry.upserts and effect is Effect.LOST else _TITLES[effect]
     return Finding(
         label=effect.value,
         severity=INFO if is_allowed else MAJOR,
-        title=_TITLES[effect].format(
+        title=title.format(
             owner=_name_owner(entry),
             records=format_count(count, "record"),
             topic=topic,
@@ -264,6 +266,8 @@ def _describe_ranges(
     finding = _describe(entry, rows, Effect(first.effect), first.topic, count)
     restarts = [row for row in events if PipelineEvent[row.event] is PipelineEvent.NEW_CHECKPOINT]
     title = finding.title
+    if MissingCause.MAYBE_REMOVED in causes:
+        title += "; their rows may have been deleted"
     if restarts:
         title += f"; it began with a new checkpoint at {restarts[0].place}"
     sentences = [finding.explanation, *explain_causes(causes, operations)]

@@ -190,6 +190,10 @@ class _Folder:
         # Spark writes offsets/B before commits/B, so in this order each listed commit has its offsets.
         commit_times = self._list_batches("commits")
         offset_times = self._list_batches("offsets")
+        if not commit_times and len(offset_times) > 1:
+            # The first batch may have ended between the two listings.
+            commit_times = self._list_batches("commits")
+            offset_times = self._list_batches("offsets")
         query_id = self._read_query_id(offset_times)
         last_id = self._find_last_commit(commit_times, offset_times)
         ids = sorted(number for number in offset_times if number <= last_id + 1)[-_MAX_BATCHES:]
@@ -245,7 +249,7 @@ class _Folder:
             file = f"commits/{last_id}"
             lines = self._read_lines(file) or [""]
             _decode(_remove_version(lines, _COMMIT_VERSIONS, file)[0], file)
-        elif min(offset_times, default=0) > 0:
+        elif max(offset_times, default=0) > 0:
             raise UnreadableCheckpoint(CheckpointProblem.INCOMPLETE, f"commits/{min(offset_times)}")
         if len(commit_times) > 1 and last_id - 1 not in commit_times:
             raise UnreadableCheckpoint(CheckpointProblem.ASYNCHRONOUS)

@@ -25,7 +25,6 @@ All of these are in block 0, and offset 0 is the lowest bit of each mask. The st
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import reduce
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
@@ -33,6 +32,7 @@ from pyspark.sql import functions as F
 from pipeline.model.query import Span
 from pipeline.records.request import Need, Request
 from pipeline.silver.run import Run
+from pipeline.spark.unions import unite
 from pipeline.tables.spark_reader import format_replica_filter, make_local_frame
 from schemas import bronze, silver
 from schemas.codes import ControlType
@@ -146,7 +146,7 @@ def unite_requests(frames: Mapping[int, DataFrame | None]) -> DataFrame | None:
         for number, frame in frames.items()
         if frame is not None
     ]
-    return reduce(lambda left, right: left.unionByName(right), numbered) if numbered else None
+    return unite(numbered) if numbered else None
 
 
 def list_held_ranges(blocks: DataFrame, least: int) -> DataFrame:

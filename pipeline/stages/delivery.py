@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
-from functools import reduce
 from operator import attrgetter
 
 from pyspark.sql import DataFrame
@@ -29,6 +28,7 @@ from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import Run
 from pipeline.spark.session import mute_log
 from pipeline.spark.tuning import allow_older_versions, tune_for_tables
+from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
 from pipeline.tables.spark_reader import to_frame
 from schemas.delivery import DELIVERY, DELIVERY_OUTPUT, DELIVERY_RANGE, TABLES
@@ -180,7 +180,7 @@ class _Stage:
             run.write_rows([], DELIVERY_RANGE)
             return {}
         run.write(
-            ranges.merge_ranges(reduce(lambda left, right: left.union(right), self._ranges)),
+            ranges.merge_ranges(unite(self._ranges)),
             DELIVERY_RANGE,
         )
         return ranges.count_faults(run.read(DELIVERY_RANGE))

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from pipeline.detect.delivery import OLDER_ROWS_LIMIT
-from pipeline.detect.services.delivery_advice import DECLARE_UPSERTS, MAY_BE_ERASED
+from pipeline.detect.services.delivery_advice import APPLY_ERASURES, DECLARE_UPSERTS, MAY_BE_ERASED
 from pipeline.report.run_text import list_partly_checked
 from tests.applications.simulated import Broker
 from tests.delivery.simulated_tables import TableJob, audit_tables
@@ -30,6 +30,7 @@ def erased_and_lost(make):
     for row in night.all_findings[job.name]:
         texts[row["class"], row["severity"]] = row["explanation"]
         assert (MAY_BE_ERASED in row["advice"]) == (row["class"] == "removed")
+        assert (APPLY_ERASURES in row["advice"]) == (row["class"] == "lost")
         assert "0-0-1" not in str(row)
     assert "DELETE in version 2" in texts["removed", "minor"]
     assert "overwrite in version 4" in texts["removed", "major"]
@@ -70,8 +71,18 @@ def vacuumed(make):
 def dropped(make):
     job = make().run().run()
     yield {}
-    job.drop().run()
-    yield {"removed major": [0, 1, 2, 3, 4, 5]}
+    job.run().drop().run()
+    yield {"removed major": [0, 1, 2, 3, 4, 5], "lost major no_rows_deleted": [6, 7, 8]}
+
+
+def unreadable_for_a_night(make):
+    job = make().run()
+    (file,) = job.path.glob("*.parquet")
+    job.overwrite(at(1))
+    hidden = file.rename(file.with_suffix(".hidden"))
+    yield {"lost major no_rows_deleted": [1]}
+    hidden.rename(file)
+    yield {"removed major": [1]}
 
 
 def without_history(make):
@@ -306,6 +317,7 @@ def test_removed_rows_are_no_loss_and_a_loss_outlives_its_records(spark, tmp_pat
             began_afresh,
             repaired_before_the_audit,
             filter_at_latest,
+            unreadable_for_a_night,
         ],
         [
             ids_that_left_kafka,

@@ -42,8 +42,11 @@ def test_a_copied_commit_is_dated_by_the_next_batch(folder):
     assert read_checkpoint(str(folder)).committed[-1].committed_ms == 4000
 
 
-def test_a_query_without_a_commit_is_at_its_start(folder):
+def test_a_query_without_a_commit_is_at_its_start_unless_it_has_planned_a_second_batch(folder):
     shutil.rmtree(folder / "commits")
+    assert find_problem(folder) is CheckpointProblem.INCOMPLETE
+    for number in (1, 2, 3):
+        (folder / f"offsets/{number}").unlink()
     assert read_checkpoint(str(folder)).position == {ORDERS: 5}
 
 

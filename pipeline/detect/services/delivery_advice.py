@@ -17,6 +17,9 @@ DECLARE_UPSERTS = (
     "A MERGE updates rows of this table, but the declaration asks for rows of every record. If the table keeps only "
     "the newest record of each key, declare `upserts: true` and its column `key`, and skip the other steps."
 )
+APPLY_ERASURES = (
+    "If the data of some people has been erased from the table since, leave out their records."
+)
 _FILE_SINK = (
     "If the table is a folder with _spark_metadata, Spark reads only the files that are listed there, and ignores "
     "appended ones. Write the rows to another folder, and declare and read both."
@@ -105,7 +108,7 @@ def _repair_loss(
 ) -> list[str]:
     identity = "ids" if entry.by else "topic, partition and offset"
     write = (
-        "Before retention removes the lost records, write their results directly to the output, with their original "
+        "If Kafka still has the lost records, write their results directly to the output, with their original "
         f"{identity} (see docs/guides/repair.md). Do not send them to the input again, because they would count as "
         "new records. Moving the pipeline back would repeat all later records."
     )
@@ -119,6 +122,8 @@ def _repair_loss(
             "Kafka no longer has the records. Get them from the system that produced them, and then accept the "
             "finding. Keep the topic's retention longer than the pipeline's longest pause."
         )
+    if entry.tables:
+        write += f" {APPLY_ERASURES}"
     if {MissingCause.TOPIC_RECREATED, MissingCause.OFFSET_SHARED}.intersection(causes):
         return [
             "Compare some of the records with the table's rows by their content. If the table has them, accept the "
@@ -128,10 +133,21 @@ def _repair_loss(
         ]
     can_upsert = entry.tables and not entry.upserts
     design = " If it keeps one row for each key, set `upserts`." if can_upsert else ""
+    checks = []
+    if entry.upserts:
+        checks.append(
+            "Look up some of the keys in the table. If a row has a lower offset, check the conditions of the MERGE: "
+            "it must apply each newer record, never an older one, and delete the row for a tombstone."
+        )
+    if len(entry.tables) > 1:
+        checks.append(
+            "Check the conditions that choose the table. If a condition is null for a record, its negation is null too."
+        )
     return [
         "If the output can come later, raise `max_delay`. If the pipeline has dead letters, add their "
         f"{'table' if entry.tables else 'topic'} to `outputs`. If it drops records on purpose, declare that with "
         f"`where` or `deduplicates`.{design} In these cases, skip the other steps.",
+        *checks,
         f"{checkpoint_step} Also check whether failOnDataLoss is false, and whether foreachBatch "
         "skips writes, as it does if a new checkpoint keeps the old txnAppId."
         if entry.checkpoint

@@ -95,7 +95,8 @@ def find_events(
     for span in spans:
         if (offset := restarts.get((span.topic, span.partition))) is not None:
             distance = offset - span.last_offset - 1 if is_lost else span.first_offset - offset
-            if 0 <= distance <= _MAX_MARKERS:
+            # A new checkpoint with the old txnAppId loses its first batches.
+            if 0 <= distance <= _MAX_MARKERS or span.first_offset == offset:
                 events.append(
                     EventAtRange(
                         PipelineEvent.NEW_CHECKPOINT.name, span.topic, span.partition, offset
