@@ -43,13 +43,14 @@ def load_config(overrides: dict[str, Any], conf: str | None, *, are_options: boo
     """Loads a file of settings, or the bundled one, and applies the overrides of the command line or of a call."""
     from pipeline.detect import pages  # It imports Arrow, which --help should not wait for.
 
-    overrides.setdefault("now_ms", time.time_ns() // 1_000_000)
     path = os.path.expanduser(conf) if conf else str(DEFAULTS)
     try:
         config = load(path, overrides, list(pages.PAGES), are_options=are_options)
     except AuditError:
         attempts.note_refused_settings(overrides, conf)
         raise
+    if config.now_ms is None:
+        config = config.model_copy(update={"now_ms": time.time_ns() // 1_000_000})
     for entry in config.suppressions:
         if mistake := pages.describe_unknown_class(entry.code, entry.scope.class_):
             print(
