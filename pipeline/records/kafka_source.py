@@ -17,6 +17,7 @@ from pipeline.records.matching import read_transactions, share_logs
 from pipeline.records.request import LogWindow
 from pipeline.silver.record_reader import read_chunks
 from pipeline.silver.run import Run
+from pipeline.spark_compat import create_frame
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.errors import WireError
 from pipeline.wire.record import decode_record_headers, decode_records
@@ -54,7 +55,7 @@ def read_records(run: Run, windows: Sequence[LogWindow], *, with_headers: bool) 
 
 
 def make_empty_source(spark: SparkSession) -> DataFrame:
-    records = spark.createDataFrame([], from_arrow_schema(_RECORD))
+    records = create_frame(spark, _RECORD.empty_table())
     return _convert_timestamp(records).select(SOURCE_COLUMNS)
 
 
