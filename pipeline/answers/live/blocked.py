@@ -188,12 +188,12 @@ class Blocked:
         # Where a lost commit is proven, only the batches are in doubt, and more history does not help.
         if any(self._outlooks[txn].txn.basis is not Basis.PARTLY_LOST_COMMIT for txn in unknown):
             return Step(
-                "Run a full audit. It reads the whole logs, so it may prove whether the records were committed:",
+                "Run a full audit. It may prove whether the records were committed:",
                 audit,
             )
         if self._select(UNACCOUNTED):
             return Step(
-                "Run a full audit. It reads the whole logs, so it may tell whether a transaction hangs:",
+                "Run a full audit. It may tell whether a transaction hangs:",
                 audit,
             )
         return None

@@ -304,13 +304,10 @@ class Hang:
             )
             return
         yield Step(
-            f"You can commit the {records} or abort them. {costs} The application's own logs may show which choice "
-            "is right.",
+            f"You can commit the {records} or abort them. {costs} The application's logs may help.",
             stage=Stage.COST,
         )
-        yield self._finish_commit(
-            "If you choose to commit, follow this step and skip the later ones."
-        )
+        yield self._finish_commit("If you choose to commit, this is your last step.")
         yield Step(STOP_BEFORE_ABORT.format(records=records), stage=Stage.STOP_FOR_ABORT)
         yield from self._check_and_abort(
             "If you choose to abort and the check allows it, abort the transaction"
