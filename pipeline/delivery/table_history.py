@@ -22,7 +22,10 @@ MAX_VERSIONS = 20
 _MAX_NAMED = 3
 _NEWER_COMMITS = 1_000
 """So many commits may follow the pinned version while the audit runs."""
-_REPLACES_ROWS = r"""CASE operation
+_UNNAMED = "an unnamed operation"
+"""Delta's protocol does not require a writer to say what a commit did."""
+_REPLACES_ROWS = rf"""CASE operation
+    WHEN '{_UNNAMED}' THEN true
     WHEN 'WRITE' THEN lower(operationParameters.mode) = 'overwrite'
     WHEN 'STREAMING UPDATE' THEN lower(operationParameters.outputMode) = 'complete'
     WHEN 'DELETE' THEN regexp_replace(lower(coalesce(operationParameters.predicate, '')), r'[\[\]"() ]', '')
@@ -159,7 +162,8 @@ def _summarise(commits: DataFrame, *, is_upserted: bool, has_ids: bool) -> DataF
         WHEN 'UPDATE' THEN {has_ids}
         ELSE replaces_rows END"""
     removal = "struct(version, unix_millis(timestamp), operation, NOT replaces_rows)"
-    return commits.withColumn("replaces_rows", F.expr(_REPLACES_ROWS)).selectExpr(
+    named = commits.fillna({"operation": _UNNAMED})
+    return named.withColumn("replaces_rows", F.expr(_REPLACES_ROWS)).selectExpr(
         f"collect_list(if({can_remove}, {removal}, NULL)) AS removals",
         "min(version) AS oldest_version",
         f"bool_or(operation = 'MERGE' AND {merge_updates}) AS has_merged_updates",
