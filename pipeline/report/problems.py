@@ -287,7 +287,21 @@ def _format_place(finding: Finding) -> str:
 
 
 def format_records(findings: Sequence[Finding]) -> str:
-    """Says how many records the findings of one problem affect, and how. No record counts twice."""
+    """Says how many records the findings of one problem affect, and how. No record counts twice.
+
+    A detector's unproven findings do not raise the count of its proven ones.
+    """
+    first = findings[0]
+    of_all = _format_effects(findings)
+    if first.certainty != PROVEN:
+        return of_all
+    of_proven = _format_effects(
+        [row for row in findings if row.certainty == PROVEN or row.code != first.code]
+    )
+    return of_all if of_proven == of_all else f"{of_proven}, more unproven"
+
+
+def _format_effects(findings: Sequence[Finding]) -> str:
     first = findings[0]
     ranges = [span for finding in findings for span in finding.ranges]
     effects = list(dict.fromkeys(span.effect for span in first.ranges or ranges))

@@ -103,6 +103,18 @@ def test_no_record_counts_twice_and_unknown_is_not_zero(ranges, text):
     assert format_records(findings) == text
 
 
+def test_unproven_losses_do_not_raise_a_proven_count():
+    proven, unproven = (
+        replace(
+            make_finding(certainty=certainty),
+            ranges=[AffectedRange("t", partition, 1, count, Effect.LOST, count, True)],
+        )
+        for certainty, partition, count in [("proven", 0, 2), ("consistent_with", 1, 6)]
+    )
+    assert format_records([proven, unproven]) == "2 lost, more unproven"
+    assert format_records([unproven, proven]) == "8 lost"
+
+
 @pytest.mark.parametrize(("status", "is_counted"), [("open", True), ("resolved", False)])
 def test_the_details_of_a_cause_have_the_count_of_the_table(capsys, status, is_counted):
     cause, effect = (
