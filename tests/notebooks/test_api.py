@@ -112,7 +112,7 @@ def test_the_three_lines_of_the_page_and_a_collected_copy(spark, tmp_path):
         re.search(r"```python\n(.*?)```", (ROOT / "docs/reference/python.md").read_text(), re.S)[1],
         names,
     )
-    copy, rules = collecting.run(kta.SAMPLES["hanging"], tmp_path), {"unique": ["h-topic"]}
+    copy, rules = collecting.run(kta.SAMPLES["shop"], tmp_path), {"unique": ["refunds"]}
     collected = kta.audit(copy, spark=spark, settings={"gate.records": rules})
     assert list(collected.findings.finding_id) == list(names["run"].findings.finding_id) != []
-    assert re.search(r"h-topic\s[^.]*payloads", str(collected))
+    assert re.search(r"refunds\s[^.]*payloads", str(collected))
