@@ -132,7 +132,8 @@ def test_a_kernel_runs_all_notebooks_unchanged(command: Path, tmp_path: Path) ->
     outputs = [output for cell in cells for output in cell.get("outputs", ())]
     assert [output for output in outputs if output.output_type != "display_data"] == []
     html = "".join(output.data["text/html"] for output in outputs)
-    assert html.count("<svg") == html.count("(UTC)</div>") == 3
+    assert html.count("<svg") == 5
+    assert html.count("(UTC)</div>") == 4  # The picture of an application's topics has no times.
     for text in ("resolved", "shipping", "ABORT"):
         assert text in html
     assert "x1b" not in html

@@ -44,6 +44,10 @@ def read_newest(output, name):
     return (Path(output, "runs", kta.list_runs(output)[-1]) / name).read_text()
 
 
+def read_blocked_partitions(output):
+    return re.findall(r"blocked_partitions\{.*", read_newest(output, "metrics.prom"))
+
+
 def read_judgement(output):
     summary = json.loads(read_newest(output, "summary.json"))
     return {name: summary.get(name) for name in ("verdict", "expectations", "overview")}
@@ -66,6 +70,7 @@ def test_verdict_and_page_need_only_the_findings(
     refuse_spark(monkeypatch)
     assert ask(output, capsys, "gate")[0] == 1
     judgement = read_judgement(output)
+    (blocked,) = read_blocked_partitions(output)
     shutil.rmtree(output / folder)
     for job, expected in (("gate", 1), ("report", 0)):
         exit_code, text = ask(output, capsys, job)
@@ -75,7 +80,8 @@ def test_verdict_and_page_need_only_the_findings(
     page = read_newest(output, "report.html")
     assert re.search(f'class="overview note">.*: {folder}', page)
     assert "h-topic-3" in page
-    assert "blocked_partitions{" not in read_newest(output, "metrics.prom") or "/" in folder
+    is_needed = folder == "silver" or (folder == "bronze" and not is_today)
+    assert read_blocked_partitions(output) == ([] if is_needed else [blocked])
     finding_id = json.loads(read_newest(output, "findings.jsonl").splitlines()[0])["finding_id"]
     assert ask(output, capsys, "show", finding_id)[0] == 0
     if folder != "silver":
