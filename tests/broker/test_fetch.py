@@ -223,9 +223,8 @@ def test_the_command_judges_contents_and_leaves_no_secret(lab, tmp_path):
     assert process.returncode == 1, process.stderr
     assert re.match(r".*\d [kMG]B", process.stderr)
     assert "doubled: 20 " in process.stdout
-    assert (
-        f"kafka-transactions.sh --bootstrap-server {options[1]} --command-config" in process.stdout
-    )
+    details = run_module("jobs", "report", "--details", "--output", output).stdout
+    assert f"kafka-transactions.sh --bootstrap-server {options[1]} --command-config" in details
     findings = kta.open_run(output).findings.to_dict("records")
     assert _list_hangs(findings) == HANGS
     assert "doubled" in {row["topic"] for row in findings if row["code"] == "content_duplicate"}

@@ -39,7 +39,7 @@ PARTITIONS = {
     ("cut", 0): "CLEAR",
 }
 GROUPS = {
-    "classic": (TOPIC, 1, 1, "CLEAR"),
+    "classic": (TOPIC, 1, 1, "UNKNOWN"),  # It also had partition 0, and has no commit for it.
     "in-abort": (TOPIC, 1, 5, "CLEAR"),
     "on-marker": (TOPIC, 1, 11, "CLEAR"),
     "at-end": (TOPIC, 1, 12, "CLEAR"),

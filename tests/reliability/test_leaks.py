@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
@@ -76,7 +77,9 @@ def run_audit(folder: Path, address: str, level: str, *options: str | Path) -> i
 def find_leaks(folder: Path, secrets: Sequence[str] = SECRETS) -> list[str]:
     """Returns each place that holds a secret, with the bytes before it."""
     leaks, size = [], 0
-    files = [path for path in folder.rglob("*") if path.is_file()]
+    # Unlike `rglob`, this goes on if the JVM removes one of its temporary folders meanwhile.
+    paths = [Path(parent, name) for parent, _, names in os.walk(folder) for name in names]
+    files = [path for path in paths if path.is_file()]
     for file in files:
         try:
             data = file.read_bytes()

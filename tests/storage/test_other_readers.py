@@ -13,7 +13,7 @@ from pipeline import catalog
 from pipeline.model.errors import UsageError
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
-from schemas import bronze, get_physical_table, gold, silver
+from schemas import DOCUMENTED, bronze, get_physical_table, gold, silver
 from tests.spark.audits import run_audit
 from tests.support.recordings import recording
 
@@ -128,7 +128,9 @@ def test_delta_spark_reads_the_same(spark, output, tables):
 @pytest.mark.full
 def test_one_call_registers_the_tables_in_a_catalog(spark, output, tmp_path):
     names = catalog.register_tables(spark, str(output), "audit")
-    assert set(names) == {"bronze_entry", *(table.view_name for table in TABLES)}
+    documented = {table.view_name for table in DOCUMENTED.values()}
+    documented.remove("silver_progress")  # Only an incremental audit writes it.
+    assert set(names) == {"bronze_entry", *documented}
     assert catalog.register_tables(spark, str(output), "audit") == names
     for table in (bronze.GROUP_METADATA, silver.LSO):
         rows = spark.table(f"audit.{table.view_name}").drop("run_id").toArrow()
