@@ -286,4 +286,6 @@ def _fetch_stable_offset(lab: Lab, group: str) -> int:
 
 @pytest.mark.full
 def test_after_a_stop(lab: Lab) -> None:
+    """DeleteRecords has passed the offset of group `fenced`, and a stopped broker has stored its log start."""
+    lab.expected[TOPIC].add(Fault("application_offsets", "overtaken", TOPIC, None, None))
     lab.check_stopped()

@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab.clients import start_producer
@@ -16,6 +16,7 @@ from tests.lab.program import Program, run_tool
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
 TOPIC, GROUP, BESIDE = "shared", "sharers", "beside-group"
+INPUT = "beside-input"
 STATE_TOPIC, STATE_PARTITIONS = "__share_group_state", 3
 MAIN = "org.apache.kafka.tools.VerifiableShareConsumer"
 RECORDS = 60
@@ -55,6 +56,7 @@ def sharers(lab: Lab) -> Iterator[list[Program]]:
 def test_members_come_and_go(lab: Lab, sharers: list[Program]) -> None:
     """What is aborted is not shared; one member is killed; another group commits offsets in transactions."""
     first, second = sharers
+    _fill_input(lab)
     _write(lab, 0)
     first.start()
     second.start()
@@ -78,6 +80,14 @@ def test_members_come_and_go(lab: Lab, sharers: list[Program]) -> None:
     lab.check_stopped()
 
 
+def _fill_input(lab: Lab) -> None:
+    lab.create_topic(INPUT, 1)
+    producer = Producer({"bootstrap.servers": lab.cluster.bootstrap})
+    for number in range(2 * RECORDS):
+        producer.produce(INPUT, f"value {number}")
+    assert producer.flush(30) == 0
+
+
 def _write(lab: Lab, start: int) -> None:
     """Writes records in transactions, a third of them aborted, with offsets of another group."""
     producer = start_producer(lab, "writer")
@@ -85,8 +95,9 @@ def _write(lab: Lab, start: int) -> None:
     for number in range(start, start + RECORDS):
         producer.begin_transaction()
         producer.produce(TOPIC, f"value {number}", partition=number % 2)
+        committed_count = sum(earlier % 3 != 0 for earlier in range(number))
         producer.send_offsets_to_transaction(
-            [TopicPartition(TOPIC, number % 2, number)], group.consumer_group_metadata(), 30
+            [TopicPartition(INPUT, 0, committed_count + 1)], group.consumer_group_metadata(), 30
         )
         (producer.abort_transaction if number % 3 == 0 else producer.commit_transaction)(30)
     group.close()

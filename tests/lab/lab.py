@@ -103,7 +103,7 @@ class AuditedCopy(NamedTuple):
         return tables
 
     def list_record_types(self, group: str) -> set[int]:
-        rows = self.read_tables().read_details(bronze.GROUP_METADATA, "group_id", group)
+        rows = self.read_tables().read_rows(bronze.GROUP_METADATA, group_id=[group])
         return {row["record_type"] for row in rows}
 
     def list_applications(self) -> set[IdentifiedApplication]:

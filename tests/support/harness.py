@@ -4,7 +4,6 @@
 `tests/stages/test_audit_recordings.py` checks that the tables and findings are those of a whole audit.
 """
 
-import json
 from dataclasses import dataclass
 
 from pipeline.detect import DETECTORS
@@ -107,11 +106,6 @@ class Audit(Facts):
     def read_rows(self, table, columns=(), **only):
         """Returns the rows with some values, in the order in which they were made."""
         return self.tables.read(table, columns or table.names, only).to_pylist()
-
-    def read_details(self, table, column, value):
-        """Returns the rows with a certain text in one column, of a table that is stored as JSON."""
-        details = [json.loads(row["detail"]) for row in self.read_rows(table, ["detail"])]
-        return [row for row in details if row[column] == value]
 
     def list_replayed(self, topic):
         return [
