@@ -3,6 +3,7 @@
 One run of the cluster gives four audits: by address and from collected copies, at both times.
 """
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import count
@@ -18,7 +19,7 @@ from schemas.codes import OFFSETS_TOPIC
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.collect import collecting
 from tests.lab import services
-from tests.lab.lab import AUDIT_SETTINGS, COORDINATORS, wait_until
+from tests.lab.lab import AUDIT_SETTINGS, COORDINATORS, SETTLED_S, wait_until
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.spark]
 
@@ -114,6 +115,10 @@ def test_services_before_and_after_compaction(spark, tmp_path):
             return audit(*inputs, **source, output=tmp_path / name, settings=settings, spark=spark)
 
         def collect_and_audit_address(name):
+            # Transactions in the last moments of a collected copy may stay uncounted.
+            time.sleep(SETTLED_S)
+            active = [service for service in running.values() if service.instances]
+            run_each(lambda service: service.work(2), active)
             for options in ((), ("--only-coordinators",)):
                 for broker in lab.cluster.brokers:
                     collecting.run(broker.folder / "data", tmp_path / f"{name}-copy", *options)
