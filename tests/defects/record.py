@@ -19,6 +19,8 @@ def record(name: str, side: str, scratch: Path, target: Path) -> Truth:
     scenario = load_scenario(name)
     with Run(scenario.releases[side], scratch) as run:
         observed = scenario.steps(run)
+    for delay in run.delays:
+        delay.check_fired()
     target.mkdir(parents=True, exist_ok=True)
     with tarfile.open(target / f"{side}.tar.gz", "w:gz") as archive:
         for path in sorted(run.kept.iterdir()):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 from tests.lab.broker import HOST, Cluster, find_free_port, start_zookeeper
 from tests.lab.copying import copy
+from tests.lab.delays import Delay
 from tests.lab.driver import Driver
 from tests.lab.lab import Lab
 from tests.lab.proxy import Proxy
@@ -23,6 +24,7 @@ class Run(ExitStack):
         release: The release under test, of the broker or of the client.
         kept: The folder that becomes the recording. The audit reads its `logs`.
         settings: Settings of the audit that only the run knows, such as `copy_started_ms`.
+        delays: A run is recorded only if each of them has held a thread.
     """
 
     def __init__(self, release: str, folder: Path) -> None:
@@ -32,6 +34,13 @@ class Run(ExitStack):
         self.kept = folder / "kept"
         self.settings: dict[str, Any] = {}
         self._driver_count = 0
+        self.delays: list[Delay] = []
+
+    def add_delay(self, class_name: str, method: str, **options: str) -> Delay:
+        """Returns a delay for `start_lab(delays=...)` or `start_driver(delays=...)`. The options are those of `Delay`."""
+        delay = Delay(self.folder / f"delay-{len(self.delays) + 1}", class_name, method, **options)
+        self.delays.append(delay)
+        return delay
 
     def start_proxy(self) -> Proxy:
         """Returns a proxy for `start_lab(proxy=...)`."""
@@ -53,11 +62,14 @@ class Run(ExitStack):
         lab.start()
         return lab
 
-    def start_driver(self, name: str, version: str, *arguments: str) -> Driver:
+    def start_driver(
+        self, name: str, version: str, *arguments: str, delays: Sequence[Delay] = ()
+    ) -> Driver:
         """Starts `java/NAME.java` with the clients and Streams of a version."""
         self._driver_count += 1
         folder = self.folder / f"driver-{self._driver_count}"
         driver = Driver(JAVA / f"{name}.java", version, folder, *arguments)
+        driver.delays = delays
         self.callback(driver.kill)
         driver.start()
         return driver

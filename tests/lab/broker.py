@@ -8,13 +8,14 @@ import signal
 import socket
 import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from kafka.protocol.metadata import MetadataRequest
 
 from tests.lab import artifacts
+from tests.lab.delays import Delay
 from tests.lab.program import Program, run_tool, write_properties
 from tests.lab.proxy import Proxy
 from tests.lab.raw import Raw
@@ -57,6 +58,7 @@ class Broker(Program):
             cluster.jars, self._properties.parent, "kafka.Kafka", str(self._properties)
         )
         self.cluster, self.node = cluster, node
+        self.delays = cluster.delays
         names = ["."] if cluster.disks == 1 else [f"disk-{n + 1}" for n in range(cluster.disks)]
         self.disks = {name: self.folder / "data" / name for name in names}
         self.port, self.controller_port = find_free_port(), find_free_port()
@@ -139,6 +141,7 @@ class Cluster:
         transaction_version: The feature level to format with, or None for the version's default.
         settings: Added to the settings of every broker.
         proxy: Clients and brokers reach the brokers through it.
+        delays: Every broker loads them.
     """
 
     def __init__(
@@ -152,8 +155,10 @@ class Cluster:
         transaction_version: int | None = None,
         settings: Mapping[str, Any] | None = None,
         proxy: Proxy | None = None,
+        delays: Sequence[Delay] = (),
     ) -> None:
         self.proxy = proxy
+        self.delays = delays
         self.controllers = controllers
         self.version, self.folder, self.disks = version, folder, disks
         self.transaction_version = transaction_version

@@ -5,11 +5,12 @@ from __future__ import annotations
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pipeline.model.installation import ROOT
 from tests.lab import artifacts
+from tests.lab.delays import Delay, build_agent_options
 
 STOP_SECONDS = 30
 NO_VERIFICATION = ("-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote")
@@ -35,12 +36,13 @@ def run_tool(jars: Path, main: str, arguments: list[str]) -> str:
 
 
 class Program:
-    """A program that can be stopped and started again. A change of `jars` takes effect at the next start."""
+    """A program that can be stopped and started again. A change of `jars` or `delays` takes effect at the next start."""
 
     heap_mb = 192
 
     def __init__(self, jars: Path, folder: Path, main: str, *arguments: str) -> None:
         self.jars, self.folder = jars, folder
+        self.delays: Sequence[Delay] = ()
         self._arguments = (main, *arguments)
         self._process: subprocess.Popen[bytes] | None = None
         folder.mkdir(parents=True, exist_ok=True)
@@ -50,7 +52,8 @@ class Program:
         return self._process is not None and self._process.poll() is None
 
     def build_command(self) -> list[str]:
-        return _build_command(self.jars, self.heap_mb, *self._arguments)
+        agent = build_agent_options(self.delays)
+        return _build_command(self.jars, self.heap_mb, *agent, *self._arguments)
 
     def start(self) -> None:
         command = self.build_command()
