@@ -6,7 +6,13 @@ import re
 from collections import Counter
 
 from pipeline.answers.errors.defects import FIRST_TRIES, describe_detection, list_sections
-from pipeline.replay.known_defects import Defect, Detection, FirstTry, read_defects
+from pipeline.replay.known_defects import (
+    Defect,
+    Detection,
+    FirstTry,
+    read_defects,
+    warn_of_version_2,
+)
 
 _README_ROW = re.compile(r"^\| .*\(docs/reference/defects\.md\).*$", re.MULTILINE)
 _HEAD = """\
@@ -23,6 +29,14 @@ The command `explain` prints the same entries. Give it a ticket, or a line from 
 
 If you audit with `--kafka-version`, [the reports](report.md#known-defects-of-your-release) list the defects that your
 brokers may have.
+
+## Choose a release
+
+"Fixed in" names the first releases with a fix, and these may have other defects. So follow the line **Upgrade** of an
+entry. It names the newest known patch of the branch, and the listed defects that you can gain by moving there from an
+affected release. A later branch can add others. With `--kafka-version`, the reports compare with your own release.
+
+The same holds for a move to `transaction.version` 2. {version_2}
 
 ## Overview
 
@@ -45,7 +59,10 @@ The audit reports an effect, such as a hang or a lost record. A finding does not
 def render_page() -> str:
     defects = read_defects().values()
     count = f"{len(_list_reproduced())} of the {len(defects)} defects"
-    lines = [_HEAD.format(count=count, results=_count_results()), *map(_render_row, defects)]
+    lines = [
+        _HEAD.format(count=count, results=_count_results(), version_2=warn_of_version_2()),
+        *map(_render_row, defects),
+    ]
     for defect in defects:
         lines += ["", f"## {defect.id}", "", f"{defect.title}.", ""]
         lines += [f"* **{label}**: {text}" for label, text in list_sections(defect).items()]

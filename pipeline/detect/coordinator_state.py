@@ -37,7 +37,7 @@ from pipeline.model.text import format_span, format_value
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.replay.coordinator_activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
-from pipeline.replay.known_defects import find_fixed_leaders, get_defect, is_fixed
+from pipeline.replay.known_defects import advise_upgrade, find_fixed_leaders, get_defect, is_fixed
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS
@@ -123,7 +123,7 @@ _BUMP_ISSUE = 19367
 _UPGRADE = Advice(
     "No record is lost, but each fence uses up two of the 32767 epochs, and a fence at epoch 32766 leaves its "
     "transaction hanging. A known defect that does this is KAFKA-19367.",
-    Step(f"Upgrade the brokers to {get_defect(_BUMP_ISSUE).fixed_in} or later."),
+    Step(f"Upgrade the brokers. {advise_upgrade(get_defect(_BUMP_ISSUE))}"),
 )
 _RELOAD = Advice(
     Step("Keep a copy of this partition of __transaction_state."),

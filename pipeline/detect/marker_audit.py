@@ -69,7 +69,7 @@ from pipeline.model.finding import (
 )
 from pipeline.model.query import Query, Span, format_list
 from pipeline.model.text import format_count, format_value, plural
-from pipeline.replay.known_defects import get_defect
+from pipeline.replay.known_defects import advise_upgrade, get_defect
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.totals import PARTITION_TOTALS, UNJUDGED_ALIGNMENTS
@@ -197,8 +197,8 @@ _COMPARE = Advice(
     ),
 )
 _LATE = (
-    f"Under transaction.version 2, brokers from {get_defect(19446).fixed_in} on refuse a marker that arrives so late "
-    "(KAFKA-19446)."
+    "Under transaction.version 2, brokers with the fix of KAFKA-19446 refuse a marker that arrives so late. "
+    + advise_upgrade(get_defect(19446))
 )
 
 

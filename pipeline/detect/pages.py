@@ -16,15 +16,17 @@ def _list_defects(code: str) -> str:
         labels = [name.partition("/")[2] for name in defect.classes if name.startswith(f"{code}/")]
         if labels:
             classes = ", ".join(f"`{label}`" for label in labels)
-            fix = f"{defect.component}, {defect.describe_fix()}"
+            fix = f"{defect.component}, {defect.describe_fix(with_upgrade=False)}"
             lines.append(
                 f"* {classes}: {defect.id} ({fix}). {defect.title}. {defect.remains}".rstrip()
             )
     if not lines:
         return "No defect of Kafka is known to cause these findings."
-    return "\n".join(
-        ["These defects can cause a finding, but a finding does not prove them.", *lines]
+    opening = (
+        "These defects can cause a finding, but a finding does not prove them. The first release with a fix may have "
+        "other defects, so give the ticket to `explain` before you choose a release."
     )
+    return "\n".join([opening, *lines])
 
 
 PAGES = {

@@ -360,8 +360,8 @@ def _describe_slow(
         fault = f"stayed open for more than {format_span(limits.long_running_ms)}"
         if slowest.is_open and -margin_ms > _NEVER_ENDED_MS:
             ending += (
-                " Its coordinator did not end it at that timeout. One possible cause is KAFKA-8803. "
-                f"Brokers before {get_defect(8803).fixed_in} forget the timeout of a transaction that began while "
+                f" Its coordinator did not end it at that timeout. One possible cause is {get_defect(8803).cite()}. "
+                "Brokers with that defect forget the timeout of a transaction that began while "
                 "their clock went back. The id then stays blocked until the coordinator's broker restarts."
             )
     took = f"is still open after {longest}" if slowest.is_open else f"took {longest}"

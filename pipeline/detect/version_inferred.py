@@ -25,6 +25,7 @@ from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Ne
 from pipeline.model.advice import Advice, Step, make_command
 from pipeline.model.finding import INFO, PROVEN, Finding, Place
 from pipeline.replay import version_bounds, version_times
+from pipeline.replay.known_defects import warn_of_version_2
 from pipeline.replay.version_bounds import VersionEvidence, format_version
 from pipeline.replay.version_times import ClusterVersions
 from pipeline.silver import broker_versions
@@ -40,6 +41,7 @@ TRANSACTION_VERSION = FindingClass(
     "This says which transaction.version the transactions use.",
     advice=Advice(
         "If all transactions use version 2, there is nothing to do.",
+        warn_of_version_2(),
         Step("If some do not, and all brokers and clients are 4.0 or later, enable version 2:"),
         make_command("kafka-features.sh", "upgrade --feature transaction.version=2"),
     ),

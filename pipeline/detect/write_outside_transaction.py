@@ -30,6 +30,7 @@ from pipeline.detect.common.rows import UNUSUAL_TXNS, PartitionTxn
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, SUSPICION, Finding
 from pipeline.model.text import format_value
+from pipeline.replay.known_defects import advise_against_late_writes
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 from schemas.gold import Effect
@@ -91,10 +92,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             advice=Advice(
                 _describe_end(txn),
                 Step("Check whether the application counts these records as written."),
-                Step(
-                    "To prevent this, set transaction.partition.verification.enable=true (Kafka 3.6 or later), and "
-                    "move to transaction.version 2 (Kafka 4.0)."
-                ),
+                Step(advise_against_late_writes()),
             ),
             refuted_by="an Ongoing record that lists the partition, in a part of __transaction_state that is not "
             "in the copy",

@@ -34,6 +34,7 @@ from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.keys import PartitionKey
 from pipeline.model.text import format_value
+from pipeline.replay.known_defects import advise_against_late_writes
 from pipeline.silver.facts import Facts
 from schemas.codes import ControlType
 from schemas.gold import Effect
@@ -82,10 +83,7 @@ def _advise(records: str, readers: str) -> Advice:
             "If a consumer has received these records, check whether the application meant to write them. If it did "
             "not, or if it wrote them again later, undo their effect."
         ),
-        Step(
-            "To make the brokers refuse such writes, set transaction.partition.verification.enable=true (Kafka 3.6 "
-            "or later), and move to transaction.version 2 (Kafka 4.0)."
-        ),
+        Step(advise_against_late_writes()),
     )
 
 

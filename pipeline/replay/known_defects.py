@@ -1,10 +1,14 @@
 """Reads the list of known defects, `defects.yaml`, and says which releases have each defect.
 
 A finding describes the log, whatever the brokers' version is. A defect is only ever named as a possible cause.
+
+The first release with a fix may bring a worse defect. So a text that sends users to a release takes it from
+`plan_upgrade`, usually through `advise_upgrade` or `Defect.cite`.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from functools import cache
@@ -15,7 +19,18 @@ import yaml
 
 from pipeline.model.advice import Advice
 from pipeline.model.summary import BrokerDefect
-from pipeline.replay.version_bounds import Leader, Version, VersionEvidence
+from pipeline.model.text import format_count
+from pipeline.replay.version_bounds import Leader, Version, VersionEvidence, format_version
+
+NEWEST_PATCHES = (
+    *("0.11.0", "1.0.2", "1.1.1"),
+    *("2.0.1", "2.1.1", "2.2.2", "2.3.1", "2.4.1", "2.5.1", "2.6.3", "2.7.2", "2.8.2"),
+    *("3.0.2", "3.1.2", "3.2.3", "3.3.2", "3.4.1", "3.5.2", "3.6.2", "3.7.2", "3.8.1", "3.9.2"),
+    *("4.0.2", "4.1.2", "4.2.2", "4.3.1", "4.4.0"),
+)
+"""The newest known release of each branch of Kafka, oldest branch first."""
+_NEW_COORDINATOR_SINCE: Version = (4, 0)
+"""Before this release, the group coordinator of KIP-848 is a preview that no upgrade turns on."""
 
 
 class Component(StrEnum):
@@ -26,6 +41,11 @@ class Component(StrEnum):
     JAVA_CONSUMER = "Java consumer"
     STREAMS = "Kafka Streams"
     LIBRDKAFKA = "librdkafka"
+
+    def includes(self, other: Component) -> bool:
+        """Whether an upgrade of this also upgrades the other. Both Java clients are one library, which Streams uses."""
+        clients = (Component.JAVA_PRODUCER, Component.JAVA_CONSUMER)
+        return other is self or (other in clients and self in (*clients, Component.STREAMS))
 
 
 class Detection(StrEnum):
@@ -70,6 +90,8 @@ class Defect(NamedTuple):
         other_ids: Further tickets about the defect or its fix.
         only_with: What a cluster or a client must have to be affected.
         needs_old_coordinator: The group coordinator of KIP-848 never had it.
+        needs_new_coordinator: Only that coordinator has it.
+        needs_version_2: Only transactions of transaction.version 2 have it.
         introduced: No earlier release has it. This is empty if it is not known.
         fixed: The first release with the fix on each branch, oldest first. No branch between them is left out.
         remains: What the fixed releases still do.
@@ -89,6 +111,8 @@ class Defect(NamedTuple):
     other_ids: Sequence[str] = ()
     only_with: str = ""
     needs_old_coordinator: bool = False
+    needs_new_coordinator: bool = False
+    needs_version_2: bool = False
     introduced: str = ""
     fixed: Sequence[str] = ()
     remains: str = ""
@@ -124,20 +148,56 @@ class Defect(NamedTuple):
             return False
         return bool(self.remains) or not self.has_fix(version)
 
+    def affects_outside_preview(self, version: Version) -> bool:
+        is_preview = self.needs_new_coordinator and version < _NEW_COORDINATOR_SINCE
+        return self.affects(version) and not is_preview
+
     def find_next_fix(self, version: Version) -> str | None:
         """Returns the nearest later release with the fix."""
         return next((fix for fix in self.fixed if _parse_release(fix) > version), None)
 
-    def describe_fix(self) -> str:
+    def describe_fix(self, *, with_upgrade: bool = True) -> str:
+        """Names the first releases with the fix. Leave out the upgrade only if the text around it gives one."""
         if not self.fixed:
             return "no fixed release is known"
-        return f"{'partly fixed' if self.remains else 'fixed'} in {self.fixed_in}"
+        text = f"{'partly fixed' if self.remains else 'fixed'} in {self.fixed_in}"
+        if not with_upgrade:
+            return text
+        choices = ", or ".join(upgrade.summarise() for upgrade in list_upgrades([self]))
+        return (
+            text if choices in ("", self.fixed_in) else f"{text}; for an upgrade, choose {choices}"
+        )
 
-    def cite(self) -> str:
+    def cite(self, *, with_upgrade: bool = True) -> str:
         """Names the defect inside a sentence, with its condition and its fix."""
         condition = f"only with {self.only_with}, " if self.only_with else ""
         start = f"since {self.introduced}, " if self.introduced else ""
-        return f"{self.id} ({condition}{start}{self.describe_fix()})"
+        return f"{self.id} ({condition}{start}{self.describe_fix(with_upgrade=with_upgrade)})"
+
+
+class Upgrade(NamedTuple):
+    """A release to move to, and its known defects that the user's present release may not have."""
+
+    release: str
+    gained: Sequence[Defect]
+
+    def summarise(self) -> str:
+        ids = " and ".join(defect.id for defect in self.gained)
+        return f"{self.release}, which can add {ids}" if ids else self.release
+
+    def describe_gains(self) -> str:
+        if not self.gained:
+            return f"An upgrade to {self.release} adds no known defect."
+        defects = " ".join(map(_describe_gain, self.gained))
+        count = format_count(len(self.gained), "known defect")
+        return f"An upgrade to {self.release} can add {count}. {defects}"
+
+
+def _describe_gain(defect: Defect) -> str:
+    """A defect without a fix also gets its effect, because no further upgrade removes it."""
+    condition = f" (only with {defect.only_with})" if defect.only_with else ""
+    text = f"{defect.id}: {defect.title}{condition}."
+    return text if defect.fixed else f"{text} {defect.effect} No fixed release is known."
 
 
 def _parse_release(release: str) -> Version:
@@ -174,6 +234,89 @@ def is_fixed(issue: int, version: Version | None) -> bool:
     return get_defect(issue).has_fix(version)
 
 
+def plan_upgrade(
+    origins: Iterable[str], fix: str, component: Component = Component.BROKER
+) -> Upgrade:
+    """Chooses the newest patch of the branch of a fix, for a user who runs one of the releases in `origins`."""
+    branch = _parse_release(fix)[:2]
+    patches = (patch for patch in NEWEST_PATCHES if _parse_release(patch)[:2] == branch)
+    release = max((fix, *patches), key=_parse_release)
+    versions = list(map(_parse_release, origins))
+    gained = [
+        defect
+        for defect in read_defects().values()
+        if component.includes(defect.component)
+        and defect.affects_outside_preview(_parse_release(release))
+        and not all(map(defect.affects_outside_preview, versions))
+    ]
+    return Upgrade(release, gained)
+
+
+def list_upgrades(defects: Sequence[Defect], at_least: Version | None = None) -> list[Upgrade]:
+    """Returns the nearest upgrade that fixes all of some defects of one component, from each release that has one.
+
+    Defects without a fix are left out, and so is librdkafka, which has its own releases.
+    """
+    fixable = [
+        defect
+        for defect in defects
+        if defect.fixed and defect.component is not Component.LIBRDKAFKA
+    ]
+    targets = [
+        patch
+        for patch in NEWEST_PATCHES
+        if all(defect.has_fix(_parse_release(patch)) for defect in fixable)
+    ]
+    origins = defaultdict(list)
+    for release in _list_releases(at_least):
+        version = _parse_release(release)
+        if any(defect.affects(version) and not defect.has_fix(version) for defect in fixable):
+            nearest = next(target for target in targets if _parse_release(target) > version)
+            origins[nearest].append(release)
+    return [plan_upgrade(origins[target], target, fixable[0].component) for target in origins]
+
+
+def _list_releases(at_least: Version | None) -> list[str]:
+    releases = []
+    for newest in NEWEST_PATCHES:
+        branch, _, last_patch = newest.rpartition(".")
+        releases += [f"{branch}.{patch}" for patch in range(int(last_patch) + 1)]
+    oldest = _parse_release(format_version(at_least)) if at_least else ()
+    return [release for release in releases if _parse_release(release) >= oldest]
+
+
+def advise_upgrade(*defects: Defect, at_least: Version | None = None) -> str:
+    """Says in whole sentences which release to choose, and what it brings. This is empty if no fix is known."""
+    upgrades = list_upgrades(defects, at_least)
+    if not upgrades:
+        return ""
+    releases = " or ".join(upgrade.release for upgrade in upgrades)
+    nearest = ", whichever is next above your release" if len(upgrades) > 1 else ""
+    gains = " ".join(upgrade.describe_gains() for upgrade in upgrades if upgrade.gained)
+    fixes = "fixes" if len(defects) > 1 else "fix"
+    return f"The release to choose for the {fixes} is {releases}{nearest}. {gains or 'That adds no known defect.'}"
+
+
+def warn_of_version_2() -> str:
+    """Follows each advice to use transaction.version 2."""
+    defects = [defect for defect in read_defects().values() if defect.needs_version_2]
+    ids = ", ".join(defect.id for defect in defects)
+    choices = ", or ".join(upgrade.summarise() for upgrade in list_upgrades(defects))
+    return (
+        f"Version 2 needs brokers and clients of Kafka 4, and has known defects of its own ({ids}). "
+        f"They are fixed in {choices}."
+    )
+
+
+def advise_against_late_writes() -> str:
+    return (
+        "To make the brokers refuse such writes, set transaction.partition.verification.enable=true. That is the fix "
+        f"for {get_defect(14053).cite()}. On {get_defect(15653).introduced}, upgrade first, because the setting can "
+        f"make compressed writes fail there (KAFKA-15653). The rest of the fix is transaction.version 2. "
+        f"{warn_of_version_2()}"
+    )
+
+
 def list_broker_defects(release: str) -> list[BrokerDefect]:
     """Returns the defects that the brokers of a release may have, for the summary."""
     version = _parse_release(release)
@@ -207,7 +350,7 @@ def find_fixed_leaders(
 def add_known_causes(advice: Advice, finding_class: str, version: Version | None) -> Advice:
     """Appends the defects that can cause a `code/class`, and that brokers of this version may still have."""
     causes = [
-        defect.cite()
+        defect
         for defect in read_defects().values()
         if defect.is_in_advice and finding_class in defect.classes and not defect.has_fix(version)
     ]
@@ -218,4 +361,5 @@ def add_known_causes(advice: Advice, finding_class: str, version: Version | None
         "The logs do not show whether a defect of Kafka caused this. Older brokers have these known defects, "
         "which can cause it:"
     )
-    return Advice(advice, f"{opening} {'; '.join(causes)}.")
+    cited = "; ".join(defect.cite(with_upgrade=False) for defect in causes)
+    return Advice(advice, f"{opening} {cited}.", advise_upgrade(*causes, at_least=version))

@@ -6,6 +6,7 @@ from collections import defaultdict
 
 from pipeline.model.summary import BrokerDefect, Summary
 from pipeline.model.text import format_count
+from pipeline.replay.known_defects import Upgrade, plan_upgrade
 
 
 def describe_release(summary: Summary) -> str:
@@ -17,26 +18,38 @@ def describe_release(summary: Summary) -> str:
 
 
 def list_defects(summary: Summary) -> list[str]:
-    """Describes each defect, with its condition and its fix."""
+    """Describes each defect with its condition and its fix, and then what each of these upgrades brings."""
     texts = []
+    upgrades = {}
     for defect in summary.get("known_defects", ()):
+        upgrade = _plan_upgrade(summary, defect)
         condition = f" (only with {defect['only_with']})" if defect["only_with"] else ""
-        text = (
-            f"{defect['id']}: {defect['title']}{condition}. {_name_fix(defect)}. {defect['note']}"
+        fix = _name_fix(defect, upgrade)
+        texts.append(
+            f"{defect['id']}: {defect['title']}{condition}. {fix}. {defect['note']}".rstrip()
         )
-        texts.append(text.rstrip())
-    return texts
+        if upgrade:
+            upgrades[upgrade.release] = upgrade
+    return texts + [upgrades[release].describe_gains() for release in sorted(upgrades)]
 
 
 def summarise_fixes(summary: Summary) -> str:
-    """Names the defects by the release that fixes them."""
+    """Names the defects by the release that fixes them. A release that adds defects is left to the details."""
     ids = defaultdict(list)
     for defect in summary.get("known_defects", ()):
-        ids[_name_fix(defect)].append(defect["id"])
-    return " ".join(f"{fix}: {', '.join(ids[fix])}." for fix in sorted(ids))
+        upgrade = _plan_upgrade(summary, defect)
+        heading = "See --details" if upgrade and upgrade.gained else _name_fix(defect, upgrade)
+        ids[heading].append(defect["id"])
+    return " ".join(f"{heading}: {', '.join(ids[heading])}." for heading in sorted(ids))
 
 
-def _name_fix(defect: BrokerDefect) -> str:
-    if defect["fixed_in"] is None:
+def _plan_upgrade(summary: Summary, defect: BrokerDefect) -> Upgrade | None:
+    """The upgrade is not stored, so the report of an earlier run also names the defects that are known today."""
+    fix = defect["fixed_in"]
+    return plan_upgrade([summary["kafka_version"]], fix) if fix else None
+
+
+def _name_fix(defect: BrokerDefect, upgrade: Upgrade | None) -> str:
+    if upgrade is None:
         return "Partly fixed already" if defect["is_fix_partial"] else "No fixed release known"
-    return f"{'Partly fixed' if defect['is_fix_partial'] else 'Fixed'} in {defect['fixed_in']}"
+    return f"{'Partly fixed' if defect['is_fix_partial'] else 'Fixed'} in {upgrade.summarise()}"

@@ -10,6 +10,7 @@ from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
 from pipeline.gold.figures import Figures, Ids, Records, Transactions, Version, Writes
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_count, format_span
+from pipeline.replay.known_defects import warn_of_version_2
 from pipeline.report.figures.facts import NO_FIGURES, Replica, ReportTables
 from pipeline.report.topic_health import State, TopicHealth
 from pipeline.settings.config import Config
@@ -87,7 +88,7 @@ def _check_version(versions: list[Version]) -> tuple[State, str]:
         f"{format_count(row.transactions, 'transaction')} with version {row.version}"
         for row in versions
     )
-    risk = "Below version 2, a late write can join the next transaction. Version 2 needs brokers and clients of 4.0."
+    risk = f"Below version 2, a late write can join the next transaction. {warn_of_version_2()}"
     return "look", f"The logs have {text}. {risk}"
 
 

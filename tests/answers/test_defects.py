@@ -19,6 +19,7 @@ DEFECT_LINES = {
     "KAFKA-17507": "Trying to complete a transactional offset commit for producerId 12 and groupId billing even "
     "though the offset commit record itself hasn't been appended to the log.",
     "KAFKA-20322": "Received request for api with key 27 (WriteTxnMarkers) and unsupported version 2",
+    "KAFKA-20634": "[GroupCoordinator id=1] Execution of HighWatermarkUpdate failed due to an error.",
     "KAFKA-20734": "Couldn't find leader endpoint for partitions Set(orders-1) while trying to send transaction "
     "markers for pay-1, these partitions are likely deleted already and hence can be skipped",
 }
@@ -97,3 +98,26 @@ def test_all_reports_list_the_defects_only_if_the_release_is_given(tmp_path):
             render_page(run, [], output),
         ):
             assert ("KAFKA-17076" in text) == ("3.9.2" in text) == (run is with_release)
+
+
+def test_no_report_names_a_release_without_the_defects_that_it_adds(tmp_path):
+    run = stored_output.summary()
+    output = stored_output.write(tmp_path, stored_output.tables(), run)
+    run |= {"kafka_version": "4.1.0", "known_defects": list_broker_defects("4.1.0")}
+    for text in (
+        render_screen(run, with_details=True),
+        render_markdown(run, [], 10, output),
+        render_page(run, [], output),
+    ):
+        assert all(word in text for word in ("4.2.2", "4.3.1", "KAFKA-20734"))
+        assert not any(release in text for release in ("4.2.0", "4.3.0"))
+    assert "KAFKA-20090" in render_screen(run)
+    assert "4.3." not in render_screen(run)
+
+
+@pytest.mark.parametrize(
+    "text", ["KAFKA-20310", ERROR_LINES["Unexpected error in a commit or abort"]]
+)
+def test_explain_names_the_defect_that_a_fix_brings(capsys, text):
+    assert explain.run(text) == 0
+    assert "KAFKA-20734" in capsys.readouterr().out

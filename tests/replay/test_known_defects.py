@@ -11,7 +11,17 @@ from pipeline.detect.pages import CLASSES, PAGES
 from pipeline.gold.findings import complete_advice
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
-from pipeline.replay.known_defects import Detection, get_defect, list_broker_defects, read_defects
+from pipeline.replay.known_defects import (
+    NEWEST_PATCHES,
+    Component,
+    Detection,
+    advise_against_late_writes,
+    get_defect,
+    list_broker_defects,
+    list_upgrades,
+    plan_upgrade,
+    read_defects,
+)
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.replay.version_bounds import (
     ALL_NEW,
@@ -47,7 +57,7 @@ def _advice(proven: Proven, advice: str = "Restart.", **fields) -> str:
         (18723, "3.8.1 3.9 3.9.0 4.0 4.0.0", "3.9.1 3.9.2 4.0.1 4.1 4.1.0 4.3.1"),
         (13636, "2.4 2.8.1 3.0.0 3.1.0", "2.3.1 2.8.2 3.0.1 3.1.2 3.2"),
         (20322, "4.2 4.2.0", "4.1.2 4.2.1 4.3.0"),
-        (20634, "4.2.0 4.3 4.3.0", "3.6.2 4.3.1 4.4"),
+        (20634, "4.2.0 4.3 4.3.0", "3.6.2 4.2.2 4.3.1 4.4"),
         (20734, "4.3.0 4.4.0", "4.2.1"),
         (17754, "3.9.1 4.3.1", "0.10.2"),
     ],
@@ -73,7 +83,8 @@ def test_an_entry_has_ordered_releases_and_real_classes(defect):
 def test_a_transaction_that_is_stuck_under_old_brokers_may_have_met_any_of_them() -> None:
     advice = _advice(UNKNOWN)
     issues = [16352, 17877, 6052, 9749, 9777]
-    assert list(map(int, re.findall(r"KAFKA-(\d+)", advice))) == issues
+    assert list(map(int, re.findall(r"KAFKA-(\d+)", advice))) == [*issues, 20090, 20310, 20634]
+    assert "4.0.2" in advice
     for defect in map(get_defect, issues):
         assert defect.fixed_in in advice
         assert defect.only_with in advice
@@ -116,3 +127,61 @@ def test_a_release_lists_the_defects_of_its_brokers_with_the_nearest_fix(release
     listed = {defect["id"]: defect["fixed_in"] for defect in list_broker_defects(release)}
     assert {issue: listed[f"KAFKA-{issue}"] for issue in fixes} == fixes
     assert not listed.keys() & {f"KAFKA-{issue}" for issue in absent}
+
+
+def _list_gains(upgrade) -> tuple[str, set[int]]:
+    return upgrade.release, {int(defect.id.removeprefix("KAFKA-")) for defect in upgrade.gained}
+
+
+@pytest.mark.parametrize(
+    ("origin", "fix", "release", "gained"),
+    [
+        ("4.1.0", "4.3.0", "4.3.1", {20734}),
+        ("4.1.0", "4.2.0", "4.2.2", set()),
+        ("3.9", "4.0.0", "4.0.2", {20090, 20310, 20634}),
+        ("3.5.2", "3.6.0", "3.6.2", {19690, 17801}),
+        ("3.6.2", "3.9.1", "3.9.2", set()),
+        ("4.3.0", "4.3.1", "4.3.1", set()),
+        ("4.2.2", "9.0.1", "9.0.1", {20734}),
+    ],
+)
+def test_an_upgrade_goes_to_the_newest_patch_and_gains_only_new_defects(
+    origin, fix, release, gained
+):
+    assert _list_gains(plan_upgrade([origin], fix)) == (release, gained)
+
+
+@pytest.mark.parametrize(
+    ("issue", "at_least", "upgrades"),
+    [
+        (20090, None, {"4.3.1": {20734}}),
+        (19367, None, {"4.0.2": set()}),
+        (20634, None, {"4.2.2": {20090, 20310}, "4.3.1": set()}),
+        (20634, "4.0", {"4.2.2": set(), "4.3.1": set()}),
+        (18723, "4.0.0", {"4.0.2": set()}),
+        (18943, None, {"3.9.2": {20685}}),
+        (14294, None, {"3.4.1": {19012}}),
+        (20734, None, {}),
+    ],
+)
+def test_without_an_exact_release_each_affected_one_counts(issue, at_least, upgrades):
+    found = list_upgrades([get_defect(issue)], parse_version(at_least))
+    assert dict(map(_list_gains, found)) == upgrades
+
+
+def test_no_entry_names_a_release_beyond_the_newest_patches():
+    newest = {version[:2]: version for version in map(parse_version, NEWEST_PATCHES)}
+    for defect in read_defects().values():
+        if defect.component is not Component.LIBRDKAFKA:
+            assert all(fix <= newest[fix[:2]] for fix in map(parse_version, defect.fixed)), (
+                defect.id
+            )
+
+
+def test_a_cited_fix_comes_with_its_upgrade():
+    assert re.search("4.3.1.*KAFKA-20734", get_defect(20310).cite())
+
+
+def test_advice_against_late_writes_names_the_defects_of_both_remedies():
+    advice = advise_against_late_writes()
+    assert all(word in advice for word in ("3.6.2", "KAFKA-15653", "KAFKA-20090", "KAFKA-20734"))

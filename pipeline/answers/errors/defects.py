@@ -8,7 +8,7 @@ from pipeline.answers.answer import Answer, Fact
 from pipeline.answers.paste.events import Paste
 from pipeline.model.advice import Step
 from pipeline.model.installation import get_launcher
-from pipeline.replay.known_defects import Defect, Detection, FirstTry, read_defects
+from pipeline.replay.known_defects import Defect, Detection, FirstTry, advise_upgrade, read_defects
 
 LINE_IS_NO_PROOF = (
     "The line alone does not prove the defect, so compare the affected releases with yours."
@@ -82,6 +82,7 @@ def list_sections(defect: Defect) -> dict[str, str]:
         "Effect": defect.effect,
         "Affected": _describe_affected(defect),
         "Fixed in": " ".join(filter(None, (fixes, defect.remains, defect.fix_note))),
+        "Upgrade": advise_upgrade(defect),
         "Related tickets": ", ".join(defect.other_ids),
         "Log lines": "; ".join(f"`{line}`" for line in defect.log_lines),
         "Detection": f"The audit {describe_detection(defect)}. {defect.audit_note}".rstrip(),

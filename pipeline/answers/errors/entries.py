@@ -44,9 +44,9 @@ class Clues(NamedTuple):
 
 
 def read_catalogue(name: str) -> Any:
-    """Returns the content of one file. `$fixed_in_19690` stands for the releases that fix that defect."""
+    """Returns the content of one file. `$fix_19690` stands for "fixed in ...", with the upgrade to choose."""
     text = (files(__package__) / "catalogue" / f"{name}.yaml").read_text(encoding="utf-8")
-    text = re.sub(r"\$fixed_in_(\d+)", lambda match: get_defect(int(match[1])).fixed_in, text)
+    text = re.sub(r"\$fix_(\d+)", lambda match: get_defect(int(match[1])).describe_fix(), text)
     return yaml.load(text, yaml.CSafeLoader if yaml.__with_libyaml__ else yaml.SafeLoader)
 
 

@@ -25,7 +25,7 @@ from pipeline.model.advice import (
 from pipeline.model.installation import LAUNCHER
 from pipeline.model.text import format_value, sanitise
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
-from pipeline.replay.known_defects import get_defect
+from pipeline.replay.known_defects import advise_upgrade, get_defect
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import UNLISTED
@@ -211,9 +211,9 @@ class Hang:
             yield Step(
                 "Restarting the coordinator does not help. The transaction has producer epoch 32767, and brokers "
                 "with the defect KAFKA-20090 can neither commit nor abort such a transaction. They may also "
-                "leave other transactions open beyond their timeout. If you upgrade all brokers to "
-                f"{get_defect(20090).fixed_in} or later, the coordinator aborts it. Follow the steps below only if "
-                "the consumers cannot wait for the upgrade.",
+                "leave other transactions open beyond their timeout. Once all brokers have the fix, the coordinator "
+                f"aborts it. {advise_upgrade(get_defect(20090))} Follow the steps below only if you decide against "
+                "the upgrade, or if the consumers cannot wait for it.",
                 stage=Stage.CAUSE,
             )
             yield Step(

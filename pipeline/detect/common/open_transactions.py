@@ -51,8 +51,8 @@ SKIPPED_PARTITION = (
 _STEPS_FOR_LISTED: dict[str | None, str] = {
     Reason.OVERDUE: "compare the clock of the machine that read the cluster with the brokers' clocks. If they agree "
     "and none has jumped, look for errors in the log of the transaction's coordinator",
-    Reason.LAST_EPOCH: "check the release of the brokers. It hangs if they are older than "
-    + get_defect(20090).fixed_in,
+    Reason.LAST_EPOCH: "check the release of the brokers. It hangs if they have "
+    + get_defect(20090).cite(),
 }
 """For a transaction that may hang although its coordinator lists it."""
 FETCH_AGAIN = "fetch again after this problem is solved"

@@ -24,6 +24,7 @@ from pipeline.detect.common.rows import PartitionTxn
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import INFO, MAJOR, Finding, Place
 from pipeline.model.query import Query, Span
+from pipeline.replay.known_defects import warn_of_version_2
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.totals import TRANSACTION_TOTALS
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -31,7 +32,7 @@ from schemas.gold import Effect
 
 PREVENT_LATE_END = (
     "To prevent late EndTxn requests, set transaction.version to 2, and use a client that supports it, such as the "
-    "Java client 4.0 or later."
+    f"Java client. {warn_of_version_2()}"
 )
 MIN_USUAL_COMMITS = 5
 """Fewer commits of one shape do not show what is usual."""

@@ -13,6 +13,7 @@
   fixed: [3.6.0]
   remains: Without transaction.version 2, a late write can still join the producer's next transaction.
   fix_note: The fix is the verification of writes (KIP-890), so keep transaction.partition.verification.enable=true.
+    The exception is 3.6.0, where the verification can make compressed writes fail (KAFKA-15653).
   classes:
     - hanging_transaction/not_in_transaction
     - hanging_transaction/orphan_producer
@@ -30,6 +31,18 @@
     first_try: found
     note: A proxy held a Produce request until the client had given up and aborted. The consumer did not get the later
       commits.
+
+- id: KAFKA-15653
+  title: The verification of writes makes compressed writes fail
+  component: broker
+  effect: After it has verified a transactional write, the broker uses the buffers of another thread. Producers that
+    compress their batches can get InvalidRecordException or UnknownServerException.
+  only_with: compression and transaction.partition.verification.enable=true
+  introduced: 3.6.0
+  fixed: [3.6.1, 3.7.0]
+  fix_note: Until you can upgrade, turning the verification off avoids it. Late writes can then hang again (KAFKA-14053).
+  audit: cannot_see
+  audit_note: A refused write is not in the logs.
 
 - id: KAFKA-15449
   title: A late offset commit blocks its group
@@ -124,6 +137,7 @@
   effect: After a timeout at epoch 32766, a producer can begin a transaction with the last epoch. The coordinator cannot
     bump that epoch, so it can neither commit nor abort. The transaction blocks read_committed consumers.
   only_with: transaction.version 2
+  needs_version_2: true
   introduced: 4.0.0
   fixed: [4.3.0]
   log_lines:
@@ -145,6 +159,7 @@
   effect: A producer that has used all its epochs gets a new producer id, but the coordinator does not store it with
     the decision. If the coordinator changes just then, the producer is stuck or fenced.
   only_with: transaction.version 2
+  needs_version_2: true
   introduced: 4.0.0
   fixed: [4.3.0]
   classes: [hanging_transaction/prepare_stuck, coordinator_state/prepare_with_all_markers, coordinator_state/epoch_rule]
@@ -157,6 +172,7 @@
   effect: If a new instance starts during a transaction, the coordinator bumps the epoch twice. At epoch 32766 that
     fails, and so does the abort at the timeout. The transaction then blocks read_committed consumers.
   only_with: transaction.version 2
+  needs_version_2: true
   introduced: 4.0.0
   fixed: [4.0.1, 4.1.0]
   log_lines:
@@ -188,6 +204,7 @@
   effect: A broker answers a WriteTxnMarkers request too early, and leaves partitions out of the answer. The
     transaction can stay in PrepareCommit or PrepareAbort.
   only_with: the new group coordinator, a preview from 3.7 to 3.9
+  needs_new_coordinator: true
   introduced: 3.7.0
   fixed: [4.0.0]
   classes:
@@ -297,6 +314,7 @@
   effect: The coordinator deletes a group without members although a transaction is committing its first offsets. It
     then returns no offsets for the group, so consumers start where auto.offset.reset says.
   only_with: the new group coordinator
+  needs_new_coordinator: true
   introduced: 3.7.0
   fixed: [4.0.1, 4.1.0]
   classes: [committed_offset/no_group]
@@ -353,9 +371,12 @@
   effect: A former group coordinator confirms a commit that its log has already truncated. The group later resumes
     from an older offset, and processes records again.
   only_with: the new group coordinator
+  needs_new_coordinator: true
   introduced: 3.7.0
-  fixed: [4.3.1]
-  fix_note: The fix is also on the branches 4.0, 4.1 and 4.2, so their releases after August 2026 may have it.
+  fixed: [4.2.2, 4.3.1]
+  fix_note: The fix is also on the branches 4.0 and 4.1, so their releases after August 2026 may have it.
+  log_lines:
+    - "Execution of HighWatermarkUpdate failed"
   classes: [declared_application/extra_output, delivery/repeated]
   audit: finds_with_declaration
   audit_note: The lost commit is in no log. Only the repeated output shows it.
@@ -505,6 +526,16 @@
   classes: [sequence_gap/lost]
   audit: finds
   audit_note: Only the batches of an idempotent producer have the sequence numbers that show it.
+
+- id: KAFKA-19479
+  title: flush() returns before a split batch is written
+  component: Java producer
+  effect: If the broker refuses a batch as too large, the producer splits it, and flush() does not wait for the parts.
+    An application that then commits its input, as Kafka Streams does with at_least_once, loses the output that fails.
+  fixed: [3.9.2, 4.0.2, 4.1.1, 4.2.0]
+  classes: [delivery/lost]
+  audit: finds_with_declaration
+  audit_note: Without a declaration, the missing records look like the work of a filter.
 
 - id: KAFKA-9279
   title: A transaction commits without a record that was refused

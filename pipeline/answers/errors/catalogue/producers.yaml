@@ -190,7 +190,7 @@ errors:
         text: The producer sent a record after its transaction had been aborted at transaction.timeout.ms. The
           broker should answer that with InvalidProducerEpochException, from which Kafka Streams recovers. Because
           of a defect, it can answer with this fatal error (KAFKA-19690).
-        remedy: Upgrade the brokers. The defect is fixed in $fixed_in_19690. Also find out why the producer stalled.
+        remedy: Upgrade the brokers. The defect is $fix_19690. Also find out why the producer stalled.
         unless: 'endtxn|(failed|unable) to commit|trying to commit|kafkacommitter'
       - name: commit_after_abort
         text: The producer tried to commit a transaction that was already aborted, for example after its timeout.
@@ -509,8 +509,7 @@ errors:
     log: They show whether the transaction was committed, was aborted or is still open, and its producer epoch.
     causes:
       - name: last_epoch
-        text: The transaction has producer epoch 32767, so the coordinator cannot end it (KAFKA-20090, fixed in
-          $fixed_in_20090).
+        text: The transaction has producer epoch 32767, so the coordinator cannot end it (KAFKA-20090, $fix_20090).
       - name: coordinator_failed
         text: The coordinator failed in another way, for example while it wrote to `__transaction_state`.
     steps:
