@@ -330,10 +330,10 @@ class Client:
         answer = self._find_channel(broker).ask(admin.ListGroupsRequest)
         return _read_error(answer) or [row.group_id for row in answer.groups]
 
-    def check_offsets_stable(
+    def fetch_group_offsets(
         self, broker: int, groups: Mapping[str, Iterable[TopicPartition] | None]
-    ) -> dict[str, dict[TopicPartition, bool] | Refusal]:
-        """Returns for some partitions of each group whether no commit is pending. None means all with an offset."""
+    ) -> dict[str, Answers[int] | Refusal]:
+        """Returns the stable offsets of some partitions of each group. None means all with an offset."""
         request = consumer.OffsetFetchRequest
         group_type = request.OffsetFetchRequestGroup
 
@@ -353,13 +353,7 @@ class Client:
         )
         return {
             group.group_id: _read_error(group)
-            or {
-                TopicPartition(topic.name, row.partition_index): (
-                    row.error_code != errors.UnstableOffsetCommitError.errno
-                )
-                for topic in group.topics
-                for row in topic.partitions
-            }
+            or _read_partitions(group, lambda row: int(row.committed_offset))
             for group in answer.groups
         }
 

@@ -16,11 +16,13 @@ from pipeline.cluster.connection import Address, Connection, load_connection
 from pipeline.cluster.fetch_batches import BatchReader
 from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.cluster.fetch_log import LogCopy, LogTask, fetch_log, read_log_copy
+from pipeline.cluster.fetch_offsets import ServedOffsets
 from pipeline.cluster.fetch_plan import Planner
 from pipeline.cluster.fetch_settings import ClusterSettings
 from pipeline.cluster.messages import LATEST, TopicPartition
 from pipeline.collect import MANIFEST
 from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes
+from pipeline.inputs.served_offsets import CoordinatorAnswers
 from pipeline.model.advice import ACL_WARNING
 from pipeline.model.errors import StorageError
 from pipeline.model.text import AnnouncedStage, format_count, format_size, format_span
@@ -28,7 +30,7 @@ from pipeline.settings.config import Config
 from pipeline.storage import store, workers
 from pipeline.wire.limits import MIB
 from pipeline.wire.sidecars.visit_file import Visit, VisitDoubt
-from schemas.codes import TXN_TOPIC
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 QUIET_S = 2.0
 """Records count as lost only if their topics did not grow for at least this long."""
@@ -107,6 +109,8 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
         metadata = planner.metadata
         folder.check_cluster(metadata.cluster_id)
         settings = planner.settings
+        served_offsets = ServedOffsets(client, metadata, planner.partition_counts)
+        served_offsets.ask_before_reading()
         tasks, visit = planner.plan()
         noted_at = time.monotonic()
         brokers = {*metadata.brokers, *(task.broker for task in tasks)}
@@ -115,7 +119,8 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
         folder.follow_leaders(tasks)
 
         source = Source(client.connection, metadata.brokers, config.cluster.max_bytes_per_second)
-        costs = _announce_size(planner, root, tasks, source, progress)
+        earlier_logs = _read_earlier_logs(root, tasks)
+        costs = _announce_size(planner, earlier_logs, source, progress)
         fetch = partial(_fetch_logs, source, root, costs, progress)
         logs = fetch([task for task in tasks if task.partition.topic != TXN_TOPIC])
         # The coordinators come last, so that they know every transaction of the other logs.
@@ -128,6 +133,7 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
         if may_compare_records:
             time.sleep(max(noted_at + QUIET_S - time.monotonic(), 0))
         client.close()
+        served_offsets.ask_after_reading()
         last_ends = planner.ask_leaders(costs, LATEST)
         named_topics = {topic for log in logs for topic in log.state.named_topics}
         planner.ask_for_topics(filter(planner.is_wanted, named_topics))
@@ -139,23 +145,38 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
     started_ms = min([started_ms, *(log.first_new_ms for log in logs if log.first_new_ms)])
     period_ms = started_ms, time.time_ns() // 1_000_000
     complete = [log for log in logs if not log.failure]
+    read_anew = _list_offsets_read_anew(earlier_logs, complete)
     all_notes = []
     for broker in sorted(folder.brokers):
         own_logs = [log for log in complete if log.task.broker == broker]
-        all_notes.append(_note_broker(notes, broker, _note_logs(own_logs, last_ends), settings))
+        answers = served_offsets.note(broker, read_anew)
+        all_notes.append(
+            _note_broker(notes, broker, _note_logs(own_logs, last_ends), settings, answers)
+        )
         folder.finish(broker, own_logs, all_notes[-1], visit, period_ms)
     return FetchResult(source, complete, all_notes, visit, sum(log.fetched_bytes for log in logs))
 
 
+def _read_earlier_logs(root: str, tasks: Sequence[LogTask]) -> list[LogCopy]:
+    with ThreadPoolExecutor(8 * _THREADS if store.is_remote(root) else 1) as pool:
+        return list(pool.map(partial(read_log_copy, root), tasks))
+
+
+def _list_offsets_read_anew(earlier_logs: Sequence[LogCopy], logs: Sequence[LogCopy]) -> set[int]:
+    """Returns the partitions of `__consumer_offsets` of which no replica has kept a batch of an earlier fetch."""
+    stored = {log.task.partition.key for log in earlier_logs if log.state.segments}
+    continued = stored & {log.task.partition.key for log in logs if log.change is None}
+    anew = {log.task.partition.key for log in logs} - continued
+    return {key.partition for key in anew if key.topic == OFFSETS_TOPIC}
+
+
 def _announce_size(
-    planner: Planner, root: str, tasks: Sequence[LogTask], source: Source, progress: FetchProgress
+    planner: Planner, logs: Sequence[LogCopy], source: Source, progress: FetchProgress
 ) -> dict[TopicPartition, int]:
     """Says how much there is to fetch, and returns the cost of each partition in bytes."""
-    with ThreadPoolExecutor(8 * _THREADS if store.is_remote(root) else 1) as pool:
-        logs = list(pool.map(partial(read_log_copy, root), tasks))
     counts = [log.task.end_offset - log.next_offset for log in logs]
     progress.total_offsets = sum(counts)
-    keys = [task.partition.key for task in tasks]
+    keys = [log.task.partition.key for log in logs]
     extent = f"{format_count(sum(counts), 'offset')} of {format_count(len(set(keys)), 'partition')}"
     if not any(counts):
         progress.begin_stage(AnnouncedStage("fetching: no partition has grown"), 0)
@@ -267,8 +288,9 @@ def _note_broker(
     broker: int,
     log_notes: dict[str, dict[int, FetchedLog]],
     settings: ClusterSettings,
+    served_offsets: dict[int, CoordinatorAnswers],
 ) -> FetchNotes:
-    """Adds the logs of one broker and their settings to the notes about the cluster."""
+    """Adds the logs, settings and answers of one broker to the notes about the cluster."""
     topics = sorted(log_notes.keys() & settings.by_topic.keys())
     own_notes = {
         "logs": log_notes,
@@ -279,6 +301,7 @@ def _note_broker(
             if topic in log_notes
         },
         "broker_settings": settings.by_broker.get(broker, {}),
+        "served_offsets": served_offsets,
     }
     return notes.model_copy(update=own_notes)
 

@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from pipeline.cluster.client import Client
+from pipeline.cluster.client import Answers, Client
 from pipeline.cluster.messages import (
     LATEST,
     EpochOffset,
@@ -35,8 +35,8 @@ from schemas.codes import OFFSETS_TOPIC
 PAUSES_S = (0.02, 0.1, 0.4, 1, 2, 2)
 """Together they outlast the default of `offsets.commit.timeout.ms`, after which a coordinator gives up a write."""
 MOST_SEARCH_S = 10
-_GROUPS_PER_REQUEST = 100
-_UNUSED_GROUP = "~audit-probe"
+GROUPS_PER_REQUEST = 100
+UNUSED_GROUP = "~audit-probe"
 """A refusal of this name shows that the list of groups may be incomplete."""
 _PERMISSION = "Describe on all groups"
 
@@ -104,19 +104,19 @@ class _Coordinator:
 
     def _search(self, selected: Mapping[str, set[TopicPartition]]) -> set[UnstableOffset]:
         """Returns the offsets that are unstable now."""
-        groups = [_UNUSED_GROUP, *self._list_groups()]
+        groups = [UNUSED_GROUP, *self._list_groups()]
         deadline = time.monotonic() + MOST_SEARCH_S
         suspects: set[UnstableOffset] = set()
-        for start in range(0, len(groups), _GROUPS_PER_REQUEST):
+        for start in range(0, len(groups), GROUPS_PER_REQUEST):
             if time.monotonic() > deadline:
                 self._result.causes.add(f"the check is limited to {MOST_SEARCH_S} seconds")
                 break
-            answers = self._ask(dict.fromkeys(groups[start : start + _GROUPS_PER_REQUEST]))
+            answers = self._ask(dict.fromkeys(groups[start : start + GROUPS_PER_REQUEST]))
             # A partition whose first commit is pending is in the answer only if the request names it.
             unlisted: dict[str, set[TopicPartition]] = defaultdict(set)
-            for group, stability in answers.items():
-                for topic in {key.topic for key in stability} & selected.keys():
-                    if keys := selected[topic].difference(stability):
+            for group, offsets in answers.items():
+                for topic in {key.topic for key in offsets} & selected.keys():
+                    if keys := selected[topic].difference(offsets):
                         unlisted[group] |= keys
             suspects |= self._select_unstable(answers) | self._select_unstable(self._ask(unlisted))
         return {suspect for suspect in suspects if suspect.topic in selected}
@@ -159,29 +159,27 @@ class _Coordinator:
 
     def _ask(
         self, wanted: Mapping[str, Iterable[TopicPartition] | None]
-    ) -> dict[str, dict[TopicPartition, bool]]:
+    ) -> dict[str, Answers[int]]:
         if not wanted:
             return {}
         answers = {}
-        for group, answer in self._client.check_offsets_stable(self._broker, wanted).items():
+        for group, answer in self._client.fetch_group_offsets(self._broker, wanted).items():
             if not isinstance(answer, Refusal):
                 answers[group] = answer
                 continue
-            has_no_offsets = group == _UNUSED_GROUP or answer.name == "GROUP_ID_NOT_FOUND"
+            has_no_offsets = group == UNUSED_GROUP or answer.name == "GROUP_ID_NOT_FOUND"
             if answer.is_missing_right or not has_no_offsets:
                 self._note(answer)
         return answers
 
-    def _select_unstable(
-        self, answers: Mapping[str, Mapping[TopicPartition, bool]]
-    ) -> set[UnstableOffset]:
+    def _select_unstable(self, answers: Mapping[str, Answers[int]]) -> set[UnstableOffset]:
         return {
             UnstableOffset(
                 group, key.topic, key.partition, partition_for(group, len(self._logs)), self._broker
             )
-            for group, stability in answers.items()
-            for key, is_stable in stability.items()
-            if not is_stable
+            for group, offsets in answers.items()
+            for key, offset in offsets.items()
+            if isinstance(offset, Refusal) and offset.name == "UNSTABLE_OFFSET_COMMIT"
         }
 
     def _list_ends(

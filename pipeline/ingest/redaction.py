@@ -301,7 +301,9 @@ def _redact_log_dir(log_dir: LogDir, names: Pseudonyms) -> LogDir:
 
     manifest = log_dir.manifest
     if manifest and manifest.fetch:
-        manifest = manifest.model_copy(update={"fetch": manifest.fetch.redact(names.topic)})
+        manifest = manifest.model_copy(
+            update={"fetch": manifest.fetch.redact(names.topic, names.name)}
+        )
     return replace(
         log_dir,
         manifest=manifest,

@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BaseModel, Field, ValidationError
 
+from pipeline.inputs.served_offsets import CoordinatorAnswers, PartitionNumber
 from pipeline.model.text import sanitise
 from pipeline.wire.errors import WireError
 
@@ -52,7 +53,7 @@ class Failure(BaseModel, frozen=True):
 
 
 class FetchNotes(BaseModel, frozen=True):
-    """`logs` and the settings are those of one broker. All else is about the cluster.
+    """`logs`, `served_offsets` and the settings are those of one broker. All else is about the cluster.
 
     Attributes:
         logs: By topic and partition.
@@ -63,6 +64,7 @@ class FetchNotes(BaseModel, frozen=True):
         topics: The patterns of --topics.
         partition_counts: Of each topic that was to be fetched.
         are_coordinators_idle: No coordinator wrote from before the first end offset was noted until the fetch ended.
+        served_offsets: By partition of `__consumer_offsets`. Releases up to 1.4.0 did not store them.
     """
 
     logs: dict[_Text, dict[int, FetchedLog]] = {}
@@ -74,12 +76,15 @@ class FetchNotes(BaseModel, frozen=True):
     partition_counts: dict[_Text, Annotated[int, Field(ge=0, le=1_000_000)]] = {}
     failures: list[Failure] = []
     are_coordinators_idle: bool = False
+    served_offsets: dict[PartitionNumber, CoordinatorAnswers] = {}
 
     def get_log(self, topic: str, partition: int) -> FetchedLog | None:
         return self.logs.get(topic, {}).get(partition)
 
-    def redact(self, rename: Callable[[str], str]) -> FetchNotes:
-        """Renames the topics, and leaves out hosts and patterns."""
+    def redact(
+        self, rename: Callable[[str], str], rename_group: Callable[[str], str]
+    ) -> FetchNotes:
+        """Renames the topics and groups, and leaves out hosts and patterns."""
         return FetchNotes(
             logs={rename(topic): logs for topic, logs in self.logs.items()},
             topic_settings={rename(topic): rows for topic, rows in self.topic_settings.items()},
@@ -95,6 +100,10 @@ class FetchNotes(BaseModel, frozen=True):
                 for failure in self.failures
             ],
             are_coordinators_idle=self.are_coordinators_idle,
+            served_offsets={
+                number: answers.redact(rename, rename_group)
+                for number, answers in self.served_offsets.items()
+            },
         )
 
 

@@ -39,8 +39,9 @@ class CoordinatorClient(GuardedClient):
         self.answers = count()
         vars(self).update(methods)
 
-    def check_offsets_stable(self, broker, groups):
-        return {"billing": {ORDERS: next(self.answers) >= self.unstable_answers}}
+    def fetch_group_offsets(self, broker, groups):
+        is_stable = next(self.answers) >= self.unstable_answers
+        return {"billing": {ORDERS: 7 if is_stable else Refusal("UNSTABLE_OFFSET_COMMIT", True)}}
 
     def list_offsets(self, broker, partitions, timestamp_ms, read_committed=False, **_):
         end = LAST_STABLE_OFFSET if read_committed else LAST_STABLE_OFFSET + 1
@@ -108,9 +109,9 @@ def test_a_coordinator_that_has_begun_to_load_is_a_doubt():
 @pytest.mark.parametrize(
     "script",
     [
-        {"check_offsets_stable": _refuse_groups},
-        {"check_offsets_stable": _refuse_groups, "list_groups": lambda _: []},
-        {"check_offsets_stable": _raise(UnsupportedRequest("too old"))},
+        {"fetch_group_offsets": _refuse_groups},
+        {"fetch_group_offsets": _refuse_groups, "list_groups": lambda _: []},
+        {"fetch_group_offsets": _raise(UnsupportedRequest("too old"))},
         {"list_groups": _raise(Unreachable("down"))},
     ],
 )

@@ -74,7 +74,7 @@ class GuardedClient:
     def list_groups(self, broker):
         return list(self.groups)
 
-    def check_offsets_stable(self, broker, groups):
+    def fetch_group_offsets(self, broker, groups):
         return {group: {} for group in groups}
 
     def read_features(self):

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from unittest import mock
 
-from pipeline.cluster import fetch, fetch_batches, fetch_plan
+from pipeline.cluster import fetch, fetch_batches, fetch_offsets, fetch_plan
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.fetch_batches import split_batches
 from pipeline.cluster.messages import (
@@ -20,6 +20,7 @@ from pipeline.cluster.messages import (
     Partition,
     Refusal,
     TopicPartition,
+    UnsupportedRequest,
 )
 from pipeline.settings.config import load
 from pipeline.storage.files import read_bounded
@@ -85,6 +86,7 @@ class Served(dict):
             mock.patch.multiple(fetch, connect=lambda _: self, Client=lambda *_: self, QUIET_S=0),
             mock.patch.multiple(fetch_batches, PATIENCE_S=0.05, RETRY_PAUSE_S=0.01),
             mock.patch.object(fetch_plan, "visit_cluster", return_value=visit),
+            mock.patch.object(fetch_offsets, "PAUSE_S", 0),
             mock.patch("os.fsync"),
         ):
             return fetch.fetch_cluster(config, str(root))
@@ -118,6 +120,12 @@ class Served(dict):
 
     def describe_broker_configs(self, broker, keys):
         return self.settings_refusal or Configs(self.broker_settings)
+
+    def list_acl_patterns(self, resource):
+        return Refusal("SECURITY_DISABLED", False)
+
+    def fetch_group_offsets(self, broker, groups):
+        raise UnsupportedRequest("these logs have no group coordinator")
 
     def read_log_sizes(self, broker):
         return {key: sum(len(data) for _, data in log.batches) for key, log in self.items()}

@@ -212,7 +212,7 @@ class SimulatedClient:
     def list_groups(self, broker):
         return [f"group-{owner}" for owner in self._life.story] if broker == 1 else []
 
-    def check_offsets_stable(self, broker, groups):
+    def fetch_group_offsets(self, broker, groups):
         """The model has no memory of the group coordinator."""
         return {group: {} for group in groups}
 
