@@ -37,7 +37,7 @@ class Run(ExitStack):
         self.delays: list[Delay] = []
 
     def add_delay(self, class_name: str, method: str, **options: str) -> Delay:
-        """Returns a delay for `start_lab(delays=...)` or `start_driver(delays=...)`. The options are those of `Delay`."""
+        """Returns one of the `delays` of `start_lab` or `start_driver`. The options are those of `Delay`."""
         delay = Delay(self.folder / f"delay-{len(self.delays) + 1}", class_name, method, **options)
         self.delays.append(delay)
         return delay

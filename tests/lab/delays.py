@@ -70,6 +70,10 @@ class Delay:
         )
         self.rule_file.write_text(rule)
 
+    def count_threads(self) -> int:
+        """Returns how many threads have arrived since the delay was last switched on."""
+        return self._count_arrivals() - self._earlier_arrivals
+
     def switch_on(self) -> None:
         self._earlier_arrivals = self._count_arrivals()
         self._flag.touch()
@@ -89,9 +93,8 @@ class Delay:
             self.switch_off()
 
     def wait_for_threads(self, count: int = 1, timeout_s: float = 60) -> None:
-        """Waits until so many threads have arrived since the delay was last switched on."""
         deadline = time.monotonic() + timeout_s
-        while self._count_arrivals() < self._earlier_arrivals + count:
+        while self.count_threads() < count:
             assert time.monotonic() < deadline, self._describe_failure()
             time.sleep(0.05)
 

@@ -36,7 +36,7 @@ def run_tool(jars: Path, main: str, arguments: list[str]) -> str:
 
 
 class Program:
-    """A program that can be stopped and started again. A change of `jars` or `delays` takes effect at the next start."""
+    """A program that can be stopped and started again. New `jars` or `delays` take effect at the next start."""
 
     heap_mb = 192
 
