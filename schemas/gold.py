@@ -55,6 +55,7 @@ class Effect(StrEnum):
     ABORTED = "aborted"
     UNEXPECTED = "unexpected"
     BLOCKED = "blocked"
+    AT_RISK = "at_risk"
 
 
 EVIDENCE_TYPE = "array<struct<broker:int,file:string,position:long,offset:long,what:string>>"

@@ -15,6 +15,7 @@ _MODULES = (
     "marker_audit",
     "coordinator_state",
     "committed_offset",
+    "served_offset",
     "offset_race",
     "application_offsets",
     "declared_application",

@@ -5,6 +5,8 @@ from __future__ import annotations
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect.common.broker_files import find_log_places
 from pipeline.detect.common.rows import SEQUENCE_EVENTS
+from pipeline.detect.served_offsets.comparison import count_uncompared_offsets
+from pipeline.detect.served_offsets.coordinators import count_unasked_logs
 from pipeline.model.limits import Limit
 from pipeline.silver.facts import Facts
 from pipeline.silver.totals import PARTITION_TOTALS
@@ -27,6 +29,8 @@ def count_limits(facts: Facts) -> dict[str, int]:
         Limit.LOG_ENDS: sum(not log.is_one_instant for log in logs),
         Limit.STALE_REPLICAS: sum(not log.is_current for log in logs),
         Limit.ASSUMED_IN_SYNC: sum(_is_assumed_in_sync(facts, log) for log in logs),
+        Limit.UNASKED_COORDINATORS: count_unasked_logs(facts),
+        Limit.UNCOMPARED_OFFSETS: count_uncompared_offsets(facts),
         Limit.LATE_WRITES: sum(row.undated_commits for row in totals),
         Limit.SEQUENCE_RESTARTS: sum(
             event.kind == "reset" and event.first_sequence == 0

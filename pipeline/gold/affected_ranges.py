@@ -124,7 +124,7 @@ def update_ranges(logs: PresentLogs, finding: Finding, proven_ms: int) -> Findin
         part
         for span in finding.ranges
         if finding.end_reason not in _WITHDRAWN
-        and not (finding.end_reason and span.effect is Effect.BLOCKED)
+        and not (finding.end_reason and span.effect in (Effect.BLOCKED, Effect.AT_RISK))
         for part in _mark_readable(logs, finding, span, proven_ms)
     )
     advice = finding.advice

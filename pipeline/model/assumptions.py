@@ -108,6 +108,23 @@ class Assumption(Enum):
         _ASK_TEAM,
     )
 
+    # Offsets that a coordinator serves
+    COMMIT_WAS_CONFIRMED = Terms(
+        "The coordinator confirmed the group's last commit.",
+        "a plain commit whose replication timed out, which the old group coordinator leaves out of its memory",
+        "Look for a failed commit in the consumer's log. If the brokers run Kafka 4, pass `--kafka-version`.",
+    )
+    LEADER_HOLDS_COMMIT = Terms(
+        "The leader's log still holds this commit as the group's last one.",
+        "a later commit or tombstone that the cleaner removed before it was fetched",
+        "Fetch into an empty folder, and audit that copy without `--incremental`.",
+    )
+    MEMBER_USED_OFFSET = Terms(
+        "A member continued at the wrong offset.",
+        "members that kept their own position, or that started after the coordinator had read its log again",
+        "Look in the consumers' logs for the offset at which the partition continued.",
+    )
+
     # Applications
     NO_FILTER = Terms(
         "Each input record must produce output.",

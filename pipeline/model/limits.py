@@ -15,6 +15,8 @@ class Limit(StrEnum):
     LOG_ENDS = "log_ends"
     STALE_REPLICAS = "stale_replicas"
     ASSUMED_IN_SYNC = "assumed_in_sync"
+    UNASKED_COORDINATORS = "unasked_coordinators"
+    UNCOMPARED_OFFSETS = "uncompared_offsets"
     LATE_WRITES = "late_writes"
     SEQUENCE_RESTARTS = "sequence_restarts"
     TRANSACTION_INDEXES = "transaction_indexes"

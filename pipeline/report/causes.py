@@ -10,7 +10,8 @@ from collections.abc import Hashable, Iterable, Iterator
 from typing import Any
 
 from pipeline.detect import get_class, get_detector
-from pipeline.model.finding import Finding
+from pipeline.detect.served_offset import POSSIBLY_USED, STILL_SERVED
+from pipeline.model.finding import MAJOR, Finding
 from schemas.gold import CURRENT, SEVERITIES
 
 
@@ -18,7 +19,12 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
     """Maps the id of each current finding that has a cause to the id of its root cause, whatever their certainties."""
     first_by_key: dict[Hashable, Finding] = {}
     root_by_effect: dict[str, str] = {}
+    damage_by_group: dict[str | None, Finding] = {}
     for finding, cause in _pair_with_causes(findings):
+        if get_detector(finding.code).is_about_applications and finding.severity == MAJOR:
+            damage_by_group.setdefault(finding.group_id, finding)
+        elif finding.is_of(POSSIBLY_USED):  # Its `cause_rank` puts it after these.
+            cause = damage_by_group.get(finding.group_id)
         if key := get_cause_key(finding):
             cause = cause or first_by_key.get(key)
             first_by_key.setdefault(key, finding)
@@ -64,7 +70,7 @@ def _pair_with_causes(findings: Iterable[Finding]) -> Iterator[tuple[Finding, Fi
         detector = get_detector(finding.code)
         cause = None
         place = finding.topic, finding.partition, finding.producer_id, finding.first_offset
-        if None not in place and not get_class(finding).has_coordinator_offset:
+        if None not in place and _is_about_its_place(finding):
             cause = next((other for other in by_place[place] if other.code != finding.code), None)
             by_place[place].append(finding)
         if cause is None and (rule := detector.caused_by):
@@ -75,6 +81,11 @@ def _pair_with_causes(findings: Iterable[Finding]) -> Iterator[tuple[Finding, Fi
             )
         by_producer[finding.code, finding.producer_id].append(finding)
         yield finding, cause
+
+
+def _is_about_its_place(finding: Finding) -> bool:
+    """A wrong offset in a coordinator's memory is no fault of the commit that it cites."""
+    return not get_class(finding).has_coordinator_offset and not finding.is_of(*STILL_SERVED)
 
 
 def _rank(finding: Finding) -> tuple[int, int]:

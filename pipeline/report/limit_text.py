@@ -63,6 +63,17 @@ _TEXTS = {
         "The audit compares these files with the markers in one replica of each partition. On a running broker, it "
         "does so only below the recovery point of a topic that is not compacted.",
     ),
+    Limit.UNASKED_COORDINATORS: _Text(
+        "the offsets served by {}",
+        "group coordinator",
+        "A coordinator's memory can differ from its log. Only a fetch from Kafka 3.0 or newer shows that, and only "
+        "if the coordinator does not move meanwhile.",
+    ),
+    Limit.UNCOMPARED_OFFSETS: _Text(
+        "what is served for {}",
+        "committed offset",
+        "The group was committing, its coordinator was loading, or the Kafka user lacks Describe on the group.",
+    ),
     Limit.LATE_WRITES: _Text(
         "late writes before {}",
         "COMMIT marker",

@@ -18,7 +18,7 @@ from pipeline.model.text import format_count, plural
 from pipeline.report import run_text
 from pipeline.report.causes import find_effects, get_cause_key
 from pipeline.report.examples import format_location, list_affected, sort_findings
-from pipeline.report.words import Line, join_some
+from pipeline.report.words import Line, join_some, spell_out
 from pipeline.settings.sections import Gate
 from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables
@@ -320,7 +320,7 @@ def _format_effects(findings: Sequence[Finding]) -> str:
     ]
     if counts == [_SOME] and counted and first.code != streams_state.CODE:
         return f"at least {_format_largest_count(counted, effects)}"
-    parts = (f"{count} {effect}" for count, effect in zip(counts, effects, strict=True))
+    parts = (f"{count} {spell_out(effect)}" for count, effect in zip(counts, effects, strict=True))
     return ", ".join(parts) or ("-" if get_detector(first.code).is_about_health else NOT_COUNTED)
 
 
@@ -328,7 +328,7 @@ def _format_largest_count(findings: Sequence[Finding], effects: Sequence[str]) -
     """Without ranges, the findings may be about the same records, so their counts cannot be added."""
     largest = max(findings, key=lambda row: row.record_count or 0)
     if len(effects) == 1 and findings[0].code != streams_state.CODE:
-        return f"{largest.record_count:,} {effects[0]}"
+        return f"{largest.record_count:,} {spell_out(effects[0])}"
     affected = list_affected(largest)[0]
     return f"at least {affected}" if len(findings) > 1 else affected
 

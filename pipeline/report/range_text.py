@@ -6,11 +6,13 @@ from collections.abc import Sequence
 
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.text import format_count, format_offsets
-from pipeline.report.words import mention_rest
+from pipeline.report.words import mention_rest, spell_out
 from schemas.gold import Effect
 
 MAX_RANGES = 10
-EFFECTS = {effect: effect.value for effect in Effect} | {Effect.ABORTED: "aborted but delivered"}
+EFFECTS = {effect: spell_out(effect) for effect in Effect} | {
+    Effect.ABORTED: "aborted but delivered"
+}
 _READABILITY = {
     True: "still in the log",
     False: "no longer in the log",

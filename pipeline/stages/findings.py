@@ -22,6 +22,7 @@ from pipeline.gold import findings as finding_rows
 from pipeline.gold import lifecycle, metrics
 from pipeline.gold.affected_ranges import to_range_rows
 from pipeline.gold.figure_queries import write_figures
+from pipeline.gold.held_advice import hold_back_advice
 from pipeline.gold.transaction_figures import measure_ids, measure_transactions
 from pipeline.model.finding import Finding
 from pipeline.model.summary import ProofFacts, SuppressionUsage
@@ -106,6 +107,7 @@ def detect_findings(run: Run, origin: Origin, begin_stage: Callable[[str], None]
     findings, suppressions = suppress(
         findings, config.suppressions, config.now_ms, find_consequences(findings)
     )
+    findings = hold_back_advice(findings)
     rows = finding_rows.to_stored_rows(findings, run.run_id)
     run.write_rows(rows, gold.FINDING)
     run.write_rows(to_range_rows(findings, run.run_id), gold.AFFECTED_RANGE)

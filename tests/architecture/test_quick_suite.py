@@ -27,6 +27,7 @@ DETECTOR_CODES = {
     "declared_application": "applications.test_faulty_services",
     "delivery": "delivery.test_delivery_cases",
     "consumer_history": "applications.test_consumer_history",
+    "served_offset": "fetch.test_served_offsets",
     "spark_checkpoint": "applications.test_spark_jobs",
     "streams_state": "streams.test_streams_state",
 }

@@ -7,7 +7,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from pipeline.detect import DETECTORS, sequence_gap
+from pipeline.detect import DETECTORS, sequence_gap, served_offset
 from pipeline.detect.sequence_gap import CAUSES
 from pipeline.settings.config import Config
 from tests.planting import in_gaps, in_offsets
@@ -144,6 +144,8 @@ def test_each_class_has_a_plant(tmp_path):
     listed = {(detector.code, entry.name) for detector in of_brokers for entry in detector.classes}
     # `tests/defects` has recordings of these.
     recorded = {("committed_offset", "unstable"), ("visibility", "outcome_removed")}
+    # No file can hold these. `tests/fetch/test_served_offsets.py` has them.
+    recorded |= {(entry.code, entry.name) for entry in served_offset.CLASSES}
     assert has_plant == listed - recorded
 
 

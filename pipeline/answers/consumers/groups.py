@@ -61,7 +61,9 @@ from pipeline.detect import committed_offset, offset_race, replica_divergence, s
 from pipeline.detect.common.detector import FindingClass
 from pipeline.detect.consumers.classes import NO_COMMIT, POSSIBLE_SKIP, SKIPPED, WAIT_CLASSES
 from pipeline.detect.consumers.skips import divide_offsets
+from pipeline.detect.served_offset import STILL_SERVED
 from pipeline.detect.services.classes import FORMER_INPUT
+from pipeline.gold.held_advice import list_wrong_offsets, refer_to
 from pipeline.model.advice import Step
 from pipeline.model.finding import Finding
 from pipeline.model.group_tool import GroupTool
@@ -79,6 +81,7 @@ _DESCRIBED_CLASSES = (
     offset_race.WINDOW,
     spark_checkpoint.BEYOND_END,
     *REWIND_CLASSES,
+    *STILL_SERVED,
 )
 """The answer describes these faults from the rows, so it does not cite their findings as warnings."""
 _PAST_BLOCKER_CAUSES: tuple[Cause[None], ...] = (
@@ -156,6 +159,16 @@ def answer_group(copy: CopyTables, name: str) -> Iterator[Part]:
     """Begins with all that speaks against the group's progress. Only without any is it CLEAR."""
     if (group := _read_group(copy, name)) is None:
         return
+    parts = _describe_group(copy, group)
+    if wrong_offsets := [row for row in list_wrong_offsets(copy.findings) if row.group_id == name]:
+        yield from (cite_finding("WARNING", finding) for finding in wrong_offsets[:MAX_NAMED])
+        yield refer_to(wrong_offsets[0])
+        # Any other step could start the consumers.
+        parts = (part for part in parts if isinstance(part, Fact) and part.label != "CLEAR")
+    yield from parts
+
+
+def _describe_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
     parts = list(_check_group(copy, group))
     objections = [part for part in parts if isinstance(part, Fact) and part.label.isupper()]
     yield from objections or [_describe_unhindered(group)]
