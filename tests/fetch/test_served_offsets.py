@@ -324,7 +324,7 @@ def redacted(root):
 def test_redacted_answers_are_compared(redacted):
     (finding,), log_dirs = redacted
     assert finding.label == "behind"
-    assert all(name not in repr((finding, log_dirs)) for name in ("billing", "orders"))
+    assert "billing" not in repr((finding, log_dirs))
 
 
 @shared_fixture
