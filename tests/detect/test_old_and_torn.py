@@ -159,6 +159,53 @@ def test_an_abort_by_hand_tears_a_commit_of_an_idle_coordinator(
 
 
 @shared_fixture
+def torn_by_quick_aborts(root, version, outcome, aborted_epochs):
+    """Each record of `aborted_epochs` is aborted within the clock skew of the start of the transaction of epoch 1."""
+    logs, tags, last_epoch = start(1), TAGS[version], 1 + (version == 2)
+    logs.state(10_000, ONGOING, epoch=1, **tags)
+    for number, epoch in enumerate(aborted_epochs):
+        logs.write(10_002 + 200 * number, epoch=epoch)
+        logs.mark(10_100 + 200 * number, kind=ABORT, epoch=epoch)
+    logs.write(15_000, epoch=1)
+    logs.state(20_000, PREPARE[outcome], epoch=last_epoch, **tags)
+    logs.mark(20_005, kind=outcome, epoch=last_epoch)
+    logs.state(20_010, COMPLETE[outcome], epoch=last_epoch, **tags)
+    logs.write_one_broker(root).finish()
+    findings = harness.find_with("marker_audit", root)
+    return {row["first_offset"] for row in findings if row["class"] == "torn"}
+
+
+@pytest.mark.parametrize(
+    ("version", "outcome", "aborted_epochs", "markers"),
+    [
+        pytest.param(2, COMMIT, (1,), {1}, id="one abort"),
+        pytest.param(2, COMMIT, (1, 1), {1, 3}, id="two aborts"),
+        pytest.param(2, ABORT, (1,), set(), id="the producer aborts too"),
+        pytest.param(2, COMMIT, (0,), set(), id="a hang of an older epoch"),
+        pytest.param(0, COMMIT, (1,), set(), id="maybe a hang of the same epoch"),
+    ],
+)
+def test_under_version_2_the_epochs_prove_a_quick_wrong_abort(torn_by_quick_aborts, markers):
+    assert torn_by_quick_aborts == markers
+
+
+@shared_fixture
+def torn_after_upgrade(root):
+    """A late write of version 0 is aborted, and the first transaction of version 2 has the same epoch."""
+    logs = start(1)
+    logs.transaction(0, kind=ABORT)
+    logs.write(5_000)
+    logs.mark(49_900, kind=ABORT)
+    logs.transaction(50_000, version=2)
+    logs.write_one_broker(root).finish()
+    return [row for row in harness.find_with("marker_audit", root) if row["class"] == "torn"]
+
+
+def test_an_epoch_that_an_older_version_shares_proves_no_wrong_abort(torn_after_upgrade):
+    assert torn_after_upgrade == []
+
+
+@shared_fixture
 def alarms_after_abort_of_hang(root):
     logs = start(1)
     logs.write(0)

@@ -13,7 +13,7 @@ An operator's abort of a live transaction does the same. The coordinator does no
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -64,12 +64,41 @@ def find_foreign_markers(
         rows = partition.select_by_producer(producer_ids[markers[0]])
         foreign += _find_late_copies(partition, rows, markers[is_surplus[markers]])
         foreign += _find_skipped(partition, rows, markers, alignments)
-    known = {found.marker for found in foreign}
-    by_hand = _find_aborted_by_hand(partition, alignments, ends_records)
-    return foreign + [found for found in by_hand if found.marker not in known]
+    for find_aborted in (_find_aborted_by_epoch, _find_aborted_by_time):
+        known = {found.marker for found in foreign}
+        by_hand = find_aborted(partition, alignments, ends_records)
+        foreign += [found for found in by_hand if found.marker not in known]
+    return foreign
 
 
-def _find_aborted_by_hand(
+def _find_aborted_by_epoch(
+    partition: Partition, alignments: NDArray[np.object_], ends_records: Mask
+) -> Iterator[ForeignMarker]:
+    """Finds ABORT markers of no transaction that ended records of an epoch that was then committed under version 2.
+
+    The clocks need not confirm that, unless a transaction of an older version has used the same epoch.
+    """
+    expected = partition.expected
+    markers = partition.markers
+    aborts = np.flatnonzero(ends_records & (markers.type == ABORT))
+    for marker in aborts[np.isin(alignments[aborts], _UNNEEDED)].tolist():
+        epoch = partition.txns.max_epoch[partition.txn_of_marker[marker]]
+        rows = partition.select_by_producer(markers.producer_id[marker])
+        start = bisect_left(rows, epoch, key=expected.producer_epoch.item)
+        end = bisect_right(rows, epoch, key=expected.producer_epoch.item)
+        if start == end or expected.transaction_version[rows[start]] != 2:
+            continue
+        # Without its Ongoing record, the transaction before it shows this epoch too.
+        row = rows[end - 1]
+        if partition.get_coordinator_time(marker)[1] < expected.added_ms[row]:
+            continue  # It certainly came before the transaction, and ended a write outside of any.
+        commit = partition.alignment.first_marker[row]
+        is_committed = expected.outcome[row] == COMMIT and expected.prepare_epoch[row] == epoch + 1
+        if is_committed and commit > marker and markers.type[commit] == COMMIT:
+            yield ForeignMarker(marker, row, "torn", Reason.ABORTED_BY_HAND)
+
+
+def _find_aborted_by_time(
     partition: Partition, alignments: NDArray[np.object_], ends_records: Mask
 ) -> Iterator[ForeignMarker]:
     """Finds ABORT markers of no transaction that came after a transaction began, and before its COMMIT marker.
