@@ -7,6 +7,12 @@ Rule: The coordinator first records its decision (PrepareCommit or PrepareAbort)
 it records that the transaction is complete (CompleteCommit or CompleteAbort). The audit compares each decision with its
 first marker in each partition.
 * `missing`: The transaction is complete, but one of its partitions has no marker.
+* `vanished`: The partition has no record of that transaction either, so whatever it committed there is lost. An unclean
+  leader election can cause this. A producer can also add a partition and never write to it, so check that before you
+  send records again. The log must be whole and not compacted from the producer's previous marker on, or else from
+  offset 0, and have no batch of the transaction's epoch there. Otherwise the class is `missing`, as it is in
+  `__consumer_offsets`, and if the log shows that the partition kept its leader. The findings of one partition form one
+  problem.
 * `unexpected`: A COMMIT marker belongs to no transaction.
 * `wrong_outcome`: The marker says COMMIT and the decision says ABORT, or the other way round. A broker crash can cause
   this without any fault of the client. A coordinator loads its log beyond the high watermark
@@ -16,7 +22,9 @@ first marker in each partition.
   an ABORT marker in `payments-0`. It can also happen in one partition, when a marker ends the records of another
   transaction that has the opposite outcome. That marker was sent again after the next transaction had begun to write,
   or the marker of the previous transaction never arrived. In that case, it is enough that an
-  [earlier run has proven](../concepts/proofs.md#how-a-hang-ends) the outcome of the records.
+  [earlier run has proven](../concepts/proofs.md#how-a-hang-ends) the outcome of the records. An operator's abort of
+  an active transaction also tears it, if the producer then commits. Under transaction.version 2, the epochs prove that
+  even if the abort came within `clock_skew_ms` of the transaction's start.
 * `split`: Before transaction.version 2, a late EndTxn request can end a later transaction early, and so split it in two
   (KAFKA-17754). Two consecutive transactions of one epoch then have opposite outcomes, and only together do they cover
   the id's usual partitions or topics. The first one has the outcome of an earlier request of that epoch. The id must
@@ -55,6 +63,7 @@ from pipeline.detect.common.rows import (
     TransactionPartition,
 )
 from pipeline.detect.common.split_transactions import find_split_transactions
+from pipeline.detect.common.vanished_transactions import select_vanished
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import (
@@ -62,13 +71,14 @@ from pipeline.model.finding import (
     CRITICAL,
     INFO,
     MAJOR,
+    MINOR,
     PROVEN,
     SUSPICION,
     Finding,
     Place,
 )
 from pipeline.model.query import Query, Span, format_list
-from pipeline.model.text import format_count, format_value, plural
+from pipeline.model.text import format_count, format_utc, format_value, plural
 from pipeline.replay.known_defects import advise_upgrade, get_defect
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import Facts, group_rows
@@ -90,18 +100,31 @@ WRONG_OUTCOME = FindingClass(
     "The marker has the opposite outcome of the coordinator's decision.",
     replaced_by=[TORN],
 )
+_ENDS_IF_PRESENT = Ending(
+    silver.TRANSACTION_PARTITION,
+    "status = 'present'",
+    key=("topic", "partition", "transactional_id"),
+    offset="prepare_offset",
+)
+VANISHED = FindingClass(
+    CODE,
+    "vanished",
+    (MAJOR, MINOR),
+    PROVEN,
+    "A committed transaction has neither records nor a marker in one of its partitions. This is minor for the aborted "
+    "transactions that the same partition lacks.",
+    lifetime=_ENDS_IF_PRESENT,
+    can_follow_lost_tail=True,
+    has_coordinator_offset=True,
+)
 MISSING = FindingClass(
     CODE,
     "missing",
     (MAJOR,),
     PROVEN,
     "The transaction is complete, but one of its partitions has no marker.",
-    lifetime=Ending(
-        silver.TRANSACTION_PARTITION,
-        "status = 'present'",
-        key=("topic", "partition", "transactional_id"),
-        offset="prepare_offset",
-    ),
+    lifetime=_ENDS_IF_PRESENT,
+    replaced_by=[VANISHED],
     can_follow_lost_tail=True,
     has_coordinator_offset=True,
 )
@@ -165,6 +188,7 @@ AMBIGUOUS = FindingClass(
 CLASSES = (
     TORN,
     WRONG_OUTCOME,
+    VANISHED,
     MISSING,
     UNEXPECTED,
     WRONG_EPOCH,
@@ -195,6 +219,10 @@ _COMPARE = Advice(
         "Find out who wrote the marker. It may come from kafka-transactions.sh abort, from a delayed "
         "WriteTxnMarkers request, or from a coordinator that crashed."
     ),
+)
+_CHECK_FOR_LOSS = Step(
+    "Check with the application's log whether the partition has all records that the transaction wrote to it. Some may "
+    "have been lost together with the marker. Records that retention or compaction has removed do not count."
 )
 _LATE = (
     "Under transaction.version 2, brokers with the fix of KAFKA-19446 refuse a marker that arrives so late. "
@@ -312,11 +340,10 @@ _get_transaction = attrgetter(*_Transaction._fields)
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each marker that is wrong or missing, and one for each partition with unjudged ones."""
-    yield from (
-        _describe_missing(marker)
-        for marker in facts.select(UNUSUAL_MARKERS)
-        if marker.status == "missing"
-    )
+    missing = [marker for marker in facts.select(UNUSUAL_MARKERS) if marker.status == "missing"]
+    vanished = select_vanished(facts, missing)
+    for marker in missing:
+        yield _describe_vanished(marker) if marker in vanished else _describe_missing(marker)
     txns = list(facts.select(UNUSUAL_TXNS))
     wrong = (_get_transaction(txn) for txn in txns if txn.alignment == "wrong_outcome")
     right_elsewhere = set(facts.select(_RIGHT_ELSEWHERE, wrong=wrong))
@@ -350,13 +377,14 @@ def _describe_missing(marker: TransactionPartition) -> Finding:
             Case(
                 "If they are, follow the steps of the hanging_transaction or lso_pinned finding for that partition."
             ),
-            Case(
-                "If a later marker has ended them with the same outcome, there is nothing to repair."
-            ),
+            Case("If a later marker has ended them with the same outcome, they need no repair."),
             Case("If it had the opposite outcome, follow the steps of the torn finding."),
+            _CHECK_FOR_LOSS
+            if marker.outcome == CONTROL_COMMIT and marker.topic != OFFSETS_TOPIC
+            else "",
             "The logs do not show why the marker is missing. The coordinator may have skipped the partition while "
-            f"it had no leader, which is {get_defect(20734).cite()}. Or the log cleaner may have "
-            "removed the marker.",
+            f"it had no leader, which is {get_defect(20734).cite()}. An unclean leader election can also "
+            "remove a marker, and so can the log cleaner if the topic is compacted.",
         ),
         refuted_by="the marker, in a segment that is not in the copy",
         places=[marker.cite_decision("decision")],
@@ -368,6 +396,54 @@ def _describe_missing(marker: TransactionPartition) -> Finding:
         first_offset=marker.prepare_offset,
         first_timestamp_ms=marker.prepare_ms,
         last_timestamp_ms=marker.complete_ms,
+    )
+
+
+def _describe_vanished(marker: TransactionPartition) -> Finding:
+    """The logs prove that the partition has no record of the transaction, but not that it ever had one."""
+    assert marker.prepare_ms is not None  # `select_vanished` requires it.
+    name = f"{marker.topic}-{marker.partition}"
+    finding = _describe_missing(marker)
+    finding = replace(
+        finding,
+        label=VANISHED.name,
+        explanation=f"{finding.explanation} It has no record of that transaction either, although that part of the "
+        "log is whole and not compacted.",
+    )
+    if marker.outcome != CONTROL_COMMIT:
+        return replace(
+            finding,
+            severity=MINOR,
+            title=f"An aborted transaction has neither records nor a marker in {name}",
+            advice=Advice("This transaction needs no repair, because it was aborted."),
+        )
+    return replace(
+        finding,
+        title=f"A committed transaction is gone from {name}, so any records that it wrote there are lost",
+        advice=Advice(
+            "Each transaction that is gone from this partition has its own finding. Follow these steps for each "
+            "committed one.",
+            Step(
+                f"If a former leader of {name} is still stopped, copy its log before you start it. It may hold the "
+                "records, and deletes them when it joins the cluster."
+            ),
+            Step(
+                f"Find out what {marker.transactional_id} wrote to {name} in the transaction that it committed at "
+                f"{format_utc(marker.prepare_ms)}. Use that copy, or the application's log or input."
+            ),
+            Case(
+                "If it added the partition and never wrote to it, nothing is lost. Skip the next step."
+            ),
+            Step(
+                f"Send only the records of {name} again, unless someone has already done so. Do not repeat the whole "
+                "transaction, because that would duplicate its records in other partitions. A consumer that read "
+                "the records before they were lost gets them twice."
+            ),
+            Step(
+                "Look for an unclean leader election of this partition in the controller's log, and for a broker "
+                "that lost data on its disk. Either can remove committed records."
+            ),
+        ),
     )
 
 
@@ -519,7 +595,9 @@ def _list_untimed(facts: Facts) -> Iterator[Doubt]:
 
 
 def _get_cause_key(finding: Finding) -> Hashable | None:
-    """All markers that are missing for one decision have one cause."""
+    """All markers that are missing for one decision have one cause, and so has all that vanished from one partition."""
+    if finding.is_of(VANISHED):
+        return finding.partition_name
     decision = (finding.transactional_id, finding.first_offset)
     return decision if finding.is_of(MISSING) and None not in decision else None
 

@@ -68,8 +68,7 @@ def read_skipped_markers(cluster: Path) -> set[Skipped]:
 
 def is_skipped_marker(finding: dict[str, Any], skipped: set[Skipped]) -> bool:
     """Whether a finding is about a transaction whose marker a broker logged as skipped."""
-    is_about_marker = (
-        finding["code"] in ("hanging_transaction", "lso_pinned") or finding["class"] == "missing"
-    )
+    is_missing = finding["class"] in ("missing", "vanished")
+    is_about_marker = is_missing or finding["code"] in ("hanging_transaction", "lso_pinned")
     marker_key = (finding["transactional_id"], finding["topic"], finding["partition"])
     return is_about_marker and marker_key in skipped

@@ -149,6 +149,20 @@ def decided_by_next(logs):
     return second.expect(*names, severity="critical", first_offset=offset)
 
 
+def vanished(logs):
+    """A committed transaction loses its records and its marker in one partition, which gets a new leader."""
+    txn = next(
+        txn
+        for txn in reversed(_list_version_2_txns(logs))
+        if txn.log[txn.marker].outcome == COMMIT and not txn.is_last()
+    )
+    for index in reversed([*txn.data, txn.marker]):
+        del txn.log[index]
+    rest = slice(txn.data[0], None)
+    txn.log[rest] = [row.set(leader_epoch=row.leader_epoch + 1) for row in txn.log[rest]]
+    return txn.save().expect("marker_audit/vanished")
+
+
 def _list_version_2_txns(logs):
     txns = list_user_txns(logs)
     return [txn for txn in txns if txn.log[txn.marker].epoch > txn.log[txn.data[-1]].epoch]

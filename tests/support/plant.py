@@ -63,7 +63,7 @@ _OLD = (
 )  # fmt: skip
 _NEW = (
     in_data.epoch_regressed, in_markers.late_copy, in_markers.decided_by_next, in_markers.wrong_epoch,
-    in_markers.early_completion, in_coordinator.double_epoch_bump,
+    in_markers.early_completion, in_coordinator.double_epoch_bump, in_markers.vanished,
 )  # fmt: skip
 _REPLICATED = (
     in_replicas.same_offset_other_bytes, in_replicas.lost_tail, in_replicas.uncommitted_tail,

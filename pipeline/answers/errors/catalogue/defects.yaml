@@ -498,7 +498,7 @@
     becomes the leader, committed records are lost.
   fixed: [3.5.0]
   fix_note: The fix (KIP-903) works only with KRaft, not with ZooKeeper.
-  classes: [replica_divergence/lost_tail, marker_audit/missing]
+  classes: [replica_divergence/lost_tail, marker_audit/missing, marker_audit/vanished]
   audit: finds
 
 - id: KAFKA-14704
