@@ -1,7 +1,6 @@
 """Five nights of a cluster with 57 correct and 14 faulty groups. `company/README.md` describes the recording."""
 
 import json
-import tarfile
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -14,6 +13,7 @@ from schemas import silver
 from tests.applications.company.application import DAYS
 from tests.applications.company.groups import GROUPS
 from tests.applications.company.truth import behaved_as_designed
+from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 PASSED = 0
@@ -29,8 +29,7 @@ class Nights:
         self.output = str(folder / "output")
         self.exit_codes = {}
         self.runs = {}
-        with tarfile.open(Path(__file__).with_name("company") / "nights.tar.xz") as archive:
-            archive.extractall(folder, filter="data")
+        unpack_archive(Path(__file__).with_name("company") / "nights.tar.xz", folder)
         self.truth = json.loads((folder / "truth.json").read_text())
 
     def _list_options(self, day):

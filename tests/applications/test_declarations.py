@@ -3,7 +3,6 @@
 import json
 import random
 import re
-import shutil
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ from pipeline.settings.config import Config, load
 from pipeline.settings.values import EMPTY
 from tests.applications.simulated import Broker, Service
 from tests.spark.audits import list_findings, run_audit
+from tests.support.archives import unpack_archive
 
 BILLING = {"group": "billing", "outputs": "invoices", "outputs_per_input": 1}
 REWINDS = Path(__file__).parents[1] / "faults" / "stale-member-commits"
@@ -216,7 +216,7 @@ def test_exit_codes_of_a_redacted_audit_and_of_gate(spark, tmp_path, monkeypatch
 @pytest.mark.full
 @pytest.mark.spark
 def test_show_warns_of_a_member_that_rewinds(spark, tmp_path, capsys):
-    shutil.unpack_archive(REWINDS / "logs.tar.gz", tmp_path, filter="data")
+    unpack_archive(REWINDS / "logs.tar.gz", tmp_path)
     result = run_audit(
         spark, tmp_path / "logs", tmp_path / "out", selection={"topics": "control-lake"}
     )

@@ -1,7 +1,6 @@
 """The findings and ranges of real applications, against what these logged and wrote. See designs/README.md."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -10,6 +9,7 @@ from pipeline import audit
 from pipeline.model.affected_range import AffectedRange
 from pipeline.settings.config import Config
 from tests.applications.designs.record import CORRECT, DECLARED, DESIGNS, FAULTY
+from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 
@@ -30,7 +30,7 @@ DECLARATIONS = [
 @pytest.fixture(scope="module")
 def findings(spark, tmp_path_factory):
     root = tmp_path_factory.mktemp("designs")
-    shutil.unpack_archive(FOLDER / "logs.tar.xz", root, filter="data")
+    unpack_archive(FOLDER / "logs.tar.xz", root)
     config = Config(
         inputs=(str(root / "logs"),), output=str(root / "out"), applications=DECLARATIONS
     )

@@ -1,7 +1,6 @@
 """Applications on real frameworks, each with a true declaration: no false proof, and advice that fits the client."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from pipeline.tables.run_tables import RunTables
 from tests.applications.service_findings import judge
 from tests.applications.true_records import check_ranges
 from tests.support import harness
+from tests.support.archives import unpack_archive
 from tests.support.texts import find_numbers
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
@@ -35,7 +35,7 @@ def root(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def result(spark, root):
-    shutil.unpack_archive(FOLDER / "logs.tar.xz", root, filter="data")
+    unpack_archive(FOLDER / "logs.tar.xz", root)
     declarations = [
         {
             "group": group,
@@ -180,7 +180,7 @@ def test_advice_fits_the_client(result):
 
 
 def test_output_of_a_parallel_consumer_may_be_ahead_of_its_offset(tmp_path):
-    shutil.unpack_archive(FOLDER / "parallel-consumer.tar.xz", tmp_path, filter="data")
+    unpack_archive(FOLDER / "parallel-consumer.tar.xz", tmp_path)
     declaration = {"group": "grading", "outputs": "grading-out", "outputs_per_input": 1}
     judged = judge(harness.read(tmp_path / "logs"), [declaration])
     assert (judged.list_alarms(), judged.obstacles) == ([], {Behaviour.OUTPUT_AHEAD})

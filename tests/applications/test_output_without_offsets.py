@@ -1,7 +1,6 @@
 """Output without offsets before a restart, beside the correct histories that look similar."""
 
 import random
-import shutil
 
 import pytest
 
@@ -10,6 +9,7 @@ from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, Broker, Service
 from tests.defects.record import RECORDINGS
 from tests.support import harness
+from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = pytest.mark.slow
@@ -99,7 +99,7 @@ def test_only_output_that_was_written_again_is_named(
 
 @shared_fixture
 def declared(root):
-    shutil.unpack_archive(RECORDINGS / "kafka-18943" / "affected.tar.gz", root, filter="data")
+    unpack_archive(RECORDINGS / "kafka-18943" / "affected.tar.gz", root)
     declaration = {"group": "billing", "outputs": "invoices", "outputs_per_input": 1}
     return judge(harness.read(root / "logs"), [declaration])
 

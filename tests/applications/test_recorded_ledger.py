@@ -1,7 +1,6 @@
 """The ledger of 59 real services agrees with what their producers and a consumer of their output measured."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,7 @@ from benchmarks import services
 from schemas.applications import GROUP_TOPIC, TRANSACTION_INPUT, TRANSACTION_LEDGER
 from tests.spark.audits import run_audit
 from tests.support import harness
+from tests.support.archives import unpack_archive
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
@@ -30,7 +30,7 @@ SERVICES = {
 def recorded(tmp_path_factory):
     def read(folder):
         root = tmp_path_factory.mktemp("ledger")
-        shutil.unpack_archive(next(folder.glob("logs.tar.*")), root, filter="data")
+        unpack_archive(next(folder.glob("logs.tar.*")), root)
         audit = harness.read(root / "logs")
         tables = (TRANSACTION_INPUT, TRANSACTION_LEDGER, GROUP_TOPIC)
         return folder, [audit.read_rows(table) for table in tables]

@@ -1,7 +1,6 @@
 """The findings about 59 real services agree with what was measured in their output."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,7 @@ from schemas.applications import INPUT_REASONS
 from tests.applications.service_findings import DETECTORS, judge
 from tests.applications.true_records import check_ranges
 from tests.support import harness
+from tests.support.archives import unpack_archive
 from tests.support.shared_spark import map_together
 from tests.support.texts import find_numbers
 
@@ -68,7 +68,7 @@ def roots(tmp_path_factory):
 def audits(roots):
     def read(folder):
         root = roots / folder.name
-        shutil.unpack_archive(next(folder.glob("logs.tar.*")), root, filter="data")
+        unpack_archive(next(folder.glob("logs.tar.*")), root)
         return folder.name, harness.read(root / "logs")
 
     return dict(map_together(read, [*FOLDERS, REWINDS]))

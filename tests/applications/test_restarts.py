@@ -1,7 +1,6 @@
 """Undeclared applications on real clients and the old transaction protocol. See restarts/README.md."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -9,6 +8,7 @@ import pytest
 from pipeline.detect import application_offsets, streams_state
 from pipeline.gold.findings import run_detector
 from tests.support import harness
+from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
@@ -29,7 +29,7 @@ FAULTS = {
 
 @shared_fixture
 def alarms(root):
-    shutil.unpack_archive(FOLDER / "logs.tar.xz", root, filter="data")
+    unpack_archive(FOLDER / "logs.tar.xz", root)
     audit = harness.read(root / "logs")
     return [
         finding

@@ -4,7 +4,6 @@ import base64
 import itertools
 import os
 import shutil
-import tarfile
 import uuid
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from schemas.codes import OFFSETS_TOPIC
 from tests.collect.collecting import LOG, read_batches, run
 from tests.fetch.served import Log, Served
 from tests.support import builders, group_records
+from tests.support.archives import unpack_archive
 from tests.support.log_layout import topic_id
 from tests.support.owned_commits import (
     OWNERS_OF_THREE_PROTOCOLS,
@@ -35,8 +35,7 @@ COMMITS = [commit(group_id, 0) for group_id in PROTOCOLS]
 
 @pytest.fixture
 def stored(tmp_path):
-    with tarfile.open(STORED) as archive:
-        archive.extractall(tmp_path / "stored", filter="data")
+    unpack_archive(STORED, tmp_path / "stored")
     return tmp_path / "stored"
 
 

@@ -13,11 +13,12 @@ from pipeline.settings import config
 from tests.defects.record import RECORDINGS, read_truth
 from tests.defects.scenario import Expected, Scenario, Truth
 from tests.support import harness
+from tests.support.archives import unpack_archive
 
 
 def audit_recording(name: str, side: str, recording: Path, root: Path) -> list[Finding]:
     """Unpacks one side into `root`, where the relative paths of its `audit.yaml` start."""
-    shutil.unpack_archive(recording / f"{side}.tar.gz", root, filter="data")
+    unpack_archive(recording / f"{side}.tar.gz", root)
     declared = RECORDINGS / name / "audit.yaml"
     file = str(shutil.copy(declared, root)) if declared.exists() else None
     settings = config.load(file, read_truth(recording, side)["settings"])

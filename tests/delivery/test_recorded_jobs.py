@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 import kafka_transaction_audit as kta
+from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.slow, pytest.mark.full]
 
@@ -44,7 +45,7 @@ def declare_jobs(folder):
 
 
 def test_only_the_faulty_jobs_fail_with_their_exact_records(spark, tmp_path):
-    shutil.unpack_archive(Path(__file__).with_name("five-jobs.tar.gz"), tmp_path, filter="data")
+    unpack_archive(Path(__file__).with_name("five-jobs.tar.gz"), tmp_path)
     now = tmp_path / "now"
     settings = {"applications": declare_jobs(now), "incremental": True}
     lost_in_second_night = {

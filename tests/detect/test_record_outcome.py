@@ -1,6 +1,5 @@
 """Whether the records of a hang were committed, the advice that follows from it, and the audit after that advice."""
 
-import shutil
 from pathlib import Path
 
 import pytest
@@ -8,6 +7,7 @@ import pytest
 from pipeline.detect.common.hanging_advice import OUTCOME_UNKNOWN, STOP_BEFORE_ABORT, STOP_PRODUCER
 from tests.detect.small import OTHER, STATE_TOPIC, TAGS, TOPIC, start
 from tests.support import builders, harness, log_layout
+from tests.support.archives import unpack_archive
 from tests.support.builders import ABORT, EMPTY, NOW_MS, ONGOING
 from tests.support.following import follow
 from tests.support.score import find_mismatches, read_expectation
@@ -383,7 +383,7 @@ def test_a_stale_follower_does_not_revive_a_transaction_that_retention_deleted(
 
 
 def read_fault(name, folder, night="logs"):
-    shutil.unpack_archive(FAULTS / name / f"{night}.tar.gz", folder, filter="data")
+    unpack_archive(FAULTS / name / f"{night}.tar.gz", folder)
     return harness.read(folder / night)
 
 

@@ -1,7 +1,6 @@
 """A copy is complete only if every log reached the end that the fetch noted."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ from pipeline.model.errors import AuditError
 from schemas.codes import TXN_TOPIC
 from tests.fetch.served import Log, Served
 from tests.support import builders, harness
+from tests.support.archives import unpack_archive
 from tests.support.doubts import list_doubts
 from tests.support.shared_fixtures import shared_fixture
 
@@ -141,7 +141,7 @@ def test_a_replica_selector_is_followed(served, tmp_path):
 @pytest.mark.parametrize("is_unpacked", [False, True])
 def test_the_short_copy_of_an_earlier_version_accuses_nobody(tmp_path, is_unpacked):
     if is_unpacked:
-        shutil.unpack_archive(FAULT, tmp_path, filter="data")
+        unpack_archive(FAULT, tmp_path)
     root = tmp_path if is_unpacked else FAULT
     (gap,) = find_gaps(str(root))
     assert STOPPED_EARLY in gap.what

@@ -24,6 +24,7 @@ from tests.nights.test_history import BRIEF, SHOP, cut_in_half, cut_shop, open_t
 from tests.planting.copied import split
 from tests.spark.audits import run_audit
 from tests.support import cuts, log_layout
+from tests.support.archives import unpack_archive
 from tests.tables.test_stored_series import assert_engines_agree
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -169,7 +170,7 @@ def test_a_gap_outlives_other_topics_expiry_and_other_settings(spark, tmp_path):
 
 def audit_recorded(spark, folder: Path, name: str) -> str:
     archive = Path(__file__).with_name("recorded") / f"{name}.tar.xz"
-    shutil.unpack_archive(archive, folder, filter="data")
+    unpack_archive(archive, folder)
     for logs in sorted(folder.glob("night-*")):
         run_audit(spark, logs, folder / "output", run_id=logs.name, incremental=True)
     return str(folder / "output")

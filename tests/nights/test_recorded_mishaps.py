@@ -13,7 +13,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import tarfile
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -30,6 +29,7 @@ from pipeline.run import rejudge
 from schemas import gold
 from tests.lab.lab import AUDIT_SETTINGS, SETTLED_S
 from tests.lab.mishaps import BILLING, FAULT_NIGHT, LATE_TOPIC, LONE_TOPICS, Mishap, Night, record
+from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.timeout(2400)]
 OTHER_TOPICS = ("receipts", f"{BILLING}-in", f"{BILLING}-out")
@@ -226,8 +226,7 @@ def check_recording(recording: Path, folder: Path) -> None:
 
 @pytest.mark.usefixtures("spark")
 def test_the_stored_series(tmp_path: Path) -> None:
-    with tarfile.open(Path(__file__).with_name("mishaps.tar.xz")) as archive:
-        archive.extractall(tmp_path / "recording", filter="data")
+    unpack_archive(Path(__file__).with_name("mishaps.tar.xz"), tmp_path / "recording")
     check_recording(tmp_path / "recording", tmp_path)
 
 

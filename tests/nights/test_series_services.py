@@ -13,6 +13,7 @@ from tests.applications.true_records import check_ranges
 from tests.nights.test_series_audits import audit_night, index_alarms
 from tests.planting.copied import read_checkpoint, split
 from tests.support import cuts, harness, log_layout
+from tests.support.archives import unpack_archive
 from tests.support.score import format_finding
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
@@ -50,7 +51,7 @@ def _cut_log(folder: Path, moment_ms: float) -> int:
 
 @pytest.mark.parametrize("folder", FOLDERS, ids=lambda folder: folder.name[:3])
 def test_the_last_night_has_the_findings_of_a_full_audit(folder, tmp_path):
-    shutil.unpack_archive(next(folder.glob("logs.tar.*")), tmp_path, filter="data")
+    unpack_archive(next(folder.glob("logs.tar.*")), tmp_path)
     logs = tmp_path / "logs"
     first_ms, last_ms = cuts.find_time_range(logs)
     copies = [
@@ -69,7 +70,7 @@ def test_the_last_night_has_the_findings_of_a_full_audit(folder, tmp_path):
 
 
 def test_the_balance_reaches_over_the_nights(tmp_path):
-    shutil.unpack_archive(APPLICATIONS / "frameworks" / "logs.tar.xz", tmp_path, filter="data")
+    unpack_archive(APPLICATIONS / "frameworks" / "logs.tar.xz", tmp_path)
     logs = tmp_path / "logs"
     half = cut_at(logs, tmp_path / "half", sum(cuts.find_time_range(logs)) / 2)
     audit_night(half, tmp_path / "output", "night-0")

@@ -1,6 +1,5 @@
 """Schemas from Apicurio Registry, through its Confluent API."""
 
-import tarfile
 from importlib.metadata import version
 from pathlib import Path
 
@@ -11,6 +10,7 @@ from tests.e2e.processes import QUICK_JVM, run_command, run_server
 from tests.lab import artifacts
 from tests.lab.broker import find_free_port
 from tests.records.test_record_formats import PROTO, Naming, encode_proto, frame, read_ids
+from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.full, pytest.mark.slow]
 
@@ -22,8 +22,7 @@ def registry(tmp_path_factory):
     folder = tmp_path_factory.mktemp("apicurio")
     package = f"io.apicurio:apicurio-registry-app:{APICURIO}:tar.gz:all"
     (file,) = artifacts.fetch_files(f"apicurio-{APICURIO}", package).iterdir()
-    with tarfile.open(file) as archive:
-        archive.extractall(folder, filter="data")
+    unpack_archive(file, folder)
     (runner,) = folder.glob("*-runner.jar")
     port = find_free_port()
     command = [

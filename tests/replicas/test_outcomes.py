@@ -1,6 +1,5 @@
 """The replicas of a compacted log give the same outcomes, or the audit says which broker differs."""
 
-import shutil
 from typing import NamedTuple
 
 import pytest
@@ -17,6 +16,7 @@ from tests.collect import collecting
 from tests.replicas.cleaners import COPIES, RECORDINGS, run_cleaners
 from tests.replicas.written import Case, Replica, write_case
 from tests.support import builders, harness, log_layout
+from tests.support.archives import unpack_archive
 from tests.support.counts import choose_count
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
@@ -242,7 +242,7 @@ def test_a_finding_ends_with_the_rebuild_and_not_with_its_evidence(later_finding
 
 @shared_fixture
 def java_findings(root, copy):
-    shutil.unpack_archive(RECORDINGS / "java-client.tar.gz", root, filter="data")
+    unpack_archive(RECORDINGS / "java-client.tar.gz", root)
     logs = collecting.run(root / "logs", root / copy) if copy == "collected" else root / copy
     return compare(logs, Config()).findings
 
@@ -256,7 +256,7 @@ def test_missed_markers_of_the_java_client_are_found(java_findings):
 
 @shared_fixture
 def result_of_cleaners(root, copy):
-    shutil.unpack_archive(RECORDINGS / "cleaners.tar.gz", root, filter="data")
+    unpack_archive(RECORDINGS / "cleaners.tar.gz", root)
     return compare(root / copy)
 
 

@@ -1,13 +1,12 @@
 """What the reports, `show` and a series of nights say about a replica that has missed a marker."""
 
-import shutil
-
 import pytest
 
 from jobs import cli
 from tests.replicas.cleaners import RECORDINGS
 from tests.replicas.written import Case, write_case
 from tests.spark.audits import list_findings, run_audit
+from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
@@ -19,7 +18,7 @@ def root(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def result(spark, root):
-    shutil.unpack_archive(RECORDINGS / "java-client.tar.gz", root, filter="data")
+    unpack_archive(RECORDINGS / "java-client.tar.gz", root)
     return run_audit(spark, root / "fetched", root / "output")
 
 

@@ -7,7 +7,6 @@ aborted, and suppressed `write_outside_transaction` in `h-topic-1`. Never write 
 from __future__ import annotations
 
 import json
-import tarfile
 from pathlib import Path
 from unittest import mock
 
@@ -16,6 +15,7 @@ import pytest
 from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.spark import session
 from pipeline.storage import store
+from tests.support.archives import unpack_archive
 
 RELEASES = ["9a8810f", "afb2346", "185c43f2"]
 SERIES = "64369160"
@@ -28,8 +28,7 @@ RUNS = ["monday", "tuesday", "wednesday"]
 
 def unpack(folder: Path, release: str = RELEASES[0]) -> str:
     """Unpacks the output into a folder and returns its root."""
-    with tarfile.open(Path(__file__).with_name(f"output-{release}.tar.xz")) as archive:
-        archive.extractall(folder, filter="data")
+    unpack_archive(Path(__file__).with_name(f"output-{release}.tar.xz"), folder)
     return str(folder / "audit-output")
 
 

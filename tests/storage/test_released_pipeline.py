@@ -6,7 +6,6 @@ and the settings of Wednesday, when `relay` lost another record. Never write the
 """
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -23,15 +22,14 @@ from pipeline.tables.run_tables import RunTables
 from schemas import gold
 from tests.spark.audits import run_audit
 from tests.storage.released import read_statuses
+from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
 def root(tmp_path):
-    shutil.unpack_archive(
-        Path(__file__).with_name("output-e4c312d2.tar.xz"), tmp_path, filter="data"
-    )
+    unpack_archive(Path(__file__).with_name("output-e4c312d2.tar.xz"), tmp_path)
     return tmp_path
 
 

@@ -7,10 +7,11 @@ Kafka 4.1.0, with a `truth.json` that says what each did. `81b` has three state 
 import hashlib
 import json
 import shutil
-import tarfile
 from pathlib import Path
 
 from rocksdict import Options, Rdict
+
+from tests.support.archives import unpack_archive
 
 _ARCHIVE = Path(__file__).with_name("recordings.tar.xz")
 CORRECT = Path(__file__).with_name("correct_applications.tar.xz")
@@ -20,8 +21,7 @@ WHOLE_RECORDINGS = sorted(Path(__file__).parents[3].glob("shared/applications/*/
 
 
 def unpack(folder, path=_ARCHIVE):
-    with tarfile.open(path) as archive:
-        archive.extractall(folder, filter="data")
+    unpack_archive(path, folder)
     return folder
 
 
