@@ -39,7 +39,7 @@ test-fast: setup
 	$(PYTEST) -m "not spark and not broker and not slow and not full"
 
 test-full: setup
-	AUDIT_FULL=1 $(PYTHON) -m pytest -rs
+	$(PYTHON) -m pytest -rs
 
 fuzz: setup
 	$(PYTHON) -m pip install --quiet atheris==3.0.0

@@ -1,6 +1,5 @@
 """Generated histories of legal services get no finding above info, and no wrong count once they are declared."""
 
-import os
 import random
 from collections import Counter
 from functools import partial
@@ -11,11 +10,12 @@ from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
 from tests.support import harness
 from tests.support.builders import ABORT
+from tests.support.counts import choose_count
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.full, pytest.mark.spark]
 
-SEEDS = range(int(os.environ.get("AUDIT_SERVICE_SEEDS", "40")))
+SEEDS = range(choose_count(usual=10, large=40, variable="AUDIT_SERVICE_SEEDS"))
 SHAPES = {
     "one_to_one": [1],
     "filter": [0, 0, 0, 1],

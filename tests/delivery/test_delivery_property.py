@@ -42,16 +42,23 @@ def apply_retention(pipeline, old_ends):
             starts[key] = pipeline.rng.randint(starts.get(key, 0), old_ends[key])
 
 
-@pytest.mark.parametrize("seed", range(choose_count(usual=1, full=10)))
+@pytest.mark.parametrize(
+    "seed",
+    [
+        0,
+        *(
+            pytest.param(seed, marks=pytest.mark.full)
+            for seed in range(1, choose_count(usual=2, large=10))
+        ),
+    ],
+)
 def test_each_fault_is_reported_once_and_no_correct_record(spark, tmp_path, monkeypatch, seed):
     monkeypatch.setattr(windows, "MIN_OVERLAP", 2)
     broker = Broker(random.Random(seed))
-    kinds = KINDS[: choose_count(usual=3, full=5)]
-    faulty = [Pipeline(broker, f"faulty_{kind}", kind).run() for kind in kinds]
-    correct = [
-        Pipeline(broker, f"correct_{kind}", kind).run()
-        for kind in KINDS[: choose_count(usual=1, full=5)]
-    ]
+    # The seed that runs in CI has fewer pipelines.
+    faulty_kinds, correct_kinds = (KINDS, KINDS) if seed else (KINDS[:3], KINDS[:1])
+    faulty = [Pipeline(broker, f"faulty_{kind}", kind).run() for kind in faulty_kinds]
+    correct = [Pipeline(broker, f"correct_{kind}", kind).run() for kind in correct_kinds]
     pipelines, ends = faulty + correct, []
     reported, new_counts = defaultdict(set), defaultdict(int)
     for number in range(3):
@@ -116,7 +123,7 @@ def change_topic(job, *, is_faulty):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(choose_count(usual=2, large=20)))
 def test_lost_and_removed_rows_are_told_apart(spark, tmp_path, seed):
     broker = Broker(random.Random(seed))
     rng = broker.rng

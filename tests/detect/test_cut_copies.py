@@ -21,7 +21,7 @@ from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-CUTS = choose_count(usual=6, full=25, variable="AUDIT_CUTS")
+CUTS = choose_count(usual=6, large=25, variable="AUDIT_CUTS")
 CLEAN = (
     "01", "02", "04a", "05a", "10a", "10c", "11a", "11b", "12a", "13a", "14a", "25a", "26a", "30",
     "34", "36", "37b", "40b", "41a", "43a", "44a", "45a", "46b", "48a", "50a", "51a", "52a",
@@ -87,7 +87,7 @@ LATE = {
 LATE_CUTS = [
     (number, seed)
     for number, seeds in LATE.items()
-    for seed in seeds[-choose_count(usual=1, full=3) :]
+    for seed in seeds[-choose_count(usual=1, large=3) :]
 ]
 
 
@@ -161,7 +161,7 @@ def _find_alarms_without(segment, source, target):
 def alarms_without_segment(root, number, last):
     source = recording(number) / "logs"
     segments = _list_segments(source, last=last)
-    chosen = random.Random(0).sample(segments, min(choose_count(usual=2, full=10), len(segments)))
+    chosen = random.Random(0).sample(segments, min(choose_count(usual=2, large=10), len(segments)))
     return map_together(
         lambda file: _find_alarms_without(file, source, root / str(chosen.index(file))), chosen
     )

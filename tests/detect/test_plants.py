@@ -13,7 +13,7 @@ from pipeline.settings.config import Config
 from tests.planting import in_gaps, in_offsets
 from tests.planting.copied import CopiedLogs
 from tests.support import builders, harness, log_layout
-from tests.support.counts import IS_FULL
+from tests.support.counts import IS_LARGE
 from tests.support.plant import OLD, PLANTS, QUICK_PLANTS, plant
 from tests.support.recordings import recording
 from tests.support.score import format_finding, is_alarm, matches
@@ -38,7 +38,7 @@ def audit_plant(name):
         logs = Path(root, "logs")
         planted = plant(name, recording(PLANTS[name].recording) / "logs", logs)
         _expected[name] = planted.must
-        deep = IS_FULL or planted.must["code"] in (
+        deep = IS_LARGE or planted.must["code"] in (
             "content_duplicate",
             "duplicate_batch",
             "damaged_log",

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 
 
 def test_mutated_inputs() -> None:
-    count, seed = choose_count(usual=5_000, full=20_000), mutate.read_environment(0)[1]
+    count, seed = choose_count(usual=5_000, large=20_000), mutate.read_environment(0)[1]
     result = mutate.run(count, seed)
     print(mutate.describe(result, seed))
     assert not result.unexpected, next(iter(result.unexpected))

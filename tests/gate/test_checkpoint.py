@@ -109,7 +109,7 @@ def test_a_fault_fails_its_expectation_with_evidence(tmp_path, name, change, evi
 @pytest.mark.spark
 def test_duplicate_keys_are_counted_exactly(spark, tmp_path):
     """All keys of a table occur twice, far apart. Two batches at one offset of a file are no duplicates."""
-    tables, count = stored_output.tables(), choose_count(usual=35_000, full=100_000)
+    tables, count = stored_output.tables(), choose_count(usual=35_000, large=100_000)
     owners, owner = locate(tables, "owner")
     owners[:] = [owner | {"producer_id": number} for number in range(count)] * 2
     for change in (

@@ -2,7 +2,7 @@
 
 The Ivy that Spark ships resolves them with their dependencies, as the set-up does for the JARs of
 Delta. A folder gets its name only when it is complete, and is then never fetched again.
-A test that cannot get Java or its JARs is skipped with the reason.
+A test that cannot get Java or its JARs is skipped with the reason, but see `report_failed_download`.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from filelock import FileLock
 from jobs.set_up import ROOT, build_ivy_command
 from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.spark import java
+from tests.support.downloads import report_failed_download
 
 REPOSITORY = "BROKER_MAVEN_URL"
 CACHE = "BROKER_CACHE"
@@ -123,7 +124,7 @@ def install_packages(name: str, *requirements: str) -> Path:
             command = [str(folder / "bin/pip"), "install", "--no-compile", *requirements]
             done = subprocess.run(command, capture_output=True, text=True, check=False)
             if done.returncode != 0:
-                pytest.skip(f"pip could not install {name}: {done.stderr[-300:]}")
+                report_failed_download(f"pip could not install {name}: {done.stderr[-300:]}")
             (folder / "ready").touch()
     return folder / "bin"
 
@@ -193,7 +194,7 @@ def _fetch_exactly(coordinates: Sequence[str], scratch: Path) -> None:
 
 
 def _run_ivy(dependencies: Sequence[str], expected: str, scratch: Path) -> None:
-    """Fills the folder `jars`, and skips the test unless a file there matches `expected`."""
+    """Fills the folder `jars`, and ends the test unless a file there matches `expected`."""
     module = scratch / "ivy.xml"
     module.write_text(_MODULE.format(dependencies="\n".join(dependencies)))
     find_java()  # Skips the test if there is no Java.
@@ -205,7 +206,7 @@ def _run_ivy(dependencies: Sequence[str], expected: str, scratch: Path) -> None:
             command, capture_output=True, text=True, timeout=FETCH_SECONDS, check=False
         )
     except subprocess.TimeoutExpired:
-        pytest.skip(f"{expected} was not fetched within {FETCH_SECONDS} seconds")
+        report_failed_download(f"{expected} was not fetched within {FETCH_SECONDS} seconds")
     if done.returncode != 0 or not any(scratch.glob(f"jars/{expected}")):
         output_lines = [
             line.strip() for line in (done.stdout + done.stderr).splitlines() if line.strip()
@@ -213,7 +214,7 @@ def _run_ivy(dependencies: Sequence[str], expected: str, scratch: Path) -> None:
         why = next(
             (line for line in output_lines if "not found" in line or "ERROR" in line), "no answer"
         )
-        pytest.skip(f"Maven serves no {expected} here: {why}")
+        report_failed_download(f"Maven serves no {expected} here: {why}")
 
 
 def _write_settings(scratch: Path) -> Path:

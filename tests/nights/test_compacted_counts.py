@@ -25,8 +25,8 @@ ALL_SERIES = {
     "only_commits": (0, [OFFSETS]),
     "only_transactions": (0, [STATES]),
 }
-SERIES = dict(islice(ALL_SERIES.items(), choose_count(usual=1, full=4)))
-NIGHT_COUNT = choose_count(usual=2, full=3)
+SERIES = dict(islice(ALL_SERIES.items(), choose_count(usual=1, large=4)))
+NIGHT_COUNT = choose_count(usual=2, large=3)
 CASES = {}
 RIGHT = {"counted": 0}
 EXCEPTIONS = {

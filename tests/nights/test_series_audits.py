@@ -5,7 +5,6 @@ AUDIT_NIGHTS sets the number of seeds. All but the first are marked `full`.
 
 from __future__ import annotations
 
-import os
 import shutil
 from pathlib import Path
 from typing import NamedTuple
@@ -23,13 +22,14 @@ from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, nights
 from tests.nights.series_fates import NIGHT_COUNT, FatedCluster
 from tests.support import harness, log_layout
+from tests.support.counts import choose_count
 from tests.support.score import format_finding
 from tests.support.shared_spark import get_spark, map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 SEEDS = [
     pytest.param(seed, marks=[pytest.mark.full] if seed else [])
-    for seed in range(int(os.environ.get("AUDIT_NIGHTS", "6")))
+    for seed in range(choose_count(usual=2, large=6, variable="AUDIT_NIGHTS"))
 ]
 COPIES = (0, 1, 2, 2, 3)
 """The copy that each run reads."""

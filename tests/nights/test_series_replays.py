@@ -6,7 +6,6 @@ number of seeds for the tests marked `full`.
 
 from __future__ import annotations
 
-import os
 import random
 from collections import Counter
 from collections.abc import Iterator, Set
@@ -28,6 +27,7 @@ from tests.nights.series_copies import cut_log, write_copy
 from tests.nights.series_lives import LIFE_MS, BusyCluster, Fault, run_steadily
 from tests.nights.series_replays import Replayed
 from tests.property.broker_model import PARTITIONS, START_MS
+from tests.support.counts import choose_count
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
@@ -35,7 +35,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.spark]
 QUICK_SEEDS = (2,)
 SEEDS = [
     pytest.param(seed, marks=[] if seed in QUICK_SEEDS else [pytest.mark.full])
-    for seed in range(int(os.environ.get("AUDIT_NIGHTS", "50")))
+    for seed in range(choose_count(usual=8, large=50, variable="AUDIT_NIGHTS"))
 ]
 NIGHT_COUNT, SEGMENT_MS = 5, 40_000
 SETTINGS = {"marker_grace_ms": 2_000, "transaction_state_partitions": PARTITIONS}

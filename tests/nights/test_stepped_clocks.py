@@ -6,13 +6,13 @@ has lost. AUDIT_NIGHTS sets the number of seeds for the test marked `full`.
 
 from __future__ import annotations
 
-import os
 import random
 
 import pytest
 
 from tests.nights.series_lives import BusyCluster
 from tests.nights.test_series_replays import cut_nights, is_planted, list_alarms, replay
+from tests.support.counts import choose_count
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
@@ -43,7 +43,9 @@ def test_lost_markers_are_still_found(missing_markers):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("seed", range(1_000, 1_000 + int(os.environ.get("AUDIT_NIGHTS", "200"))))
+@pytest.mark.parametrize(
+    "seed", range(1_000, 1_000 + choose_count(usual=12, large=200, variable="AUDIT_NIGHTS"))
+)
 @pytest.mark.parametrize("night", [4])
 def test_only_lost_markers_are_missing(missing_markers):
     assert missing_markers[1] == set()

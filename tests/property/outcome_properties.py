@@ -33,12 +33,11 @@ _BLAMING_PARTITIONS = (*_BLAMING_RECORDS, "hanging_transaction", "marker_audit",
 _LOSING_HISTORY = {"compacted coordinators", "compacted data", "retention", "stale replicas"}
 
 
-def list_seeds(quick_count: int, known_faults: Mapping[int, str] | None = None) -> list:
-    """Returns the seeds of the full run. `make test-long` takes the first ones and the rare ones."""
+def list_seeds(quick_count: int, count: int, known_faults: Mapping[int, str] | None = None) -> list:
+    """Returns `count` seeds and the special ones. `make test-long` takes the first ones and the rare ones."""
     first = int(os.environ.get("AUDIT_OUTCOME_SEED", "0"))
-    count = int(os.environ.get("AUDIT_OUTCOMES", "800"))
     seeds = []
-    for seed in range(first, first + count):
+    for seed in sorted({*range(first, first + count), *RARE_SEEDS, *(known_faults or ())}):
         marks = [] if seed < first + quick_count or seed in RARE_SEEDS else [pytest.mark.full]
         if known_faults and seed in known_faults:
             marks.append(pytest.mark.xfail(reason=known_faults[seed], strict=True))

@@ -1,6 +1,6 @@
 """The audit never calls committed records "not committed", proves what it can, and lets no short copy pass.
 
-AUDIT_OUTCOMES sets how many clusters the full run generates (800), and AUDIT_OUTCOME_SEED the first seed (0).
+AUDIT_OUTCOMES sets how many clusters are generated, and AUDIT_OUTCOME_SEED the first seed (0).
 """
 
 import pytest
@@ -12,10 +12,12 @@ from tests.property.aged_cluster import AgedCluster
 from tests.property.outcome_properties import QUICK_AUDITS, Look, Violation, Way, list_seeds, report
 from tests.property.simulated_client import SimulatedClient
 from tests.support import harness
+from tests.support.counts import choose_count
 from tests.support.doubts import list_doubts
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
+CLUSTERS = choose_count(usual=40, large=800, variable="AUDIT_OUTCOMES")
 KNOWN_FAULTS = {
     **dict.fromkeys(
         (233, 248),
@@ -42,7 +44,7 @@ def audited_directories(root, seed):
     return cluster, check_audit(cluster, Way.DIRECTORIES, audit)
 
 
-@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS, KNOWN_FAULTS))
+@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS, CLUSTERS, KNOWN_FAULTS))
 def test_the_audit_of_log_directories_tells_the_truth_about_records(audited_directories):
     report(*audited_directories)
 
@@ -68,6 +70,6 @@ def audited_fetch(root, seed):
     return cluster, violations
 
 
-@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS))
+@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS, CLUSTERS))
 def test_the_audit_of_a_fetched_copy_tells_the_truth_about_records(audited_fetch):
     report(*audited_fetch)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 from itertools import chain
 from pathlib import Path
@@ -14,13 +13,15 @@ from tests.property import model_output
 from tests.property.model_clients import life
 from tests.property.model_hardships import hard_life
 from tests.support import harness
+from tests.support.counts import choose_count
 from tests.support.score import format_finding, is_alarm, matches
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 HISTORIES = 6
-FULL, FULL_MOVING = int(os.environ.get("AUDIT_HISTORIES", "10000")), 100
+FULL = choose_count(usual=48, large=10_000, variable="AUDIT_HISTORIES")
+FULL_MOVING = choose_count(usual=24, large=100)
 AFTER_LOSS = [
     {"code": "committed_offset", "class": ["beyond_end", "regressed"]},
     {"code": "sequence_gap", "class": "lost"},

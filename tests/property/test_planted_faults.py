@@ -20,7 +20,7 @@ from tests.support.shared_spark import map_together
 from tests.support.tally import Tally
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-LIVES = choose_count(usual=1, full=4)
+LIVES = choose_count(usual=1, large=4)
 DOUBTFUL = ("manual_abort", "unexpected_commit")
 """A lone marker that may belong to another transaction is not judged, so one of the histories may miss it."""
 

@@ -18,7 +18,7 @@ from tests.support.score import format_finding, is_alarm
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-CLUSTERS = choose_count(usual=5, full=40, variable="AUDIT_CLUSTERS")
+CLUSTERS = choose_count(usual=5, large=40, variable="AUDIT_CLUSTERS")
 STARTED = Config(copy_started_ms=NOW_MS + FIRST_COPY_MS)
 
 

@@ -110,7 +110,7 @@ def findings_with_odd_times(root, seed):
     return harness.find(root / "logs", Config())
 
 
-@pytest.mark.parametrize("seed", range(choose_count(usual=2, full=5)))
+@pytest.mark.parametrize("seed", range(choose_count(usual=2, large=5)))
 def test_odd_times_are_read(findings_with_odd_times):
     """With such times the audit can decide less, but it must not crash."""
     assert isinstance(findings_with_odd_times, list)

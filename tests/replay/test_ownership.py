@@ -172,7 +172,7 @@ def compact(records, end):
     return [record if at >= last.get(record.key, 0) else GAP for at, record in enumerate(records)]
 
 
-@pytest.mark.parametrize("seed", range(choose_count(usual=4, full=12)))
+@pytest.mark.parametrize("seed", range(choose_count(usual=4, large=12)))
 def test_compaction_never_gives_a_wrong_answer(seed, tmp_path):
     """The beginning of the log is read before the cleaner runs again, and the rest after it."""
     chance = random.Random(seed)

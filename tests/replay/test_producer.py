@@ -323,7 +323,7 @@ def test_nothing_decodable_stops_the_replay() -> None:
     histories = []
 
     @settings(
-        max_examples=choose_count(usual=100, full=300),
+        max_examples=choose_count(usual=100, large=300),
         deadline=None,
         database=None,
         derandomize=True,

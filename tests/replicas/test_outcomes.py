@@ -268,7 +268,7 @@ def test_recorded_cleaners_that_ran_at_other_times_get_no_finding(result_of_clea
 
 @pytest.mark.full
 @pytest.mark.broker
-@pytest.mark.parametrize("seed", range(choose_count(usual=1, full=4)))
+@pytest.mark.parametrize("seed", range(choose_count(usual=1, large=4)))
 def test_real_cleaners_that_run_at_other_times_get_no_finding(tmp_path, seed):
     run_cleaners(seed, tmp_path / "lab", tmp_path)
     results = map_together(compare, [tmp_path / name for name in COPIES])

@@ -121,7 +121,7 @@ def replay_objects(log, records):
 @pytest.mark.parametrize(
     ("step_rows", "is_stored"), [(10_000, False), (1_500, False), (1_500, True), (97, True)]
 )
-@pytest.mark.parametrize("seed", range(choose_count(usual=2, full=6)))
+@pytest.mark.parametrize("seed", range(choose_count(usual=2, large=6)))
 def test_the_tables_hold_what_the_state_machine_gives(seed, step_rows, is_stored):
     log = CoordinatorLog(0, 0, None, seed % 2 * 700, is_complete=not seed % 2)
     records = generate_log(seed, fault_rate=0.03 * (1 + seed % 3))

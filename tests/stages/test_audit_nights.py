@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 from pathlib import Path
 
@@ -18,13 +17,14 @@ from tests.reliability.stored import RUN, assert_same_run, read_tables
 from tests.spark.audits import kill_at, list_findings, run_audit
 from tests.support import builders
 from tests.support.builders import Rec
+from tests.support.counts import IS_LARGE
 from tests.support.log_layout import LogDir
 from tests.support.recordings import recording
 from tests.support.score import find_mismatches, read_expectation, read_findings
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 SOME = ["after bronze.entry", "before silver.partition_txn", "after gold.finding"]
-POINTS = kills.POINTS if os.environ.get("AUDIT_FULL") == "1" else SOME
+POINTS = kills.POINTS if IS_LARGE else SOME
 
 
 @pytest.fixture(scope="module")

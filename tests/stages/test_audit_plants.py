@@ -1,11 +1,10 @@
 """Planted faults and cut copies through Spark, many side by side in one audit.
 
-`tests/detect` tests all of them without a verdict or reports. This file takes a few, or all with AUDIT_FULL=1.
+`tests/detect` tests all of them without a verdict or reports. This file takes a few, and `make reliability` all.
 """
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -14,29 +13,28 @@ from pyspark.sql import SparkSession
 from tests.planting.expected import Planted
 from tests.spark.audits import list_findings, run_audit
 from tests.support import cuts
+from tests.support.counts import IS_LARGE, choose_count
 from tests.support.plant import OLD, PLANTS, plant
 from tests.support.recordings import recording
 from tests.support.score import format_finding, is_alarm, matches
 
 pytestmark = pytest.mark.spark
-IS_FULL = os.environ.get("AUDIT_FULL") == "1"
 SOME = (
     "exact_duplicate", "illegal_transition", "orphan_producer", "torn", "crc", "lost_batch",
     "early_answer", "healed", "gap_between_segments", "partition_not_added", "resent", "repeated",
     "transaction_version", "broker_version", "group_coordinator",
 )  # fmt: skip
+RECORDINGS = sorted({fault.recording for fault in PLANTS.values()}) if IS_LARGE else [OLD]
 _PLACE = {"topic", "transactional_id", "group_id", "producer_id"}
 SHORTER = {"code": "committed_offset", "class": "beyond_end"}
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("recorded", sorted({fault.recording for fault in PLANTS.values()}))
+@pytest.mark.parametrize("recorded", RECORDINGS)
 def test_planted_faults_are_found(spark: SparkSession, recorded: str, tmp_path: Path) -> None:
-    if recorded != OLD and not IS_FULL:
-        pytest.skip("AUDIT_FULL=1 plants into the other recordings as well")
     source = recording(recorded) / "logs"
     names = [name for name, fault in PLANTS.items() if fault.recording == recorded]
-    chosen = [name for name in names if IS_FULL or name in SOME]
+    chosen = [name for name in names if IS_LARGE or name in SOME]
     planted = {name: plant(name, source, tmp_path / name) for name in chosen}
     untouched = list_findings(run_audit(spark, source, tmp_path / "untouched", deep=True))
     assert [name for name in chosen if _is_found(planted[name], untouched)] == []
@@ -89,7 +87,9 @@ def _is_found(planted: Planted, findings: list[dict[str, object]]) -> bool:
 def test_cut_copies_raise_no_false_alarm(spark: SparkSession, tmp_path: Path) -> None:
     """Grace and skew scaled to a recording that lasts seconds."""
     how = cuts.Options(spread=0.3, latest=0.5)
-    cuts.cut_several(recording("02") / "logs", tmp_path / "in", 40 if IS_FULL else 6, 7_000, how)
+    cuts.cut_several(
+        recording("02") / "logs", tmp_path / "in", choose_count(usual=6, large=40), 7_000, how
+    )
     result = run_audit(
         spark, tmp_path / "in", tmp_path / "out", marker_grace_ms=150, clock_skew_ms=20,
         transaction_state_partitions=4,

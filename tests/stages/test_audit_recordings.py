@@ -1,7 +1,7 @@
 """Recordings audited end to end; `tests.support.harness` has to give the same rows and findings.
 
 Recordings of one kind lie side by side as copies of one cluster: one audit judges each by itself.
-AUDIT_FULL=1 audits every recording alone as well.
+`make test-full` audits every recording alone as well.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from tests.spark.audits import copy_side_by_side, list_findings, run_audit
 from tests.support import harness
-from tests.support.counts import IS_FULL
+from tests.support.counts import IS_LARGE
 from tests.support.following import follow
 from tests.support.recordings import all_recordings, recording
 from tests.support.score import find_mismatches, read_expectation
@@ -50,7 +50,7 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     findings = list_findings(result)
     assert find_mismatches(findings, _merge_expectations(folders)) == []
     assert [mistake for finding in findings for mistake in _find_bad_texts(finding)] == []
-    if name == "version 0" and not IS_FULL:
+    if name == "version 0" and not IS_LARGE:
         return  # One comparison with the harness is enough, and this group is the largest.
     in_memory = harness.read(tree, Config(deep=True))
     (followed,) = follow(in_memory)
@@ -79,7 +79,6 @@ def _find_bad_texts(finding: dict[str, Any]) -> list[str]:
 
 
 @pytest.mark.full
-@pytest.mark.skipif(not IS_FULL, reason="AUDIT_FULL=1 audits each recording alone")
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
 def test_a_recording_alone(spark: SparkSession, folder: Path, tmp_path: Path) -> None:
     expect = read_expectation(folder)

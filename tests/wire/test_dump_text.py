@@ -181,7 +181,7 @@ def test_changed_numbers_and_bytes_never_raise(tmp_path: Path, ticket: str) -> N
     rng = random.Random(ticket)
     text = (DUMPS / f"{ticket}.txt").read_bytes()
     numbers = list(re.finditer(rb"-?\d+", text))
-    for _ in range(choose_count(usual=15, full=60)):
+    for _ in range(choose_count(usual=15, large=60)):
         match = rng.choice(numbers)
         changed = text[: match.start()] + rng.choice(VALUES) + text[match.end() :]
         cut = rng.randrange(len(changed))
