@@ -1,7 +1,7 @@
 # make test        every command and detector, with Spark and one broker: at most 10 minutes on 2 cores
 # make test-long   the tests marked `slow`; CI runs both
 # make test-fast   the part of `make test` that needs no JVM
-# make test-full   everything: also more brokers, installations and the counts of docs/reference/reliability.md
+# make test-full   the tests that CI leaves out, in the parts of tests/support/parts.py; PARTS="nights stores" chooses some
 # make fuzz        coverage-guided inputs of every decoder, RUNS each (Linux; installs atheris)
 # make reliability the larger counts of docs/reference/reliability.md, on demand: hours on 2 cores
 # make notebooks   notebooks/*.ipynb from notebooks/*.py
@@ -38,8 +38,13 @@ endif
 test-fast: setup
 	$(PYTEST) -m "not spark and not broker and not slow and not full"
 
+# A part that fails does not stop the others.
 test-full: setup
-	$(PYTHON) -m pytest -rs
+	@summary=; for part in $(or $(PARTS),$$($(PYTHON) -m tests.support.parts)); do \
+	  echo "Part $$part"; SECONDS=0; result=passed; \
+	  AUDIT_LONG=1 AUDIT_REQUIRE_DOWNLOADS=1 $(PYTEST) -rsfE --part=$$part || result=FAILED; \
+	  summary+="$$part: $$result in $$SECONDS s\n"; \
+	done; printf "$$summary"; [[ -n $$summary && $$summary != *FAILED* ]]
 
 fuzz: setup
 	$(PYTHON) -m pip install --quiet atheris==3.0.0
@@ -47,8 +52,7 @@ fuzz: setup
 
 reliability: setup
 	AUDIT_FUZZ_COUNT=10000000 $(PYTHON) -m tests.fuzz.mutate
-	$(PYTHON) -m pytest -s tests/fuzz tests/reliability
-	AUDIT_CUTS=1000 $(PYTHON) -m pytest tests/detect/test_cut_copies.py
+	AUDIT_LARGE=1 AUDIT_LONG=1 $(PYTEST) -rsfE --timeout=0 $$(grep -rl --include='test_*.py' tests.support.counts tests)
 	folder="$$(mktemp -d)"; trap 'rm -rf "$$folder"' EXIT; \
 	  $(PYTHON) -m tests.reliability.kills "$$folder" && $(PYTHON) -m tests.reliability.memory "$$folder" 10 100 large
 

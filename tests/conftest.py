@@ -3,9 +3,12 @@
 import gc
 import os
 import sys
+from contextlib import nullcontext
 
 import pytest
 
+from tests.support.no_jvm import forbid_jvm, is_fast
+from tests.support.parts import PARTS, find_part
 from tests.support.recordings import recording
 from tests.support.shared_audits import build_once
 from tests.support.shared_fixtures import build_values
@@ -14,6 +17,10 @@ from tests.support.shared_spark import get_spark
 pytest.register_assert_rewrite("tests.lab.lab")
 os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
+
+
+def pytest_addoption(parser):
+    parser.addoption("--part", choices=list(PARTS), help="run one part of `make test-full`")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -29,8 +36,8 @@ def pytest_collection():
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_collection_modifyitems(items):
-    """Marks the tests whose fixtures need Spark, and orders the modules.
+def pytest_collection_modifyitems(config, items):
+    """Marks the tests whose fixtures need Spark, selects the part, and orders the modules.
 
     The quick ones without a JVM come last, so that the workers end together. The order by name mixes the folders,
     so that one worker usually computes while the other waits for brokers.
@@ -39,6 +46,9 @@ def pytest_collection_modifyitems(items):
         if {"spark", "shared_values"} & {*test.fixturenames}:
             test.add_marker("spark")
     yield
+    if part := config.getoption("part"):
+        full = [test for test in items if test.get_closest_marker("full")]
+        items[:] = [test for test in full if find_part(test.nodeid) == part]
     with_jvm, slow = (
         {test.path for test in items if any(map(test.get_closest_marker, marks))}
         for marks in (["spark", "broker"], ["spark", "broker", "slow"])
@@ -51,6 +61,18 @@ def pytest_collection_modifyitems(items):
             test.path,
         )
     )
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup(item):
+    with forbid_jvm() if is_fast(item) else nullcontext():
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item):
+    with forbid_jvm() if is_fast(item) else nullcontext():
+        return (yield)
 
 
 @pytest.fixture(scope="session")

@@ -21,7 +21,7 @@ from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-CUTS = choose_count(usual=6, large=25, variable="AUDIT_CUTS")
+CUTS = choose_count(usual=6, large=1_000, variable="AUDIT_CUTS")
 CLEAN = (
     "01", "02", "04a", "05a", "10a", "10c", "11a", "11b", "12a", "13a", "14a", "25a", "26a", "30",
     "34", "36", "37b", "40b", "41a", "43a", "44a", "45a", "46b", "48a", "50a", "51a", "52a",

@@ -2,6 +2,7 @@
 
 One test uses a real `kill -9`. The others copy the output before and after each commit, which is what a kill there
 would leave. `python -m tests.reliability.kills FOLDER` uses real kills throughout.
+`make test-full` takes every fifth of these copies, and `make reliability` all.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from pipeline.storage import commits
 from tests.reliability.kills import POINTS, assert_undisturbed, start_audit
 from tests.reliability.stored import EARLIER, RUN, assert_same_run, read_files
 from tests.spark.audits import run_audit
+from tests.support.counts import IS_LARGE
 from tests.support.recordings import recording
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -50,7 +52,7 @@ def copies(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Pat
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("point", POINTS)
+@pytest.mark.parametrize("point", POINTS if IS_LARGE else POINTS[::5])
 def test_a_kill_at_any_commit(spark: SparkSession, copies: Path, point: str) -> None:
     run_audit(spark, recording("06") / "logs", copies / point, run_id=RUN)
     assert_same_run(copies / point, copies / "whole")

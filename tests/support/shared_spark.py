@@ -26,6 +26,7 @@ import pyarrow.parquet as pq
 
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from tests.lab.program import NO_VERIFICATION
+from tests.support.no_jvm import check_jvm_is_allowed
 
 _COPIES = 1_000
 """The numbers of copies that one audit has for itself."""
@@ -40,9 +41,14 @@ _views = {}
 """Table name -> the rows that its view holds by the serial of their audit, and its file."""
 
 
-@cache
 def get_spark():
     """The session of all tests: that of a small audit, with one shuffle partition."""
+    check_jvm_is_allowed()
+    return _start_spark()
+
+
+@cache
+def _start_spark():
     from pipeline.spark import session
 
     options, is_long = [], bool(os.environ.get("AUDIT_LONG"))

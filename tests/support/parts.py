@@ -1,0 +1,48 @@
+"""The parts of `make test-full`. `python -m tests.support.parts` prints their names."""
+
+PARTS = {
+    "brokers": ("broker/",),
+    "broker-advice": (
+        "broker/test_blocked",
+        "broker/test_cluster_advice.py",
+        "broker/test_file_advice.py",
+        "broker/test_fleet_hangs.py",
+        "broker/test_follower_hangs.py",
+        "broker/test_repair_guide.py",
+        "broker/test_show.py",
+    ),
+    "broker-clients": (
+        "broker/test_connect.py",
+        "broker/test_eos_example.py",
+        "broker/test_running_pipelines.py",
+        "broker/test_services.py",
+        "broker/test_streams.py",
+        "broker/test_table_recipes.py",
+    ),
+    "defects": ("defects/",),
+    "installations": ("e2e/", "notebooks/"),
+    "spark-releases": ("e2e/test_spark_releases.py",),
+    "spark-clusters": ("e2e/test_cluster.py", "e2e/test_production.py", "e2e/test_yarn.py"),
+    "applications": ("applications/", "delivery/", "records/", "streams/"),
+    "nights": ("nights/", "broker/test_nights.py"),
+    "recordings": ("collect/", "detect/", "fetch/", "property/", "replicas/", "stages/"),
+    "stores": ("inputs/", "publishing/", "storage/", "tables/"),
+    "failures": ("fuzz/", "reliability/"),
+    "others": ("",),
+}
+"""How the ids of each part's tests begin after `tests/`. Split a part that needs more than 25 minutes on two cores."""
+
+
+def find_part(test_id: str) -> str:
+    """Returns the part of a test that is marked `full`. The longest prefix that matches decides."""
+    matches = {
+        prefix: part
+        for part, prefixes in PARTS.items()
+        for prefix in prefixes
+        if test_id.startswith(f"tests/{prefix}")
+    }
+    return matches[max(matches, key=len)]
+
+
+if __name__ == "__main__":
+    print(*PARTS)
