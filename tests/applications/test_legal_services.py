@@ -13,7 +13,7 @@ from tests.support.builders import ABORT
 from tests.support.counts import choose_count
 from tests.support.shared_spark import map_together
 
-pytestmark = [pytest.mark.full, pytest.mark.spark]
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 
 SEEDS = range(choose_count(usual=10, large=40, variable="AUDIT_SERVICE_SEEDS"))
 SHAPES = {

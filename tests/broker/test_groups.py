@@ -287,5 +287,11 @@ def _fetch_stable_offset(lab: Lab, group: str) -> int:
 @pytest.mark.full
 def test_after_a_stop(lab: Lab) -> None:
     """DeleteRecords has passed the offset of group `fenced`, and a stopped broker has stored its log start."""
+    producer = begin(lab, "overtaken")
+    add_offsets(producer, "fenced")
+    commit_offset(producer, "fenced", lab.ask.fetch_ends(TOPIC, 0).read_uncommitted)
+    lab.commit(producer)
+    lab.commit(begin(lab, "unread"))
+    lab.ask.delete_records(TOPIC, 0)
     lab.expected[TOPIC].add(Fault("application_offsets", "overtaken", TOPIC, None, None))
     lab.check_stopped()

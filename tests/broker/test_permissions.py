@@ -19,7 +19,7 @@ from tests.lab.raw import RawProducer, check, retry
 from tests.lab.secured import run_secured
 from tests.support.texts import has_parts
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
+pytestmark = [pytest.mark.broker, pytest.mark.slow]
 VERSIONS = os.environ.get("BROKER_VERSIONS", "4.3.1 3.9.1 3.7.2").split()
 """In 3.7, Alter on the cluster does not yet allow an abort."""
 IDS, CLUSTER = "allow Describe id *", "allow Describe cluster kafka-cluster"
@@ -29,7 +29,13 @@ GROUPS = "allow Describe group *"
 BY_NAME = ("allow Read topic payments", f"allow Read topic {OFFSETS_TOPIC}")
 
 
-@pytest.fixture(scope="module", params=VERSIONS)
+@pytest.fixture(
+    scope="module",
+    params=[
+        VERSIONS[0],
+        *(pytest.param(version, marks=pytest.mark.full) for version in VERSIONS[1:]),
+    ],
+)
 def lab(request, tmp_path_factory):
     with run_secured(request.param, tmp_path_factory.mktemp("permissions"), FAULTS) as lab:
         producer = RawProducer(lab.routed, "payer", timeout_ms=900_000)
@@ -50,6 +56,7 @@ def _run_transactions_tool(lab, options, command):
     return run_tool(lab.cluster.jars, "org.apache.kafka.tools.TransactionsCommand", arguments)
 
 
+@pytest.mark.full
 def test_a_new_cluster_passes_and_gets_no_topic(tmp_path):
     with run_secured(VERSIONS[0], tmp_path, {"auto.create.topics.enable": "true"}) as lab:
         options = lab.create_user(ALL_TOPICS, IDS, CLUSTER)
@@ -124,6 +131,7 @@ def test_settings_need_describe_configs(lab):
     ]
 
 
+@pytest.mark.full
 def test_the_check_omits_a_topic_that_the_user_may_not_describe(lab):
     command, owner = "describe --transactional-id payer", "allow Describe id payer"
     assert "payments-0" not in _run_transactions_tool(lab, lab.create_user(owner), command)
@@ -131,6 +139,7 @@ def test_the_check_omits_a_topic_that_the_user_may_not_describe(lab):
     assert "payments-0" in _run_transactions_tool(lab, options, command)
 
 
+@pytest.mark.full
 def test_saving_records_needs_only_read_on_the_topic(lab):
     _, address, _, config = lab.create_user("allow Read topic payments")
     arguments = f"--bootstrap-server {address} --consumer.config {config} --topic payments"
@@ -140,6 +149,7 @@ def test_saving_records_needs_only_read_on_the_topic(lab):
     assert output.splitlines().count("value") == 3
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("on_topic", "on_cluster"),
     [("Read", "Describe"), ("Describe", "ClusterAction"), ("Read", "ClusterAction"), ("Read", "Alter")],

@@ -6,9 +6,7 @@ import re
 import shutil
 import subprocess
 import sys
-import sysconfig
 import tempfile
-import venv
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -17,6 +15,7 @@ import yaml
 
 import kafka_transaction_audit as kta
 from pipeline.model.installation import ROOT
+from tests.e2e import oldest_spark
 from tests.e2e.processes import build_environment, run_command
 from tests.lab.artifacts import fetch_spark_source, find_cache
 from tests.lab.broker import find_free_port
@@ -27,7 +26,6 @@ pytestmark = [pytest.mark.broker, pytest.mark.spark, pytest.mark.slow, pytest.ma
 
 GUIDE = (ROOT / "docs/guides/lake-tables.md").read_text()
 DECLARATION_TITLES = {"Delta": "A job that appends", "Upserts into Delta": "A job that upserts"}
-ICEBERG_SPARK = "3.5.10"
 
 
 class Recipe:
@@ -142,26 +140,10 @@ def test_delta(lab, tmp_path):
         recipe.require_each_record_once(f"delta.`{tmp_path}/lake/orders`")
 
 
-@pytest.fixture
-def older_python(tmp_path):
-    """A Python with the packages of the tests, but with a Spark that Iceberg supports."""
-    spark = find_cache() / f"pyspark-{ICEBERG_SPARK}"
-    if not spark.is_dir():
-        install = [sys.executable, "-m", "pip", "install", "--quiet", "--target", spark]
-        subprocess.run([*install, f"pyspark=={ICEBERG_SPARK}", "setuptools"], check=True)
-    venv.create(tmp_path / "venv", symlinks=True)
-    (packages,) = tmp_path.glob("venv/lib/*/site-packages")
-    folders = str(spark), sysconfig.get_path("purelib")
-    (packages / "tests.pth").write_text(
-        "".join(f"import site; site.addsitedir({name!r})\n" for name in folders)
-    )
-    return tmp_path / "venv/bin/python"
-
-
-def test_iceberg(lab, tmp_path, older_python):
-    recipe = Recipe(lab, tmp_path, "Iceberg", python=older_python)
+def test_iceberg(lab, tmp_path):
+    recipe = Recipe(lab, tmp_path, "Iceberg", python=oldest_spark.make_python(tmp_path / "venv"))
     runtime = re.search(r"spark\.jars\.packages (.*)", recipe.properties)[1]
-    source = f"org.apache.spark:spark-sql-kafka-0-10_2.12:{ICEBERG_SPARK}"
+    source = f"org.apache.spark:spark-sql-kafka-0-10_2.12:{oldest_spark.VERSION}"
     with recipe.start_spark("--packages", f"{runtime},{source}"):
         recipe.repeat_ten_records()
         assert recipe.audit() == (1, [[15, 0, 10]])

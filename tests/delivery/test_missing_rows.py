@@ -280,7 +280,7 @@ def summarise(night, name):
     return summary
 
 
-def tell(spark, root, stories, night_count=3):
+def tell(spark, root, stories):
     broker = Broker(random.Random(0))
     jobs = {}
 
@@ -290,7 +290,7 @@ def tell(spark, root, stories, night_count=3):
 
     running = {story.__name__: begin(story) for story in stories}
     expected = {name: next(story) for name, story in running.items()}
-    for _ in range(night_count):
+    for _ in range(3):
         night = audit_tables(spark, root, [jobs[name] for name in expected])
         stated = {name: faults for name, faults in expected.items() if faults is not None}
         assert {name: summarise(night, name) for name in stated} == stated
@@ -302,14 +302,17 @@ def tell(spark, root, stories, night_count=3):
 
 
 def test_removed_rows_are_no_loss_and_a_loss_outlives_its_records(spark, tmp_path):
-    tell(spark, tmp_path, [erased_and_lost], night_count=2)
+    tell(
+        spark,
+        tmp_path,
+        [erased_and_lost, emptied_by_a_condition, vacuumed, dropped, without_history, merged],
+    )
 
 
 @pytest.mark.full
 @pytest.mark.parametrize(
     "stories",
     [
-        [erased_and_lost, emptied_by_a_condition, vacuumed, dropped, without_history, merged],
         [overtaken, with_markers, expired_long_ago, by_id, unassigned, daily, not_json],
         [
             kept_its_checkpoint,
@@ -326,7 +329,7 @@ def test_removed_rows_are_no_loss_and_a_loss_outlives_its_records(spark, tmp_pat
             duplicates_of_erased_ids,
         ],
     ],
-    ids=["removals", "retention", "restarts", "designs"],
+    ids=["retention", "restarts", "designs"],
 )
 def test_each_night_reports_what_its_story_expects(spark, tmp_path, stories):
     tell(spark, tmp_path, stories)

@@ -9,7 +9,7 @@ import pytest
 from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
 from pipeline.spark.session import find_delta_jars
-from tests.e2e.processes import run_command, run_connect_server
+from tests.e2e.processes import QUICK_JVM, run_command, run_connect_server
 from tests.publishing.nights import store_night
 from tests.publishing.test_merges import read
 from tests.support import harness
@@ -36,13 +36,14 @@ assert spark.sql("SELECT * FROM silver_lso WHERE pinned_to_offset IS NULL").coun
 """
 
 
-@pytest.mark.full
+@pytest.mark.slow
 def test_an_audit_through_spark_connect(tmp_path):
     logs = recording("06") / "logs"
     (tmp_path / "audit.yaml").write_text("{deep: true, gate: {records: {unique: [h-topic]}}}")
     variables = {
         "PYTHONPATH": str(ROOT),
         "SPARK_LOCAL_IP": "127.0.0.1",
+        "SPARK_SUBMIT_OPTS": QUICK_JVM,
         "PYSPARK_SUBMIT_ARGS": "pyspark-shell",
     }
     command = [sys.executable, "-c", PROGRAM, str(logs)]

@@ -108,13 +108,11 @@ def test_the_sample_needs_no_java_and_no_network(command: Path, tmp_path: Path) 
     assert "spark-submit.sh" not in page
 
 
-@pytest.mark.full
-@pytest.mark.spark
-def test_a_kernel_runs_all_notebooks_unchanged(command: Path, tmp_path: Path) -> None:
-    """They share one kernel, and so one JVM, but no names."""
+def _run_notebooks(command: Path, tmp_path: Path, pattern: str) -> str:
+    """Returns the HTML that the notebooks display. They share one kernel, and so one JVM, but no names."""
     _run(tmp_path, command, "notebooks", "copied")
     cells = []
-    for path in sorted(tmp_path.glob("copied/*.ipynb")):
+    for path in sorted(tmp_path.glob(f"copied/{pattern}.ipynb")):
         cells += [nbformat.v4.new_code_cell("%reset -f"), *nbformat.read(path, 4).cells]
     for number, cell in enumerate(cells):
         cell.id = str(number)
@@ -131,7 +129,20 @@ def test_a_kernel_runs_all_notebooks_unchanged(command: Path, tmp_path: Path) ->
     cells = nbformat.read(tmp_path / "all.ipynb", 4).cells
     outputs = [output for cell in cells for output in cell.get("outputs", ())]
     assert [output for output in outputs if output.output_type != "display_data"] == []
-    html = "".join(output.data["text/html"] for output in outputs)
+    return "".join(output.data["text/html"] for output in outputs)
+
+
+@pytest.mark.spark
+def test_a_kernel_runs_a_notebook(command: Path, tmp_path: Path) -> None:
+    html = _run_notebooks(command, tmp_path, "hanging_transaction")
+    assert "<svg" in html
+    assert "kafka-transactions.sh" in html
+
+
+@pytest.mark.full
+@pytest.mark.spark
+def test_a_kernel_runs_all_notebooks_unchanged(command: Path, tmp_path: Path) -> None:
+    html = _run_notebooks(command, tmp_path, "*")
     assert html.count("<svg") == 5
     assert html.count("(UTC)</div>") == 4  # The picture of an application's topics has no times.
     for text in ("resolved", "shipping", "ABORT"):

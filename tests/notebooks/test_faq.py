@@ -11,8 +11,6 @@ from jobs import sql
 from pipeline.model.errors import UsageError
 from tools.answers import BLOCK, PAGES, _select_lines, refresh_page
 
-each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-
 
 def test_only_the_lines_asked_for() -> None:
     lines = [f"line {number}" for number in range(1, 7)]
@@ -21,7 +19,7 @@ def test_only_the_lines_asked_for() -> None:
     assert _select_lines(lines, "2-6") == ["...", *lines[1:]]
 
 
-@each_page
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_every_block_of_the_page_is_a_command_with_an_answer(page: Path) -> None:
     text = page.read_text(encoding="utf-8")
     blocks = [match["said"] for match in BLOCK.finditer(text)]
@@ -31,8 +29,13 @@ def test_every_block_of_the_page_is_a_command_with_an_answer(page: Path) -> None
 
 @pytest.mark.spark
 @pytest.mark.slow
-@pytest.mark.full
-@each_page
+@pytest.mark.parametrize(
+    "page",
+    [
+        pytest.param(page, id=page.name, marks=() if page.stem == "tutorial" else pytest.mark.full)
+        for page in PAGES
+    ],
+)
 def test_the_answers_are_current(spark: SparkSession, tmp_path: Path, page: Path) -> None:
     text = page.read_text(encoding="utf-8")
     assert refresh_page(text, tmp_path) == text, "run: python -m tools.answers"

@@ -114,8 +114,7 @@ def test_a_secret_that_is_there_is_found(tmp_path: Path, needle: str) -> None:
 
 @pytest.mark.spark
 @pytest.mark.slow
-@pytest.mark.full
-@pytest.mark.parametrize("level", ["DEBUG", "TRACE"])
+@pytest.mark.parametrize("level", ["DEBUG", pytest.param("TRACE", marks=pytest.mark.full)])
 def test_no_secret_in_anything_that_a_run_leaves(tmp_path: Path, address: str, level: str) -> None:
     code = run_audit(tmp_path, address, level)
     assert code in (1, 3), (tmp_path / "stderr").read_text()

@@ -1,0 +1,33 @@
+"""The oldest Spark that the audit supports. `python -m tests.e2e.oldest_spark` downloads it for CI."""
+
+import sys
+import sysconfig
+import venv
+from pathlib import Path
+
+from tests.lab.artifacts import install_packages
+
+VERSION = "3.5.10"
+
+
+def install_spark() -> Path:
+    """Returns the folder with its packages. It needs the distutils of setuptools on Python 3.12 and newer."""
+    name = f"pyspark-{VERSION}-{sys.implementation.cache_tag}"
+    programs = install_packages(name, f"pyspark=={VERSION}", "setuptools")
+    (packages,) = programs.parent.glob("lib/*/site-packages")
+    return packages
+
+
+def make_python(folder: Path) -> Path:
+    """Returns a Python that has this Spark, and all other packages of the tests."""
+    venv.create(folder, symlinks=True)
+    (packages,) = folder.glob("lib/*/site-packages")
+    borrowed = str(install_spark()), sysconfig.get_path("purelib")
+    (packages / "tests.pth").write_text(
+        "".join(f"import site; site.addsitedir({name!r})\n" for name in borrowed)
+    )
+    return folder / "bin/python"
+
+
+if __name__ == "__main__":
+    install_spark()
