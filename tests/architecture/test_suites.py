@@ -13,6 +13,7 @@ from tests.support.no_jvm import forbid_jvm
 from tests.support.parts import PARTS, find_part
 from tests.support.shared_spark import get_spark
 
+TESTED = ROOT / "docs/reference/tested.md"
 MODULES = [str(file.relative_to(ROOT)) for file in ROOT.glob("tests/**/test_*.py")]
 
 
@@ -44,6 +45,19 @@ def test_ci_and_the_parts_select_each_test_once():
     for part in map(find_part, modules):
         selected += collect(*modules, f"--part={part}")
     assert sorted(selected) == sorted(collect(*modules))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("occasion", "marks"), [("commit", "not full"), ("release", "full")])
+def test_the_manual_says_when_its_tests_run(occasion, marks):
+    lists = re.findall(rf"Each {occasion}: (.*?`)\.", TESTED.read_text())
+    named = set(re.findall(r"`(.*?)`", " ".join(lists)))
+    assert named == {test.partition("::")[0] for test in collect(*named, "-m", marks)}
+
+
+def test_each_row_of_the_manual_names_its_tests():
+    for row in re.findall(r"(?m)^\| .*", TESTED.read_text()):
+        assert row.endswith((".py`. |", "| Tests |", "| not tested | None. |")), row
 
 
 @pytest.mark.parametrize(("required", "outcome"), [("", pytest.skip), ("1", pytest.fail)])

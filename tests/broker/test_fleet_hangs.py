@@ -1,6 +1,6 @@
 """Audits copies of three running brokers with 15 hangs and their legal twins, and follows the printed advice.
 
-The tests run in this order, with the default tolerances.
+The audits have the default tolerances. The tests that change the cluster come last.
 """
 
 from __future__ import annotations

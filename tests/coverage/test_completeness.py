@@ -79,6 +79,7 @@ def write_export(folder: Path) -> Path:
     return folder
 
 
+@pytest.mark.spark
 def test_the_completeness_of_texts_and_exports_is_unknown(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -149,6 +149,7 @@ def fake_audit(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> dict[str, Any
         (AuditError("Spark did not start"), 4),
     ],
 )
+@pytest.mark.spark
 def test_what_a_run_ends_with(fake_audit: dict[str, Any], result: Any, code: int) -> None:
     fake_audit["result"] = result
     assert cli.run(fake_audit["arguments"]) == code
@@ -184,6 +185,7 @@ def test_an_output_that_is_a_file_is_wrong_usage(capsys: Capture, tmp_path: Path
     assert (tmp_path / "file").read_text() == "mine"
 
 
+@pytest.mark.spark
 def test_everything_after_spark_is_passed_on(fake_audit: dict[str, Any]) -> None:
     fake_audit["result"] = SimpleNamespace(exit_code=0)
     spark_options = ("--master", "spark://h:7077", "--conf", "a=b", "--spark")
@@ -192,6 +194,7 @@ def test_everything_after_spark_is_passed_on(fake_audit: dict[str, Any]) -> None
     assert fake_audit["config"].selection.topics == "o*"
 
 
+@pytest.mark.spark
 def test_the_sample_decides_when_there_is_no_input(
     fake_audit: dict[str, Any], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -208,6 +211,7 @@ def test_the_sample_decides_when_there_is_no_input(
     assert cli.run(["--output", str(tmp_path)]) == 4
 
 
+@pytest.mark.spark
 def test_an_unforeseen_failure_is_4_and_its_trace_in_the_log(
     capsys: Capture, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -257,6 +261,7 @@ def _fake_java(folder: Path, banner: str) -> None:
         "no such thing",
     ],
 )
+@pytest.mark.spark
 def test_an_unfit_java_is_replaced_by_the_bundled_one_or_is_2(
     capsys: Capture, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, banner: str
 ) -> None:
@@ -323,6 +328,7 @@ def test_explain_takes_a_class(capsys: Capture, name: str, codes: list[str]) -> 
     assert [code for code in explain.PAGES if f"\n`{code}`: " in printed] == codes
 
 
+@pytest.mark.spark
 def test_doctor_names_each_gap(capsys: Capture, tmp_path: Path) -> None:
     partition = tmp_path / "orders-0"
     partition.mkdir()

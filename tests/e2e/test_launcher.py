@@ -73,6 +73,7 @@ def test_only_a_command_that_the_stamp_lacks_starts_the_set_up(
     assert done.stdout.split()[-1:] == ([set_up_for] if set_up_for else [])
 
 
+@pytest.mark.spark
 def test_a_later_start_without_java_finds_the_bundled_one(launcher: Path, tmp_path: Path) -> None:
     path = _path_without_java(tmp_path / "bin")
     done = run_command(

@@ -54,6 +54,7 @@ def test_a_folder_that_cannot_be_read(tmp_path, monkeypatch):
     assert "Permission denied" in str(caught.value)
 
 
+@pytest.mark.spark
 def test_the_doctor_says_the_same(tmp_path, capsys):
     empty = tmp_path / "empty"
     empty.mkdir()

@@ -90,6 +90,7 @@ def test_a_folder_that_this_user_cannot_write_to_is_named(
 
 
 @pytest.mark.parametrize(("arguments", "code"), [([], 0), (["--dev"], 4)])
+@pytest.mark.spark
 def test_only_the_tests_cannot_do_without_the_delta_jars(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, arguments: list[str], code: int
 ) -> None:

@@ -96,6 +96,7 @@ def test_steps_carry_the_target_unless_they_are_redacted():
     assert step_settings.list_withheld(redacted) == ["publish"]
 
 
+@pytest.mark.spark
 def test_a_missing_package_is_reported_before_the_audit(tmp_path, monkeypatch, capsys):
     monkeypatch.setitem(sys.modules, "delta.tables", None)
     options = ["--input", str(SAMPLES["hanging"]), "--output", str(tmp_path)]

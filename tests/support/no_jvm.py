@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 _OPTIONS = "JAVA_TOOL_OPTIONS"
-_LOG_PREFIX = "forbidden-jvm-"
+_LOG_PREFIX = os.path.join(tempfile.gettempdir(), "forbidden-jvm-")
 _ADVICE = "this test needs a JVM: mark it `spark` or `broker`"
 
 
@@ -20,7 +20,7 @@ def is_fast(test):
 @contextmanager
 def forbid_jvm():
     """Fails if any process below this one starts a JVM. Each JVM reads the variable, and then leaves a log."""
-    log = Path(tempfile.gettempdir(), f"{_LOG_PREFIX}{uuid.uuid4()}")
+    log = Path(f"{_LOG_PREFIX}{uuid.uuid4()}")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv(_OPTIONS, f"'-Xlog:gc:file={log}'")
         yield

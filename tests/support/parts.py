@@ -19,6 +19,13 @@ PARTS = {
         "broker/test_streams.py",
         "broker/test_table_recipes.py",
     ),
+    "broker-changes": (
+        "broker/test_controllers.py",
+        "broker/test_moves.py",
+        "broker/test_rolling_upgrade.py",
+        "broker/test_soak.py",
+        "broker/test_tiered.py",
+    ),
     "defects": ("defects/",),
     "installations": ("e2e/", "notebooks/"),
     "spark-releases": ("e2e/test_spark_releases.py",),

@@ -53,6 +53,7 @@ def read_judgement(output):
     return {name: summary.get(name) for name in ("verdict", "expectations", "overview")}
 
 
+@pytest.mark.spark
 @pytest.mark.parametrize(
     ("release", "folder"),
     [
