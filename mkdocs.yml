@@ -73,6 +73,7 @@ nav:
       - reference/python.md
       - Detectors: detectors/README.md
       - reference/hangs.md
+      - reference/truncation.md
       - reference/application-checks.md
       - reference/assumptions.md
       - reference/gate.md

@@ -28,6 +28,7 @@ from pipeline.stages.producers import replay_producers
 from pipeline.stages.replicas import compare_replicas
 from pipeline.stages.spark_jobs import write_spark_jobs
 from pipeline.stages.streams import check_streams_state
+from pipeline.stages.truncations import find_truncations
 from pipeline.stages.verdict import reach_verdict
 
 __all__ = ["VERSION", "AuditResult", "run"]
@@ -73,7 +74,7 @@ def _replay(run: Run, step: AuditStep) -> None:
     """Writes the silver tables. Independent stages overlap, so that Spark plans one while it runs another."""
     step.begin_stage("replaying coordinators and offsets")
     write_replicas(run)
-    independent = (replay_offsets, compare_replicas, write_cluster_tables)
+    independent = (replay_offsets, compare_replicas, find_truncations, write_cluster_tables)
     with ThreadPoolExecutor(len(independent)) as pool:
         others = [pool.submit(stage, run) for stage in independent]
         replay_coordinators(run)

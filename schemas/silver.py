@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from schemas import applications, cluster, groups, streams
+from schemas import applications, cluster, groups, streams, truncations
 from schemas.bronze import BATCH
 from schemas.codes import CONTROL_CODES, OFFSETS_TOPIC, STATE_CODES, STEP_CAUSES, TXN_TOPIC
 from schemas.table import (
@@ -997,6 +997,7 @@ TABLES = (
     CONTENT_REPEAT,
     LSO,
     PRODUCER_EPOCH,
+    *truncations.TABLES,
     *groups.TABLES,
     *applications.TABLES,
     *streams.TABLES,

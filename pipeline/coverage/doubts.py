@@ -36,6 +36,7 @@ class DoubtKind(StrEnum):
     CLOCKS_DIFFER = "clocks_differ"
     MISSING_TXN_INDEX = "missing_txn_index"
     REPLICAS_MAY_DIFFER = "replicas_may_differ"
+    MAY_BE_TRUNCATED = "may_be_truncated"
     UNREAD_FILE = "unread_file"
     NEEDS_DUMP = "needs_dump"
     TOOL_TABLE = "tool_table"
@@ -69,6 +70,7 @@ _PLURALS = {
     DoubtKind.CLOCKS_DIFFER: "topics with markers that were not checked",
     DoubtKind.MISSING_TXN_INDEX: "missing transaction indexes",
     DoubtKind.REPLICAS_MAY_DIFFER: "replicas that may have missed a marker",
+    DoubtKind.MAY_BE_TRUNCATED: "logs that may have been truncated",
     DoubtKind.UNREAD_FILE: "problems with input files",
     DoubtKind.NEEDS_DUMP: "problems with dump texts",
     DoubtKind.ABSENT_PARTITION: "missing partitions of incomplete transactions",

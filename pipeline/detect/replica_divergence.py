@@ -1,4 +1,4 @@
-"""`replica_divergence`: two replicas of one partition hold different records.
+"""`replica_divergence`: two replicas of one partition hold different records, or a leader has lost some.
 
 Promise: The records below the high watermark are the same on every replica, and they are never lost (Kafka replication
 protocol, KIP-101, KIP-279). Every replica gives a read_committed consumer the same outcome for each transaction.
@@ -13,6 +13,8 @@ may not change. See [Replicas of compacted logs](../reference/hangs.md#replicas-
 * `records_on_one_replica`: One replica serves records that another does not, and the times at which their cleaners ran
   do not explain it. An example is a record whose tombstone a follower has missed.
 * `lost_tail`: The replica with the newer leader epoch lacks the last records of the other replica.
+* `truncated_log`: An earlier run into the same output read records below the high watermark, and a later leader lacks
+  them or has others at their offsets. This needs only one replica. See [Truncated logs](../reference/truncation.md).
 * `unclean_election`: `__cluster_metadata` shows that a leader was elected while it was outside the ISR. This is a
   finding of its own if the old leader has already truncated its log, or was not copied. Otherwise the finding about the
   difference names the election.
@@ -32,7 +34,7 @@ Refuted by: A copy of the older replica that was taken before it truncated its l
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
@@ -44,13 +46,21 @@ from pipeline.detect.common.elections import UncleanElection, find_unclean_elect
 from pipeline.detect.replicas.classes import (
     CLASSES,
     CODE,
+    LOST_TAIL,
     MISSED_MARKER,
     RECORDS_ON_ONE_REPLICA,
+    SAME_OFFSET_OTHER_BYTES,
+    TRUNCATED_LOG,
     UNCLEAN_ELECTION,
     UNCOMMITTED_TAIL,
 )
 from pipeline.detect.replicas.findings import find_other_outcomes, list_uncompared, list_unproven
 from pipeline.detect.replicas.pairs import CopiedLog, LogPair, pair_logs, select_overlaps
+from pipeline.detect.replicas.truncated_logs import (
+    find_truncated_logs,
+    list_losses,
+    list_unconfirmed,
+)
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding, Place
@@ -195,7 +205,7 @@ _LINEAGES = Query(
 
 
 def find(facts: Facts) -> Iterator[Finding]:
-    """Yields a finding for each replica that differs from the replayed one, and for each further unclean election."""
+    """Yields a finding for each replica that differs, each truncation, and each further unclean election."""
     elections = find_unclean_elections(facts)
     explained = set()
     pairs = pair_logs(facts)
@@ -220,6 +230,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             for election in of_partition
             if election not in explained
         )
+    yield from find_truncated_logs(facts, elections)
     yield from find_other_outcomes(facts, _select_comparable(facts, pairs))
 
 
@@ -266,7 +277,8 @@ def _select_comparable(facts: Facts, pairs: Sequence[LogPair]) -> list[LogPair]:
 
 
 def _list_doubts(facts: Facts) -> Iterator[Doubt]:
-    return list_unproven(facts, _select_comparable(facts, pair_logs(facts)))
+    yield from list_unconfirmed(facts)
+    yield from list_unproven(facts, _select_comparable(facts, pair_logs(facts)))
 
 
 def _list_exceptions(facts: Facts) -> Iterator[str]:
@@ -517,6 +529,8 @@ def _has_pair(facts: Facts) -> bool:
 
 
 def _explain_skip(facts: Facts) -> str | None:
+    if list_losses(facts):
+        return None
     if is_fetched(facts.plan) and not _has_pair(facts):
         return f"{_NEEDS_PAIR}: --all-replicas"
     states = (state for history in facts.plan.histories.values() for state in history.partitions)
@@ -527,6 +541,13 @@ def _explain_skip(facts: Facts) -> str | None:
     )
 
 
+def _get_cause_key(finding: Finding) -> Hashable | None:
+    """One election can show in the metadata, between two replicas, and between two runs."""
+    if finding.is_of(TRUNCATED_LOG, LOST_TAIL, SAME_OFFSET_OTHER_BYTES, UNCLEAN_ELECTION):
+        return "lost records", finding.partition_name
+    return finding.partition_name if is_about_outcomes(finding) else None
+
+
 DETECTOR = Detector(
     CODE,
     (),
@@ -534,11 +555,13 @@ DETECTOR = Detector(
     classes=CLASSES,
     explain_skip=_explain_skip,
     explain_unjudged=lambda facts: (
-        None if _has_pair(facts) else f"only elections were checked: the comparison {_NEEDS_PAIR}"
+        None
+        if _has_pair(facts)
+        else f"only elections and truncations were checked: the comparison {_NEEDS_PAIR}"
     ),
     list_doubts=_list_doubts,
     list_exceptions=_list_exceptions,
     affects_reads=True,
     cause_rank=-1,
-    get_cause_key=lambda finding: finding.partition_name if is_about_outcomes(finding) else None,
+    get_cause_key=_get_cause_key,
 )

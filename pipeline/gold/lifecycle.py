@@ -31,12 +31,15 @@ from pipeline.gold.proofs.records import (
     find_fates,
     is_about_group_records,
 )
+from pipeline.gold.proofs.reused_offsets import keep_marks, mark_truncated
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import INFO, Finding
 from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.truncations import TRUNCATIONS
 from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import EndReason
+from schemas.truncations import TruncationStatus
 
 _REFUTED_END_SINCE = 2
 """The first `RULE_VERSION` that has the end `not_found_again`."""
@@ -91,9 +94,9 @@ class _Comparison:
         self._unmet_needs = unmet_needs
         self._run_id = run_id
         self._logs = PresentLogs(facts)
-        memory = memory._replace(
-            proofs=[complete_records(self._logs, proof) for proof in memory.proofs]
-        )
+        self._truncations = list(facts.select(TRUNCATIONS))
+        proofs = map(self._remember_truncations, memory.proofs)
+        memory = memory._replace(proofs=[complete_records(self._logs, proof) for proof in proofs])
         self._memory = memory
         self._fates = find_fates(self._logs, memory.proofs)
         # The proof of a hang that has ended can prevent an abort, but never allows one.
@@ -214,6 +217,13 @@ class _Comparison:
         ]
         return result._replace(findings=finding_rows.sort_by_severity(findings))
 
+    def _remember_truncations(self, proof: Proof) -> Proof:
+        """Only one run sees a truncation, so the proofs have to keep what it means for their ranges."""
+        if proof.finding.proven_by == self._run_id:
+            return proof  # The run is being repeated.
+        confirmed = (row for row in self._truncations if row.status == TruncationStatus.CONFIRMED)
+        return mark_truncated(self._facts, proof, confirmed)
+
     def _has_expired(self, proof: Proof) -> bool:
         """Whether a group's finding has ended, because its records had left the log."""
         if (
@@ -248,6 +258,7 @@ class _Comparison:
                 if renewal.knows_less(proof, earlier) and self._stays_open(earlier):
                     continue
                 proof = renewal.add_ranges(proof, self._recall_ranges(earlier))
+                proof = keep_marks(proof, earlier)
                 proof = renewal.renew(proof, earlier).with_finding(ranges=proof.finding.ranges)
             # The records of a stale or incomplete copy must not take the place of the proven ones.
             if earlier and not (self._is_out_of_reach(earlier) and earlier.is_serious):
@@ -369,6 +380,9 @@ class _Comparison:
         return "the input neither holds its records nor shows what became of them"
 
     def _recall(self, proof: Proof) -> Finding:
+        # An older or stale copy has other records too, but that says nothing about the next one.
+        passing = (row for row in self._truncations if row.status != TruncationStatus.CONFIRMED)
+        proof = mark_truncated(self._facts, proof, passing)
         finding = replace(proof.finding, advice=recall_advice(proof))
         is_hang = finding.code == hanging_transaction.CODE and not finding.end_reason
         if is_hang and self._is_valid(proof) and (txn := self._open.find_open(finding)):

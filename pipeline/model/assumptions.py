@@ -167,6 +167,24 @@ class Assumption(Enum):
         _ASK_TEAM,
     )
 
+    # Replicas
+    SAME_TOPIC = Terms(
+        "The topic, which has no topic id, is the one that the earlier run read.",
+        "a topic that was deleted and created again",
+        "Look in the controller's log for a deletion of the topic.",
+    )
+    WAS_BELOW_HIGH_WATERMARK = Terms(
+        "The earlier copy's last records were replicated, although its checkpoint is absent or newer than its log.",
+        "a clean leader election during that copy, which removed only records that were not replicated",
+        "Look in the brokers' logs for the time of the truncation.",
+    )
+    NO_OTHER_CLEANER = Terms(
+        "No replica has fetched a compacted log from a broker that is not in the copy.",
+        "a former leader whose cleaner had come further",
+        "Check whether the keys of these records have later values. If they all do, nothing is wrong.",
+        is_temporary=True,
+    )
+
     # Checkpoints
     NO_RUNNING_BATCH = Terms(
         "The job's unfinished batch has not read these records.",

@@ -20,8 +20,11 @@ from pipeline.ingest.shares import pack_shares, unpack_shares
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import AuditError
 from pipeline.model.finding import Finding
+from pipeline.model.keys import PartitionKey
 from pipeline.repair.sources import AuditedLog, ReadLog, open_cluster, open_copy
+from pipeline.replay.leader_epochs import EpochSpan, find_divergence
 from pipeline.report.range_text import format_place
+from pipeline.run.earlier_logs import read_stored_logs
 from pipeline.settings.config import Config
 from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables
@@ -54,10 +57,11 @@ _PIECE_BYTES = 1 << 20
 
 
 class LogShare(NamedTuple):
-    """A finding with its sorted ranges of one partition."""
+    """A finding with its sorted ranges of one partition, and the leader epochs that the run saw there."""
 
     finding: Finding
     read_log: ReadLog
+    epochs: Sequence[EpochSpan] = ()
 
 
 def plan_shares(
@@ -75,9 +79,19 @@ def plan_shares(
         readers = open_cluster(source, cluster_id, logs)
     else:
         readers = open_copy(source.inputs, cluster_id, logs)
+    epochs = {
+        log.replica.key: log.outline.epochs
+        for peers in read_stored_logs(tables.output, tables.run_id).values()
+        for log in peers
+        if log.replica.is_replayed
+    }
     return [
-        LogShare(replace(finding, ranges=of_log), reader)
-        for of_log, reader in zip(ranges.values(), readers, strict=True)
+        LogShare(
+            replace(finding, ranges=of_log),
+            reader,
+            epochs.get(PartitionKey(log.copy, log.topic, log.partition), ()),
+        )
+        for log, of_log, reader in zip(logs, ranges.values(), readers, strict=True)
     ]
 
 
@@ -94,7 +108,7 @@ def _read_shares(packed: Any) -> Iterator[pa.RecordBatch]:
 
 
 def read_share(share: LogShare) -> Iterator[pa.RecordBatch]:
-    """Raises `AuditError` before the first record if the log lacks a part of a readable range."""
+    """Raises `AuditError` before the first record if the log lacks a part of a readable range, or has other records."""
     for of_effect in group_rows(share.finding.ranges, attrgetter("effect")).values():
         stretches = _group_nearby(of_effect)
         aborted = {offset for ranges in stretches for offset in _survey(share, ranges)}
@@ -132,6 +146,8 @@ def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
     undecided: dict[int, list[int]] = {}
     present: Counter[AffectedRange] = Counter()
     for batch, _, touched in _walk(share.read_log, ranges):
+        if touched:
+            _check_epoch(share, batch, touched[0])
         if batch.is_control or batch.records_count > batch.last_offset - batch.base_offset:
             for span in touched:
                 (part,) = span.cut(batch.base_offset, batch.last_offset + 1)
@@ -157,6 +173,16 @@ def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
         )
 
 
+def _check_epoch(share: LogShare, batch: Batch, span: AffectedRange) -> None:
+    own = EpochSpan(batch.partition_leader_epoch, batch.base_offset, batch.last_offset)
+    if own.leader_epoch >= 0 and find_divergence(share.epochs, [own]) is not None:
+        raise AuditError(
+            f"this log has other records in {format_place(span)} than the audit has seen: another leader wrote "
+            f"offset {batch.base_offset}. Pass the copy that was audited, or audit again to get the records that "
+            "are left."
+        )
+
+
 def _decode(
     share: LogShare, ranges: Sequence[AffectedRange], aborted: set[int]
 ) -> Iterator[pa.RecordBatch]:
@@ -164,6 +190,7 @@ def _decode(
     size_bytes = 0
     for batch, data, touched in _walk(share.read_log, ranges):
         for span in () if batch.is_control else touched:
+            _check_epoch(share, batch, span)  # The log is read a second time.
             if share.finding.affects(span, batch.producer_id, batch.base_offset in aborted):
                 rows += _to_rows(data, span)
                 size_bytes += len(data)

@@ -142,6 +142,11 @@ class Facts:
         return {replica.replica_id: replica for replica in self.replicas}
 
     @cached_property
+    def replicas_by_partition(self) -> dict[tuple[int, str, int], list[ReplicaFacts]]:
+        """(copy, topic, partition) -> all its replicas."""
+        return group_rows(self.replicas, lambda replica: replica.key)
+
+    @cached_property
     def replayed_logs(self) -> dict[tuple[int, str, int], ReplicaFacts]:
         """(copy, topic, partition) -> the replica that stands for it."""
         return {

@@ -118,6 +118,11 @@ class RunTables:
         """Plans to read a table. `Search` describes the other arguments."""
         return self.plan(Search(table, columns, only, where), span, (only or {}).get("replica_id"))
 
+    def scan_runs(self, table: Table, run_ids: Sequence[str], columns: Sequence[str]) -> Scan:
+        """Plans to read the rows of some runs of the output, as they are stored."""
+        parts = [self._plan_run(table, run_id) for run_id in run_ids]
+        return Scan(self.output, Search(table, columns), parts)
+
     def plan(
         self, search: Search, span: Span = Span.RUN, replica_ids: Collection[int] | None = None
     ) -> Scan:

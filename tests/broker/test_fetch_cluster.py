@@ -16,10 +16,11 @@ from pipeline.detect.extents import find_unmet_needs
 from pipeline.settings.config import Config
 from tests.broker import test_tiered
 from tests.broker.conftest import VERSIONS, run_lab
-from tests.lab import workload
+from tests.lab import copying, workload
 from tests.lab.fetching import list_alarms, run_fetch, write_batches
 from tests.lab.fleet import run_fleet
 from tests.lab.lab import wait_until
+from tests.replicas.series import Series
 from tests.support import harness
 from tests.support.doubts import list_doubts
 from tests.support.score import is_alarm
@@ -139,6 +140,11 @@ def test_an_unclean_election_is_noticed(version, tmp_path):
         wait_until(lambda: _read_partitions(lab)[key].in_sync_replicas == (leader.node,))
         write_batches(lab, "orders", 2)
         run_fetch(copy, *address)
+        fetched, disks = Series(), Series()
+        fetched.audit(copy)
+        time.sleep(6)  # Brokers save their high watermarks every five seconds.
+        copying.copy(lab.cluster, tmp_path / "before")
+        disks.audit(tmp_path / "before")
         leader.kill()
         follower.start()
         wait_until(lambda: _read_partitions(lab)[key].leader is None)
@@ -147,6 +153,11 @@ def test_an_unclean_election_is_noticed(version, tmp_path):
         assert explain_error(NO_LEADER).cause in about_orders
         lab.cluster.wait()
         _elect(lab, UNCLEAN)
+        wait_until(lambda: _read_partitions(lab)[key].leader == follower.node)
+        run_fetch(tmp_path / "shorter", *address)
+        copying.copy(lab.cluster, tmp_path / "after")
+        for night in (fetched.audit(tmp_path / "shorter"), disks.audit(tmp_path / "after")):
+            assert night.list_losses("orders") == [([(32, 63, 32)], ())]
         write_batches(lab, "orders", 3)
         note = run_fetch(copy, *address)["notes"][1]
         assert note.startswith(f"orders-0: {fetched_copies._CHANGES['truncated']}")

@@ -146,6 +146,8 @@ def test_each_class_has_a_plant(tmp_path):
     recorded = {("committed_offset", "unstable"), ("visibility", "outcome_removed")}
     # No file can hold these. `tests/fetch/test_served_offsets.py` has them.
     recorded |= {(entry.code, entry.name) for entry in served_offset.CLASSES}
+    # It needs two runs, which `tests/replicas/test_truncations.py` has.
+    recorded.add(("replica_divergence", "truncated_log"))
     assert has_plant == listed - recorded
 
 

@@ -8,6 +8,7 @@ from pipeline.gold.affected_ranges import NOT_EXACT
 from pipeline.gold.proofs import repairs
 from pipeline.model.affected_range import AffectedRange, add_earlier_ranges, join_ranges
 from pipeline.silver.facts import Facts
+from pipeline.silver.truncations import TRUNCATIONS, Truncation
 from schemas.gold import Effect
 from tests.gold import test_proofs
 from tests.support.following import follow
@@ -66,6 +67,30 @@ def test_a_later_run_narrows_a_range_only_if_it_locates_all_its_records():
 )
 def test_a_proof_keeps_its_ranges_true_to_the_present_log(night, log, expected):
     assert list_last(night(1, lose(span(10, 19, topic_id="old"))), night(2, **log)) == expected
+
+
+def truncate(facts, offset, status):
+    row = Truncation(facts.replicas[0].replica_id, "n0", status, offset, 100, 100, 0, 1, [])
+
+    def select(query, **_):
+        return iter([row] if query is TRUNCATIONS else [])
+
+    select.findings = facts.select.findings
+    return replace(facts, select=select)
+
+
+@pytest.mark.parametrize("is_found_again", [False, True])
+def test_a_range_stays_unreadable_after_a_truncation(night, is_found_again):
+    loss = lose(span(10, 19))
+    again = [loss] if is_found_again else []
+    nights = night(1, loss), truncate(night(2, *again), 15, "confirmed"), night(3, *again)
+    assert list_last(*nights[:2]) == list_last(*nights) == [(10, 14, 5, True), (15, 19, 5, False)]
+
+
+def test_an_older_copy_hides_a_range_only_from_its_own_run(night):
+    nights = night(2, lose(span(10, 19))), truncate(night(1), 5, "older_copy"), night(3)
+    assert list_last(*nights[:2]) == [(10, 19, 10, False)]
+    assert list_last(*nights) == [(10, 19, 10, True)]
 
 
 def test_the_damage_of_several_nights_adds_up(night):

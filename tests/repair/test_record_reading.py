@@ -9,6 +9,7 @@ from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.repair.records import LogShare, read_share
 from pipeline.repair.sources import AuditedLog, open_copy
+from pipeline.replay.leader_epochs import EpochSpan
 from schemas.gold import Effect
 from tests.support.builders import ABORT, COMMIT, NOW_MS, SNAPPY, Rec, batch, marker
 from tests.support.log_layout import LogDir
@@ -30,13 +31,15 @@ def copy(tmp_path):
     return [str(log.finish())]
 
 
-def read(copy, *offsets, effect=Effect.LOST, group_id="g", is_readable=True):
+def read(copy, *offsets, effect=Effect.LOST, group_id="g", is_readable=True, epochs=()):
     (read_log,) = open_copy(copy, UNKNOWN_CLUSTER, [AuditedLog("orders", 0)])
     ranges = [
         AffectedRange("orders", 0, *pair, effect, None, False, is_readable) for pair in offsets
     ]
     finding = replace(make_finding(), group_id=group_id, producer_id=1, ranges=ranges)
-    return [row for rows in read_share(LogShare(finding, read_log)) for row in rows.to_pylist()]
+    return [
+        row for rows in read_share(LogShare(finding, read_log, epochs)) for row in rows.to_pylist()
+    ]
 
 
 @pytest.mark.parametrize(
@@ -63,6 +66,13 @@ def test_a_record_keeps_its_headers_and_nulls(copy):
 def test_missing_and_undecided_records_are_an_error(copy, offsets, text):
     with pytest.raises(AuditError, match=text):
         read(copy, offsets)
+
+
+def test_the_records_of_another_leader_are_refused(copy):
+    audited = [EpochSpan(0, 10, 13), EpochSpan(1, 14, 19)]
+    assert len(read(copy, (10, 11), epochs=audited)) == 2
+    with pytest.raises(AuditError, match="offset 14"):
+        read(copy, (10, 15), epochs=audited)
 
 
 def test_another_cluster_or_topic_is_refused(copy):

@@ -1,5 +1,6 @@
 """The replicas of a compacted log give the same outcomes, or the audit says which broker differs."""
 
+from dataclasses import replace
 from typing import NamedTuple
 
 import pytest
@@ -10,6 +11,9 @@ from pipeline.detect.replica_divergence import CODE, DETECTOR
 from pipeline.detect.replicas.advice import UNDECIDED
 from pipeline.gold.findings import run_detector
 from pipeline.gold.lifecycle import Memory, follow_findings
+from pipeline.gold.proofs.logs import PresentLogs
+from pipeline.gold.proofs.renewal import make_proofs
+from pipeline.model.assumptions import Assumption
 from pipeline.settings.config import Config
 from schemas.codes import TXN_TOPIC
 from tests.collect import collecting
@@ -18,8 +22,10 @@ from tests.replicas.written import Case, Replica, write_case
 from tests.support import builders, harness, log_layout
 from tests.support.archives import unpack_archive
 from tests.support.counts import choose_count
+from tests.support.following import follow
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
+from tests.support.stored_output import make_finding
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
@@ -45,6 +51,7 @@ def unproven(offsets):
 
 
 SERVED = Case("dCddAdCp", ["xx...xxx", "xxxx.xxx"])
+TOMBSTONE = Case("ptpp", [Replica("..x|x", 3), Replica("x.x|x", 3)])
 FAULTS = {
     "aborted records are served": (SERVED, Fault("aborted", [2, 3])),
     "old protocol": (SERVED._replace(version=1), Fault("aborted", [2, 3])),
@@ -57,7 +64,11 @@ FAULTS = {
     ),
     "only checkpoints": (
         Case(
-            "dAdCp", [Replica("..xx|x", 4), Replica("x.xx|x", 4)], version=1, has_coordinator=False
+            "dAdCp",
+            [Replica("..xx|x", 4), Replica("x.xx|x", 4)],
+            version=1,
+            has_coordinator=False,
+            leaders=(1,),
         ),
         lone([0]),
     ),
@@ -87,7 +98,7 @@ FAULTS = {
         Case("dCdAp", [Replica("x.xxx", aborted=(0, 3)), Replica("x.xxx", aborted=(2, 3))]),
         lone([0]),
     ),
-    "missed tombstone": (Case("ptpp", [Replica("..x|x", 3), Replica("x.x|x", 3)]), lone([0])),
+    "missed tombstone": (TOMBSTONE._replace(leaders=(1,)), lone([0])),
     "a segment of the other replica may be cut short": (
         Case("pppp", [Replica("x..|x", 3), Replica("x.x|x", 3)]),
         lone([2])._replace(certainty="consistent_with"),
@@ -113,6 +124,8 @@ HEALTHY = {
     ),
     "a file of the other replica is missing": Case("pppp", ["x.|x|x", Replica("xxx|x", 3)]),
     "one cleaner still keeps a tombstone": Case("ptpp", [Replica("..x|x", 3), Replica(".xx|x", 3)]),
+    "a new replica has inherited holes": Case("pppp", ["..xx", Replica("x.x|x", 3)]),
+    "a new replica was cleaned beyond its inherited holes": TOMBSTONE._replace(leaders=(3, 1)),
     "one cleaner was interrupted": Case("ppppp", [Replica("..x|x|x", 3), Replica("x.x|x|x", 3)]),
     "a checkpoint may be newer than its log": Case(
         "pppp", [Replica("..x|x", 3), Replica("x.x|x", 3)], is_stopped=False
@@ -159,6 +172,27 @@ def test_a_wrong_replica_is_named_with_its_records(result, fault):
 @pytest.mark.parametrize("case", HEALTHY.values(), ids=HEALTHY)
 def test_what_the_cleaner_may_change_is_no_difference(result):
     assert result.findings == result.doubts == []
+
+
+@pytest.mark.parametrize("case", [TOMBSTONE])
+def test_unknown_former_leaders_are_an_open_assumption(result):
+    assert [row.assumes for row in result.findings] == [(Assumption.NO_OTHER_CLEANER,)]
+    assert result.doubts == []
+
+
+@shared_fixture
+def after_false_proof(root):
+    audit = harness.read(write_case(root, HEALTHY["a new replica has inherited holes"]), CONFIG)
+    finding = replace(
+        make_finding(), code=CODE, label="records_on_one_replica", topic="t", first_offset=0
+    )
+    (proof,) = make_proofs(PresentLogs(audit), [finding], "first")
+    memory = Memory([replace(proof, rule_version=2)], {proof.finding_id: "new"})
+    return follow(audit, memory=memory, codes={CODE})[0].findings
+
+
+def test_a_proof_that_ignored_inherited_holes_ends(after_false_proof):
+    assert [row.end_reason for row in after_false_proof] == ["rule_corrected"]
 
 
 @pytest.mark.parametrize("case", [Case("dAdCdAdCp", ["..xxx.xxx", "x.xx..xxx"])])

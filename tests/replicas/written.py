@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from schemas.codes import TXN_TOPIC
-from tests.support import builders, log_layout
+from tests.support import builders, log_layout, metadata_records
 from tests.support.builders import ABORT, COMMIT, NOW_MS
 
 TOPIC = "t"
@@ -36,6 +36,7 @@ class Case(NamedTuple):
     Attributes:
         history: A character for each offset: `d` is transactional data, `C` and `A` are its markers, `p` is a plain
             record, `t` a tombstone, and `r` is data that has the timestamp of the first batch.
+        leaders: Adds `__cluster_metadata`, in which these brokers have led the partition.
     """
 
     history: str
@@ -44,6 +45,7 @@ class Case(NamedTuple):
     has_coordinator: bool = True
     is_stopped: bool = True
     client_ahead_ms: int = 0
+    leaders: tuple[int, ...] = ()
 
 
 def build_batch(case, offset, replica, *, is_empty):
@@ -117,7 +119,20 @@ def build_coordinator_log(case):
     return batches if case.has_coordinator else batches[-1:]
 
 
+def write_leaders(root, leaders):
+    topic_id = log_layout.topic_id(TOPIC)
+    replicas = list(dict.fromkeys([*leaders, 1, 2]))
+    records = [
+        metadata_records.topic(TOPIC, topic_id),
+        metadata_records.partition(0, replicas, topic_id),
+        *(metadata_records.change(0, topic_id, leader=leader) for leader in leaders[1:]),
+    ]
+    metadata_records.write_segment(root, records)
+
+
 def write_case(root, case):
+    if case.leaders:
+        write_leaders(root, case.leaders)
     for broker_id, entry in enumerate(case.replicas, 1):
         replica = Replica(entry) if isinstance(entry, str) else entry
         disk = log_layout.LogDir(root, broker_id)

@@ -53,9 +53,9 @@ def read(root, config=None):
     return prepare(*decode(root), config)
 
 
-def decode(root, names=None):
+def decode(root, names=None, output=None):
     """The part of `read` that opens files. It needs no Spark, so a test may patch something around it."""
-    planned, tables = build_plan([str(root)]), Tables()
+    planned, tables = build_plan([str(root)]), Tables(output)
     if names:
         planned = redact_plan(planned, names)
     with share_jobs(tables) as session:

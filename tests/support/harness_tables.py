@@ -17,6 +17,7 @@ from pipeline.stages.producers import replay_producers
 from pipeline.stages.replicas import compare_replicas
 from pipeline.stages.spark_jobs import write_spark_jobs
 from pipeline.stages.streams import check_streams_state
+from pipeline.stages.truncations import find_truncations
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.tables import queries
 from pipeline.tables.run_tables import RunTables
@@ -26,6 +27,7 @@ from tests.support.shared_spark import Asker, get_spark
 
 STAGES = (
     write_replicas,
+    find_truncations,
     write_cluster_tables,
     replay_offsets,
     replay_coordinators,
@@ -80,7 +82,8 @@ class Tables(Asker):
         self.number_ids(replica.replica_id for replica in self.run.replicas)
         token, self._stage_number = _is_in_stage.set(True), STAGES.index(stage)
         try:
-            if stage in STAGES[STAGES.index(check_streams_state) :]:  # Their rows name no copy.
+            # The rows of these stages name no copy.
+            if stage in (find_truncations, *STAGES[STAGES.index(check_streams_state) :]):
                 stage(self.run)
             else:
                 with share_jobs(self) as session:

@@ -22,6 +22,7 @@ from pipeline.answers.producers.transactions import (
 from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect import get_detector, hanging_transaction
 from pipeline.detect.replica_divergence import is_about_outcomes
+from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.model.advice import Step
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
@@ -316,9 +317,10 @@ def find_contradiction(copy: CopyTables, replica: Row) -> Iterator[Fact]:
         is_relevant = get_detector(finding.code).affects_reads
         is_here = finding.partition_name == name_partition(replica)
         if is_relevant and is_here and finding.severity != "info":
+            verb = "have received" if finding.is_of(TRUNCATED_LOG) else "receive"
             yield Fact(
                 "Warning",
-                f"Consumers may receive something other than this log holds. {cite_finding('', finding).text}",
+                f"Consumers may {verb} something other than this log holds. {cite_finding('', finding).text}",
                 "contradiction",
                 finding.finding_id,
             )

@@ -11,6 +11,7 @@ from pipeline.answers.answer import Fact
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.record_replicas import find_batch
 from pipeline.answers.logs.records import find_partition_txn
+from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
@@ -49,6 +50,8 @@ def _relate(
     finding: Finding, span: AffectedRange, batch: Row | None, *, is_aborted: bool
 ) -> str | None:
     """Says what a range means for a record within its offsets. None if it is about other records."""
+    if finding.is_of(TRUNCATED_LOG):
+        return "is about what this offset held before the log was truncated"
     if batch is None or span.is_readable is False:
         return "covers this offset"
     if batch["is_control"] or not finding.affects(span, batch["producer_id"], is_aborted):

@@ -96,6 +96,7 @@ class FindingClass(NamedTuple):
             an earlier one, takes the place of the less exact one.
         get_fault_key: Gives equal keys to findings, also of other detectors, that describe the same fault in different
             ways. The description of the first run that found the fault is kept.
+        also_in_id: Further fields that tell its findings apart, besides those of its detector.
         corrected_in: The `RULE_VERSION` that corrected false findings of this class. Proofs of lower versions end.
         corrected_for_fetches_in: The same, for a rule that was wrong only about fetched copies.
         prevents_pass: It speaks against a declaration without proving a fault. Until it is suppressed or has ended,
@@ -116,6 +117,7 @@ class FindingClass(NamedTuple):
     lifetime: AnyLifetime | None = None
     replaced_by: Sequence[FindingClass] = ()
     get_fault_key: Callable[[Finding], Hashable | None] = lambda finding: None
+    also_in_id: tuple[str, ...] = ()
     corrected_in: int = 0
     corrected_for_fetches_in: int = 0
     prevents_pass: bool = False

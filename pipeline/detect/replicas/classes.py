@@ -25,6 +25,15 @@ LOST_TAIL = FindingClass(
     PROVEN,
     "The replica with the newer leader epoch lacks acknowledged records.",
 )
+TRUNCATED_LOG = FindingClass(
+    CODE,
+    "truncated_log",
+    (CRITICAL,),
+    PROVEN,
+    "A later leader lacks or has overwritten records that an earlier run read below the high watermark.",
+    # A log can be truncated to the same offset twice.
+    also_in_id=("last_offset",),
+)
 MISSED_MARKER = FindingClass(
     CODE,
     "missed_marker",
@@ -41,6 +50,7 @@ RECORDS_ON_ONE_REPLICA = FindingClass(
     PROVEN,
     "One replica of a compacted log serves records that another does not, whenever their cleaners run.",
     lifetime=Lifetime.FILES,
+    corrected_in=3,
 )
 UNCLEAN_ELECTION = FindingClass(
     CODE,
@@ -68,6 +78,7 @@ OTHER_INCARNATION = FindingClass(
 CLASSES = (
     SAME_OFFSET_OTHER_BYTES,
     LOST_TAIL,
+    TRUNCATED_LOG,
     MISSED_MARKER,
     RECORDS_ON_ONE_REPLICA,
     UNCLEAN_ELECTION,

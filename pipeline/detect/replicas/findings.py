@@ -14,6 +14,7 @@ from pipeline.detect.replicas.classes import MISSED_MARKER, RECORDS_ON_ONE_REPLI
 from pipeline.detect.replicas.lone_records import (
     LoneBatch,
     Witness,
+    are_cleaners_known,
     find_uncertain_replicas,
     select_lone_batches,
     select_tombstone_pairs,
@@ -27,6 +28,7 @@ from pipeline.detect.replicas.pairs import (
     name_brokers,
 )
 from pipeline.model.affected_range import AffectedRange, join_ranges
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, MAJOR, PROVEN, Finding, Place
 from pipeline.model.query import Query
 from pipeline.model.text import format_count, format_offsets
@@ -232,6 +234,9 @@ def _describe_lone_batches(
         offsets = format_offsets([(ranges[0].first_offset, ranges[-1].last_offset)])
         causes = [miss for miss in proven if miss.replica in {replica, *others}]
         is_proven = bool(causes) or replica_id not in uncertain_ids
+        rests_on_checkpoints = not causes and all(
+            witnesses[batch] is Witness.CHECKPOINTS for batch in batches
+        )
         caveat = (
             ""
             if is_proven
@@ -246,6 +251,9 @@ def _describe_lone_batches(
             explanation=f"The times at which the cleaners ran do not explain this. {_WITNESSES[witnesses[batches[0]]]} "
             f"Such a difference remains if either replica has missed a tombstone or a marker.{caveat}",
             advice=advise(replica.topic, causes, of_partition),
+            assumes=Assumption.NO_OTHER_CLEANER.unless(
+                not rests_on_checkpoints or are_cleaners_known(facts, replica)
+            ),
             refuted_by=_REFUTED_BY,
             places=[Place(replica.topic, replica.partition, ranges[0].first_offset, "first batch")],
             ranges=ranges,

@@ -10,8 +10,10 @@ from enum import Enum, auto
 from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect.replicas.pairs import LOGS, PAIRS, CopiedLog, LogPair, list_log_ids
 from pipeline.model.query import Query
+from pipeline.replay.cluster_history import PartitionState
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -170,10 +172,7 @@ def select_tombstone_pairs(facts: Facts, pairs: Sequence[LogPair]) -> Iterator[L
     unequal = [pair for pair in pairs if pair.has_other_batches]
     new_copies = broker_versions.find_copies_at_least(facts, _DELETE_HORIZONS) if unequal else ()
     for of_partition in group_rows(unequal, attrgetter("partition_key")).values():
-        # A cleaner that was interrupted has used keys beyond its checkpoint, but none of the active segment.
-        reach = max(
-            max(pair.other.segments[-1].base_offset, pair.compacted_offset) for pair in of_partition
-        )
+        reach = _find_reach(facts, of_partition)
         for pair in of_partition:
             replica = pair.own.replica
             if pair.is_behind or not pair.other.is_still or not _have_all_files(pair):
@@ -182,6 +181,47 @@ def select_tombstone_pairs(facts: Facts, pairs: Sequence[LogPair]) -> Iterator[L
             is_cleaned = pair.own.is_stopped and (replica.cleaner_offset or 0) >= reach
             if replica.topic in INTERNAL_TOPICS or (is_cleaned and replica.copy in new_copies):
                 yield pair
+
+
+def _find_reach(facts: Facts, pairs: Sequence[LogPair]) -> int:
+    """Returns the offset below which lie all keys that any cleaner of a partition has used.
+
+    A follower inherits the holes of its leader, and nothing shows how far the cleaner of an absent broker had come.
+    """
+    logs = [pair.other for pair in pairs]
+    has_inherited_hole = any(
+        log.replica.unbroken_offset > max(log.replica.cleaner_offset or 0, log.start_offset)
+        for log in logs
+    )
+    if has_inherited_hole or _has_absent_leader(facts, logs[0].replica):
+        return max(log.replica.log_end_offset for log in logs)
+    # A cleaner that was interrupted has used keys beyond its checkpoint, but none of the active segment.
+    return max(max(pair.other.segments[-1].base_offset, pair.compacted_offset) for pair in pairs)
+
+
+def _list_states(facts: Facts, replica: ReplicaFacts) -> list[PartitionState]:
+    history = facts.plan.histories.get(replica.copy)
+    return (
+        history.list_states(replica.topic, replica.partition, replica.topic_id) if history else []
+    )
+
+
+def _has_absent_leader(facts: Facts, replica: ReplicaFacts) -> bool:
+    """Whether a broker has led the partition, and its log of that time is not in the copy."""
+    kept = {log.broker_id for log in facts.replicas_by_partition[replica.key]}
+    for state in reversed(_list_states(facts, replica)):
+        kept &= set(state.replicas)
+        if state.leader is not None and state.leader not in kept:
+            return True
+    return False
+
+
+def are_cleaners_known(facts: Facts, replica: ReplicaFacts) -> bool:
+    """Whether `_find_reach` knew every leader of the partition, or no cleaner can be ahead of this replica's."""
+    if any(state.leader_epoch == 0 for state in _list_states(facts, replica)):
+        return True
+    peers = facts.replicas_by_partition[replica.key]
+    return all((replica.cleaner_offset or 0) >= log.log_end_offset for log in peers)
 
 
 def _have_all_files(pair: LogPair) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import cache, cached_property
-from operator import attrgetter
 
 from pipeline.coverage.copied_log import CopiedLog, find_copy_times
 from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
@@ -14,7 +13,7 @@ from pipeline.gold.proofs.proof import InputKind
 from pipeline.inputs.inventory import LOG
 from pipeline.model.finding import Finding
 from pipeline.settings.patterns import fits
-from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.facts import Facts
 from schemas.codes import INTERNAL_TOPICS, METADATA_TOPIC
 
 
@@ -37,7 +36,7 @@ class PresentLogs:
         self.by_topic: dict[str, dict[int, ReplicaFacts]] = {}
         for log in self.replayed.values():
             self.by_topic.setdefault(log.topic, {})[log.partition] = log
-        self.replicas = group_rows(facts.replicas, attrgetter("key"))
+        self.replicas = facts.replicas_by_partition
         self._folders = {folder.replica_id: folder for folder in facts.plan.replicas}
         # Thousands of findings may ask the same.
         self.is_deleted = cache(self._is_deleted)

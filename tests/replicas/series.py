@@ -1,0 +1,49 @@
+"""Audits of the harness that share one output, and run only `replica_divergence`."""
+
+import json
+from typing import NamedTuple
+
+from pipeline.detect import BY_CODE
+from pipeline.detect.extents import find_unmet_needs
+from pipeline.detect.replica_divergence import CODE, DETECTOR
+from pipeline.detect.replicas.classes import TRUNCATED_LOG
+from pipeline.gold.lifecycle import Memory, follow_findings
+from pipeline.tables import stored
+from tests.support import harness
+from tests.support.scratch_output import ScratchOutput
+
+
+class Night(NamedTuple):
+    findings: list
+    doubts: list
+
+    def select(self, topic):
+        return [row for row in self.findings if row.is_of(TRUNCATED_LOG) and row.topic == topic]
+
+    def list_losses(self, topic):
+        """Returns the ranges and the open assumptions of each finding."""
+        return sorted(
+            ([(at.first_offset, at.last_offset, at.record_count) for at in row.ranges], row.assumes)
+            for row in self.select(topic)
+        )
+
+
+class Series:
+    def __init__(self):
+        self.output = ScratchOutput()
+        self.runs = []
+        self._memory = Memory()
+
+    def audit(self, root):
+        audit = harness.prepare(*harness.decode(root, output=self.output))
+        run = audit.tables.run = audit.tables.run._replace(earlier_runs=list(self.runs))
+        needs = dict.fromkeys(BY_CODE, "not tested") | {CODE: find_unmet_needs(audit)[CODE]}
+        result = follow_findings(audit, needs, self._memory, run.run_id)
+        statuses = {row.finding_id: row.status for row in result.findings if not row.end_reason}
+        self._memory = Memory(result.proofs, statuses)
+        summary = json.dumps({"coverage": {}})
+        self.runs.append({"run_id": run.run_id, "as_of_ms": None, "summary": summary})
+        return Night(result.findings, list(DETECTOR.list_doubts(audit)))
+
+    def remove(self, table):
+        del self.output.files[stored.locate(table, self.output.path)]
