@@ -155,8 +155,8 @@ def _advise(log: ReplicaFacts, row: Truncation) -> Advice:
         ),
         Step(
             "Get the lost records from those files, or from the system that produced them. Send only those again "
-            "that were not aborted, and that the producer has not already sent again. Consumers that read them "
-            "before the truncation will get them twice."
+            "that were not aborted, and that the producer has not already sent again. Send each only once, even if "
+            "another finding names it too. Consumers that read them before the truncation will get them twice."
         ),
         Step(
             f"Check each consumer and job that had read offset {row.first_offset} before the truncation. Unless it "
