@@ -21,6 +21,7 @@ _CHANGES = {
     "re-created": "the topic was deleted and created again since the last fetch",
     "compacted": "compaction has changed the log beyond the offset at which the last fetch ended",
     "doubled": "the copy had doubled in size, and may have held records that compaction has removed",
+    "outdated": "an earlier finding or --read-all needed the aborted transactions that the brokers list now",
 }
 
 

@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pipeline.coverage.clean_stops import group_into_logs
+from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
+from pipeline.coverage.fetched_copies import summarise_fetch
 from pipeline.coverage.log_outlines import (
     LogKey,
     LogOutline,
@@ -19,13 +21,14 @@ from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment
 from pipeline.ingest.bronze import read_details
 from pipeline.ingest.segment_stats import merge_scans
+from pipeline.inputs.inventory import Plan
 from pipeline.model.errors import StorageError
 from pipeline.model.query import build_row
 from pipeline.model.summary import parse_summary
 from pipeline.replay.leader_epochs import find_divergence
-from pipeline.silver.facts import group_rows
+from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.lost_records import StoredPart
-from pipeline.silver.truncations import Divergence
+from pipeline.silver.truncations import TRUNCATIONS, Divergence
 from pipeline.storage import parquet, workers
 from pipeline.tables import stored
 from pipeline.tables.history import has_progress, read_progress
@@ -116,6 +119,33 @@ def _is_sound(table: Table, output: str, run_id: str) -> bool:
     shares = workers.balance([file.address for file in files], costs, sum(costs) // SHARE_ROWS + 1)
     results = workers.run_tasks(lambda share: all(map(parquet.is_readable, share)), shares)
     return bool(files) and all(list(results))
+
+
+def list_unseen_truncations(facts: Facts, earlier_runs: Sequence[RunRow]) -> Iterator[Doubt]:
+    """Yields a doubt for each truncation that only the fetch has noticed, in the first run that reads this fetch."""
+    noted = [log for log in facts.replicas if _is_noted_as_truncated(facts.plan, log)]
+    if not noted:
+        return
+    coverages = (parse_summary(run["summary"])["coverage"] for run in earlier_runs)
+    if summarise_fetch(facts.plan)["fetched_ms"] in (row.get("fetched_ms") for row in coverages):
+        return
+    compared = {facts.replica_by_id[row.replica_id].key for row in facts.select(TRUNCATIONS)}
+    for log in noted:
+        if log.key not in compared:
+            message = (
+                f"{log.topic}-{log.partition} was truncated since the fetch before this one, and may have lost "
+                "acknowledged records. No run of this output has read them. Look up the offsets in the brokers' logs"
+            )
+            yield make_doubt(DoubtKind.MAY_BE_TRUNCATED, message, log.topic, log.partition)
+
+
+def _is_noted_as_truncated(plan: Plan, log: ReplicaFacts) -> bool:
+    """A follower that lags, and a new topic without an id, look truncated to the fetch too."""
+    notes = plan.log_dir_by_path[log.log_dir].fetch
+    fetched = notes and notes.get_log(log.topic, log.partition)
+    if not fetched or log.topic_id is None:
+        return False
+    return fetched.change == "truncated" and fetched.leader == log.broker_id
 
 
 def locate_batches(

@@ -30,6 +30,7 @@ from pipeline.report.advice import fill_address
 from pipeline.report.causes import find_consequences
 from pipeline.report.examples import format_reference
 from pipeline.run import selection
+from pipeline.run.earlier_logs import list_unseen_truncations
 from pipeline.run.handover import Origin
 from pipeline.run.last_reads import read_earlier_ends
 from pipeline.run.stored_proofs import StoredProofs
@@ -123,5 +124,5 @@ def detect_findings(run: Run, origin: Origin, begin_stage: Callable[[str], None]
         unmet_needs,
         proof_counts=proof_counts,
         lost_proofs=lost_proofs,
-        doubts=stored_proofs.doubts,
+        doubts=[*stored_proofs.doubts, *list_unseen_truncations(facts, run.earlier_runs)],
     )

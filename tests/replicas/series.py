@@ -3,11 +3,13 @@
 import json
 from typing import NamedTuple
 
+from pipeline.coverage.fetched_copies import summarise_fetch
 from pipeline.detect import BY_CODE
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.detect.replica_divergence import CODE, DETECTOR
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.gold.lifecycle import Memory, follow_findings
+from pipeline.run.earlier_logs import list_unseen_truncations
 from pipeline.tables import stored
 from tests.support import harness
 from tests.support.scratch_output import ScratchOutput
@@ -41,9 +43,10 @@ class Series:
         result = follow_findings(audit, needs, self._memory, run.run_id)
         statuses = {row.finding_id: row.status for row in result.findings if not row.end_reason}
         self._memory = Memory(result.proofs, statuses)
-        summary = json.dumps({"coverage": {}})
+        doubts = [*DETECTOR.list_doubts(audit), *list_unseen_truncations(audit, self.runs)]
+        summary = json.dumps({"coverage": summarise_fetch(audit.plan)})
         self.runs.append({"run_id": run.run_id, "as_of_ms": None, "summary": summary})
-        return Night(result.findings, list(DETECTOR.list_doubts(audit)))
+        return Night(result.findings, doubts)
 
     def remove(self, table):
         del self.output.files[stored.locate(table, self.output.path)]

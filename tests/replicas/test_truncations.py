@@ -4,7 +4,9 @@ import shutil
 from typing import NamedTuple
 
 import pytest
+from pyspark.errors import PythonException
 
+import kafka_transaction_audit as kta
 from pipeline.coverage.doubts import DoubtKind
 from pipeline.model.assumptions import Assumption
 from pipeline.model.errors import UsageError
@@ -14,6 +16,7 @@ from schemas.codes import TXN_TOPIC
 from schemas.truncations import LOG_OUTLINE
 from tests.replicas.cleaners import RECORDINGS
 from tests.replicas.series import Series
+from tests.spark.audits import list_findings, run_audit
 from tests.support import builders, log_layout
 from tests.support.builders import ABORT, COMMIT, NOW_MS
 
@@ -200,4 +203,36 @@ def test_a_recorded_loss_is_found_after_a_run_that_stored_no_outlines(tmp_path):
     series = Series()
     series.audit(tmp_path / "n1")
     series.remove(LOG_OUTLINE)
-    assert series.audit(tmp_path / "n2").list_losses("readings") == lost((5, 14, 10))
+    night = series.audit(tmp_path / "n2")
+    assert night.list_losses("readings") == lost((5, 14, 10))
+    assert night.doubts == []
+
+
+def test_a_truncation_that_only_the_fetch_saw_is_a_doubt_once(tmp_path):
+    shutil.unpack_archive(RECORDINGS / "truncated.tar.gz", tmp_path, filter="data")
+    series = Series()
+    first, again = (series.audit(tmp_path / "n2") for _ in range(2))
+    assert {("readings", 0)} in [doubt.partitions for doubt in first.doubts]
+    assert again.doubts == []
+
+
+@pytest.mark.full
+def test_whole_audits_find_a_loss_of_several_nights_and_repair_reads_no_other_record(
+    spark, tmp_path
+):
+    output = tmp_path / "output"
+    logs = [Log("000", "pii"), Log("00000", "piidd"), Log("0000000", "piiddCp"), Log("0011", "pi")]
+    for number, log in enumerate(logs):
+        copy = write_night(tmp_path / str(number), {"t": log})
+        result = run_audit(spark, copy, output, run_id=f"n{number}", incremental=True)
+        by_code = {row["code"]: row for row in list_findings(result)}
+    loss = by_code["replica_divergence"]
+    assert (loss["first_offset"], loss["last_offset"], loss["record_count"]) == (2, 6, 4)
+    duplicate_id = by_code["duplicate_batch"]["finding_id"]
+    for finding_id in (loss["finding_id"], duplicate_id):
+        with pytest.raises(UsageError, match="t-0"):
+            kta.open_run(output, spark=spark).affected_records(finding_id)
+    before = kta.open_run(output, run_id="n2", spark=spark)
+    assert [row.offset for row in before.affected_records(duplicate_id).collect()] == [2]
+    with pytest.raises(PythonException, match="offset 2"):
+        before.affected_records(duplicate_id, copy).collect()

@@ -33,6 +33,7 @@ from pipeline.answers.producers.transactions import (
     name_offsets,
     name_owner,
 )
+from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.model.advice import CONSOLE_CONSUMER, Step, format_option, make_command
 from pipeline.model.text import format_count
 from pipeline.replay.markers.reasons import Reason
@@ -184,6 +185,11 @@ def _describe_beyond_end(copy: CopyTables, replica: Row, offset: int) -> Fact:
     name = name_partition(replica)
     end = replica["log_end_offset"]
     beyond = f"{name}@{offset} is not in the copied log, whose log end offset is {end}."
+    for finding in copy.findings:
+        is_here = finding.is_of(TRUNCATED_LOG) and finding.partition_name == name
+        if is_here and (finding.first_offset or 0) <= offset <= (finding.last_offset or 0):
+            text = f"{beyond} The log had this offset before it was truncated."
+            return Fact("TRUNCATED", text, "truncated", finding.finding_id)
     if offset < (replica["high_watermark"] or 0):
         text = (
             f"{beyond} It was written, because the high watermark is {replica['high_watermark']}. Copy {name} "
