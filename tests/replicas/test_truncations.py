@@ -1,6 +1,5 @@
 """Records that one run has read and a later leader lacks are a loss, and nothing else is."""
 
-import shutil
 from typing import NamedTuple
 
 import pytest
@@ -18,6 +17,7 @@ from tests.replicas.cleaners import RECORDINGS
 from tests.replicas.series import Series
 from tests.spark.audits import list_findings, run_audit
 from tests.support import builders, log_layout
+from tests.support.archives import unpack_archive
 from tests.support.builders import ABORT, COMMIT, NOW_MS
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -199,7 +199,7 @@ def test_a_replica_that_may_be_out_of_sync_gives_only_a_doubt(tmp_path):
 
 
 def test_a_recorded_loss_is_found_after_a_run_that_stored_no_outlines(tmp_path):
-    shutil.unpack_archive(RECORDINGS / "truncated.tar.gz", tmp_path, filter="data")
+    unpack_archive(RECORDINGS / "truncated.tar.gz", tmp_path)
     series = Series()
     series.audit(tmp_path / "n1")
     series.remove(LOG_OUTLINE)
@@ -209,7 +209,7 @@ def test_a_recorded_loss_is_found_after_a_run_that_stored_no_outlines(tmp_path):
 
 
 def test_a_truncation_that_only_the_fetch_saw_is_a_doubt_once(tmp_path):
-    shutil.unpack_archive(RECORDINGS / "truncated.tar.gz", tmp_path, filter="data")
+    unpack_archive(RECORDINGS / "truncated.tar.gz", tmp_path)
     series = Series()
     first, again = (series.audit(tmp_path / "n2") for _ in range(2))
     assert {("readings", 0)} in [doubt.partitions for doubt in first.doubts]
