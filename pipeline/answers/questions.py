@@ -20,6 +20,7 @@ from pipeline.answers.texts.mentions import (
     Mentions,
     Writer,
     find_mentions,
+    list_partitions,
     list_possible_ids,
     parse_place,
     parse_writer,
@@ -178,15 +179,14 @@ def list_questions(copies: Sequence[CopyTables], mentions: Mentions) -> list[str
     subjects = mentions.list_subjects()
     names = _list_names(copies)
     tasks = _guess_task_ids(copies, mentions)
-    labelled = [parse_writer(subject).transactional_id for subject in mentions.transactional_ids]
+    labelled = [writer.transactional_id for writer in mentions.transactional_ids]
     labelled += [row.get("groupId") for row in mentions.rows]
     names |= _select_ids(copies, [*tasks, *labelled, *mentions.words])
     subjects += [task_id for task_id in tasks if task_id in names]
-    subjects.sort(key=lambda subject: mentions.failed.isdisjoint((subject, tasks.get(subject))))
-    for place in filter(
-        None, map(parse_place, {place.partition("@")[0] for place in mentions.places})
-    ):
-        names -= {place.topic, f"{place.topic}-{place.partition}"}
+    failed = mentions.failed_subjects
+    subjects.sort(key=lambda subject: failed.isdisjoint((subject, tasks.get(subject))))
+    for partition in list_partitions(mentions.places):
+        names -= {partition.topic, str(partition)}
     subjects += _list_producers_of_unknown_ids(mentions, names)
     subjects += [word for word in mentions.words if word in names]
     subjects += _list_lagging_offsets(mentions)
@@ -204,7 +204,7 @@ def _list_producers_of_unknown_ids(mentions: Mentions, names: Collection[str]) -
     """Without its coordinator's log, an id is known only by its producer id."""
     return [
         str(writer._replace(transactional_id=None))
-        for writer in map(parse_writer, mentions.transactional_ids)
+        for writer in mentions.transactional_ids
         if writer.transactional_id not in names and writer.producer_id is not None
     ]
 
@@ -253,6 +253,6 @@ def _drop_wider(copies: Sequence[CopyTables], subjects: list[str], mentions: Men
         name = writer.transactional_id
         if name is None and writer.producer_epoch is not None:
             wider.add(owners.get(writer.producer_id))
-        elif name != subject and (subject in mentions.failed or name not in labelled):
+        elif name != subject and (writer in mentions.failed or Writer(name) not in labelled):
             wider.add(name)
     return [subject for subject in subjects if subject not in wider]

@@ -13,7 +13,7 @@ from pipeline.answers.errors.client_errors import find_errors
 from pipeline.answers.errors.defects import find_logged
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.paste.files import MAX_TEXT_BYTES, read_text_file
-from pipeline.answers.texts.mentions import find_mentions, list_possible_ids
+from pipeline.answers.texts.mentions import MentionedPlace, find_mentions, list_possible_ids
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.answers.texts.refusals import Refusal, find_refusals
 from pipeline.answers.texts.resets import LoggedReset, Order, find_cut_resets, find_logged_resets
@@ -180,7 +180,7 @@ def test_a_stack_trace_stays_with_its_container():
 def test_the_fields_and_the_stack_trace_of_a_record_count():
     record = {"level": "error", "msg": "failed", "topic": "a", "partition": 1, "offset": 5}
     paste = read_paste(json.dumps(record | {"error": {"stack": "x\nProducerFencedException"}}))
-    assert find_mentions(paste).failed == {"a-1@5"}
+    assert find_mentions(paste).failed == {MentionedPlace("a", 1, 5)}
     assert [error.names[0] for error in find_errors(paste)] == ["ProducerFencedException"]
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field, replace
 from itertools import zip_longest
 from typing import NamedTuple
 
@@ -15,59 +15,100 @@ from pipeline.answers.texts.tool_tables import Cells
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 MAX_DIRECTORIES = 10
+
+# `eu.orders-3`
 _PARTITION = r"(?<![\w.-])([\w.-]{1,249})-(\d{1,9})(?![\w-]|\.\w)"
+
+# `1200`, `1,200` or `1.200`. It never matches only a part of a number.
 _NUMBER = r"(\d{1,3}(?:[,._'\u00a0\u2009\u202f]\d{3}){1,5}|\d{1,18})\b(?![,.']\d| \d{3}\b)"
-"""An offset, with or without thousands separators. It never matches only a part of a number."""
+
+# `@`, ` at offset ` or `, offset=`
 _AT_OFFSET = r"(?: ?@ ?|[,:]? (?i:(?:at )?offset)[ =:]{1,3})"
+
+# `orders-3`, `orders-3@1200` or `orders-3 at offset 1,200`
 _PLACE = re.compile(rf"{_PARTITION}(?:{_AT_OFFSET}{_NUMBER})?", re.ASCII)
+
+# `orders [3] at offset 12`, as librdkafka and kcat write it
 _BRACKETED_PARTITION = re.compile(rf"(?<=\w) ?\[(\d{{1,9}})\](?={_AT_OFFSET}-?\d)", re.ASCII)
-"""librdkafka and kcat write `orders [3] at offset 12`."""
+
+# `[lines|task-1]` or `WorkerSourceTask{id=lines-1}`
 _CONNECT_TASK = re.compile(r"\[([^\[\]|]+)\|task(-\d+)[\]|]|SourceTask\{id=([^{}]+)\}")
+
+# `partition orders-3`, `2 record(s) for orders-3` or `offset 12 in orders-3`
 _NAMED_PARTITION = re.compile(
     rf"(?i:partitions?|record\(s\) for|offset [\d,._]{{1,23}} (?:in|of))[ =:\['\"]{{1,3}}{_PARTITION}",
     re.ASCII,
 )
+
+# `topic = orders, partition = 3`
 _TOPIC_AND_PARTITION = re.compile(
     r"(?i)\btopic[ =:'\"]{1,4}([\w.-]{1,249})[ ,'\"-]{1,4}partition[ =:\"]{1,3}(\d{1,9})\b",
     re.ASCII,
 )
+
+# `partition 3 of topic orders` or `partition 3 in orders`
 _PARTITION_OF_TOPIC = re.compile(
     r"(?i)\bpartition (\d{1,9}),? (?:of|in|on|for) (topic )?['\"]?([\w.-]{0,248}\w)", re.ASCII
 )
+
+# `orders/3`, `orders [3]` or `orders partition 3`. Much else looks like this, so the run must have the partition.
 _LOOSE_PARTITION = re.compile(
     r"(?<![\w.-])([\w.-]{1,249})(?:[-/:]| ?\[|,? (?i:partition)[ =:]{1,3})(\d{1,9})(?![\w-]|\.\w)",
     re.ASCII,
 )
-"""Much else looks like this, so it counts only for a partition of the run."""
+
+# `offset is 12`, `offsets 12, 13 and 20` or `record #12`
 _OFFSETS = re.compile(
     rf"(?i)(?:offsets?(?: is| was| number)?[ =:\"'#]{{1,4}}|\brecord #?|(?<=\d) ?@ ?(?!\d\d?:\d\d:)){_NUMBER}"
     rf"(?:(?:, |,? and | or | to | ?- ?|\.\.){_NUMBER}(?! ?(?:records?|messages?|times|ms)\b))*",
     re.ASCII,
 )
+
+# `offset 12 for partition orders-3`
 _OFFSET_OF = re.compile(rf"(?i)offset {_NUMBER} (?:in|of|for partition) {_PARTITION}", re.ASCII)
+
+# `orders-3:12` or `orders-3#12`, unless the number is a time in ms
 _TERSE_PLACE = re.compile(rf"{_PARTITION}[:#/]{_NUMBER}(?! ?ms\b)", re.ASCII)
+
+# `records for spark-executor-a orders-3 12 after polling`, in which Spark labels neither partition nor offset
 _SPARK_PLACE = re.compile(
     r"(records? for \S+) ([\w.-]{1,249})[- ](\d{1,9}) "
     r"(?:even after seeking to offset (\d+)(?: got offset \d+)?|(\d+)(?= after polling))"
 )
-"""Spark names the partition and the offset that it could not read without any label."""
+
+# `offset 12k` or `offset 1,20`. It also matches what cannot be read as a number.
 _ANY_OFFSET = re.compile(r"(?i)offsets?[ =:\"'#]{1,4}(\d(?:[\w,.']| (?=\d{3}\b)){0,30})")
+
+# `12 to 20`, `12-20` or `12..20`
 _RANGE = re.compile(r"(\d{1,18})(?: to | ?- ?|\.\.)(\d{1,18})\b", re.ASCII)
+
+# `producerId=7`, `ProducerId set to 7` or `PID{Id:7,Epoch:2}`
 _PRODUCER = re.compile(
     r"(?i)\b(?:producer(?:[ _-]?id)?(?: set to)?|PID\{Id)[ =:\"]{1,4}(\d{1,18})\b", re.ASCII
 )
+
+# `producerEpoch=2` or `Epoch of producer 7 at offset 12 in orders-3 is 2`.
+# It leaves out other epochs, such as that in LeaderAndEpoch{leader=Optional[1], epoch=5}.
 _EPOCH = re.compile(
     r"(?i)(?<!leader[ .-])(?<!coordinator )(?<!member )(?<!group )(?<!seen )(?<!current )(?<!\], )(?<!empty, )"
     r"\b(?:producer_?)?epoch(?:(?: of producer \d+)? at offset \d+ in \S+)?(?: is| was)?[ =:\"]{1,4}(\d{1,5})\b",
     re.ASCII,
 )
-"""The epoch of a producer. After `], ` stands that of a leader, as in `LeaderAndEpoch{leader=Optional[1], epoch=5}`."""
+
+# `Out of order sequence number for producer 7 at offset 12`
 _PRODUCER_REFUSED = re.compile(r"(?i)producer(?:(?:Id)? \d+|'s epoch) at offset")
+
+# `ERROR`, `ProducerFencedException` or `Fetch position 12 is out of range`
 _FAILURE = re.compile(r"ERROR|FATAL|Exception|is out of range")
+
+# `pay-1 epoch 2`, `producer 7` or `pay-1 producer 7 epoch 2`
 _WRITER = re.compile(r"(?:(.+?) )??(?:producer (\d{1,18}) ?)?(?:epoch (\d{1,5}))?", re.ASCII)
+
 _PLACE_WORDS = ("offset", "partition", "record", "@")
 _WRITER_WORDS = ("transaction", "producer", "epoch", "pid{")
 """The patterns are slow, so they are tried only on lines that have one of their words."""
+
+# `[2026-01-31 09:15:00,123]`
 _LEADING_TIME = re.compile(r"^\[?[\d/-]{8,10}[T ][\d:.,]{8,}\]?")
 
 
@@ -93,12 +134,25 @@ def parse_writer(text: str) -> Writer:
     )
 
 
-class MentionedPlace(NamedTuple):
+@dataclass(frozen=True)
+class MentionedPlace:
     """A partition, or an offset in it."""
 
     topic: str
     partition: int
-    offset: int | None
+    offset: int | None = None
+
+    def __str__(self) -> str:
+        name = f"{self.topic}-{self.partition}"
+        return name if self.offset is None else f"{name}@{self.offset}"
+
+    def drop_offset(self) -> MentionedPlace:
+        return MentionedPlace(self.topic, self.partition)
+
+
+def list_partitions(places: Iterable[MentionedPlace]) -> list[MentionedPlace]:
+    """Returns the partitions of some places, each once."""
+    return list(dict.fromkeys(place.drop_offset() for place in places))
 
 
 def _normalise(line: str) -> str:
@@ -120,10 +174,10 @@ def parse_place(text: str) -> MentionedPlace | None:
 
 @dataclass
 class Mentions:
-    """What a text names, in its order and in the form that `show` takes.
+    """What a text names, in its order.
 
     Attributes:
-        places: Partitions, with `@offset` where the text shows which partition an offset belongs to.
+        places: Partitions, with an offset where the text shows which partition an offset belongs to.
         transactional_ids: Values that the text calls transactional ids, with their producer id and epoch.
         groups: Values that it calls groups.
         producers: Producer ids of lines that name no record and no transactional id.
@@ -134,33 +188,40 @@ class Mentions:
         rows: The rows of tables of Kafka's tools.
     """
 
-    places: list[str] = field(default_factory=list)
-    transactional_ids: list[str] = field(default_factory=list)
+    places: list[MentionedPlace] = field(default_factory=list)
+    transactional_ids: list[Writer] = field(default_factory=list)
     groups: list[str] = field(default_factory=list)
-    producers: list[str] = field(default_factory=list)
+    producers: list[Writer] = field(default_factory=list)
     connect_tasks: list[str] = field(default_factory=list)
-    failed: set[str] = field(default_factory=set)
+    failed: set[MentionedPlace | Writer | str] = field(default_factory=set)
     words: list[str] = field(default_factory=list)
     unused: list[str] = field(default_factory=list)
     rows: list[Cells] = field(default_factory=list)
 
+    @property
+    def failed_subjects(self) -> set[str]:
+        """`failed` in the form of `list_subjects`."""
+        return set(map(str, self.failed))
+
     def list_subjects(self) -> list[str]:
-        """Returns all that the text clearly names, each once, beginning with what its errors name."""
-        subjects = dict.fromkeys(
-            self.places + self.transactional_ids + self.groups + self.producers
-        )
-        return sorted(subjects, key=lambda subject: subject not in self.failed)
+        """Returns all that the text clearly names as questions to `show`, beginning with what its errors name.
+
+        `show` answers each meaning of a name, so a group and an id of the same name are one question.
+        """
+        named = (*self.places, *self.transactional_ids, *self.groups, *self.producers)
+        failed = self.failed_subjects
+        return sorted(dict.fromkeys(map(str, named)), key=lambda subject: subject not in failed)
 
     def advise_copy(self, answered: Collection[str] = ()) -> str:
         """Names the directories that hold the missing answers. The text is empty if none is missing."""
         missing = set(self.list_subjects()).difference(answered)
         if not missing:
             return ""
-        partitions = list(
-            dict.fromkeys(place.partition("@")[0] for place in self.places if place in missing)
-        )
+        partitions = list_partitions(place for place in self.places if str(place) in missing)
         names = (
-            partitions[:MAX_DIRECTORIES] if self.places else ["the partitions that the client uses"]
+            list(map(str, partitions[:MAX_DIRECTORIES]))
+            if self.places
+            else ["the partitions that the client uses"]
         )
         if partitions[MAX_DIRECTORIES:]:
             names.append(f"{len(partitions) - MAX_DIRECTORIES:,} more that the text names")
@@ -179,7 +240,7 @@ def find_mentions(
     """The partitions and transactional ids of a run are recognised without a label too."""
     mentions = Mentions(words=paste.words, rows=list(paste.rows))
     mentions.producers = [
-        f"producer {number}" for line in paste.dump_lines for number in _PRODUCER.findall(line)
+        Writer(None, int(number)) for line in paste.dump_lines for number in _PRODUCER.findall(line)
     ]
     lines = _list_lines(paste)
     topics = {name.rpartition("-")[0].lower() for name in partitions}
@@ -189,7 +250,7 @@ def find_mentions(
     epochs: list[int] = []
     for line in lines:
         lower = line.lower()
-        places: list[str] = []
+        places: list[MentionedPlace] = []
         writers: list[Writer] = []
         if any(word in lower for word in place_words):
             places, loose_offsets = _find_places(_normalise(line), partitions, mentions.unused)
@@ -200,9 +261,12 @@ def find_mentions(
         mentions.groups += find_names(GROUP, line, groups)
         _add_line(mentions, line, places, writers)
     if not mentions.places:  # A form has topic and partition on lines of their own.
-        mentions.places = list(map("-".join, _TOPIC_AND_PARTITION.findall(" ".join(lines))))
+        mentions.places = [
+            MentionedPlace(topic, int(number))
+            for topic, number in _TOPIC_AND_PARTITION.findall(" ".join(lines))
+        ]
     if epochs and not mentions.transactional_ids:
-        mentions.transactional_ids = [word for word in mentions.words if word in ids]
+        mentions.transactional_ids = [Writer(word) for word in mentions.words if word in ids]
     _assign_loose(mentions, offsets, epochs)
     return mentions
 
@@ -231,32 +295,31 @@ def _label_cells(row: Cells) -> str:
     return " ".join(f'{name}="{row[name]}"' for name in names if name in row)
 
 
-def _add_line(mentions: Mentions, line: str, places: list[str], writers: list[Writer]) -> None:
-    ids = [str(writer) for writer in writers if writer.transactional_id]
+def _add_line(
+    mentions: Mentions, line: str, places: list[MentionedPlace], writers: list[Writer]
+) -> None:
+    ids = [writer for writer in writers if writer.transactional_id]
     tasks = ["".join(parts) for parts in _CONNECT_TASK.findall(line)]
     if _FAILURE.search(line):
         mentions.failed.update(places, ids, tasks)
     mentions.connect_tasks += tasks
     mentions.places += places
     mentions.transactional_ids += ids
-    has_record = any("@" in place for place in places)
+    has_record = any(place.offset is not None for place in places)
     mentions.producers += [
-        str(writer)
+        writer
         for writer in writers
         if not writer.transactional_id and (writer.producer_epoch is not None or not has_record)
     ]
 
 
-def _find_partitions(line: str, known: Collection[str]) -> list[str]:
+def _find_partitions(line: str, known: Collection[str]) -> list[MentionedPlace]:
     named = _NAMED_PARTITION.findall(line) + _TOPIC_AND_PARTITION.findall(line)
     loose = _LOOSE_PARTITION.findall(line) if known else []
     for number, label, topic in _PARTITION_OF_TOPIC.findall(line):
         (named if label else loose).append((topic, number))
-    return list(
-        dict.fromkeys(
-            [*map("-".join, named), *(name for name in map("-".join, loose) if name in known)]
-        )
-    )
+    named += [(topic, number) for topic, number in loose if f"{topic}-{number}" in known]
+    return [MentionedPlace(topic, int(number)) for topic, number in named]
 
 
 def _find_offsets(line: str, unused: list[str]) -> list[int]:
@@ -277,43 +340,37 @@ def _find_offsets(line: str, unused: list[str]) -> list[int]:
     return offsets
 
 
-def _find_placed_offsets(line: str, known: Collection[str]) -> list[tuple[str, int]]:
+def _find_placed_offsets(line: str, known: Collection[str]) -> list[MentionedPlace]:
     """Returns the offsets that a line writes together with their partition."""
-    pairs = [
-        (f"{topic}-{number}", _parse_offset(offset))
-        for topic, number, offset in _PLACE.findall(line)
-        if offset
-    ]
-    pairs += [
-        (f"{topic}-{number}", _parse_offset(offset))
-        for offset, topic, number in _OFFSET_OF.findall(line)
-    ]
-    pairs += [
-        (name, _parse_offset(offset))
+    found = [(topic, number, offset) for topic, number, offset in _PLACE.findall(line) if offset]
+    found += [(topic, number, offset) for offset, topic, number in _OFFSET_OF.findall(line)]
+    found += [
+        (topic, number, offset)
         for topic, number, offset in _TERSE_PLACE.findall(line)
-        if (name := f"{topic}-{number}") in known
+        if f"{topic}-{number}" in known
     ]
-    return pairs
+    return [
+        MentionedPlace(topic, int(number), _parse_offset(offset)) for topic, number, offset in found
+    ]
 
 
 def _find_places(
     line: str, known: Collection[str], unused: list[str]
-) -> tuple[list[str], list[int]]:
+) -> tuple[list[MentionedPlace], list[int]]:
     """Returns the places of a line, and its offsets without a partition. Adds to `unused` what it cannot use."""
     offsets = _find_offsets(line, unused)
-    pairs = _find_placed_offsets(line, known)
-    names = list(dict.fromkeys([*(name for name, _ in pairs), *_find_partitions(line, known)]))
+    records = _find_placed_offsets(line, known)
+    partitions = list_partitions([*records, *_find_partitions(line, known)])
     if _PRODUCER_REFUSED.search(line):
         if "(current end sequence number)" not in line:  # `refusals` uses that offset.
             unused += [f"offset {offset} (a refused batch would have had it)" for offset in offsets]
-        return names, []
-    if len(names) == 1:
-        pairs += [(names[0], offset) for offset in offsets]
-    paired = {part for pair in pairs for part in pair}
-    places = [f"{name}@{offset}" for name, offset in pairs] + [
-        name for name in names if name not in paired
-    ]
-    return places, [offset for offset in offsets if offset not in paired]
+        return partitions, []
+    if len(partitions) == 1:
+        records += [replace(partitions[0], offset=offset) for offset in offsets]
+    used_partitions = set(list_partitions(records))
+    used_offsets = {record.offset for record in records}
+    places = records + [partition for partition in partitions if partition not in used_partitions]
+    return places, [offset for offset in offsets if offset not in used_offsets]
 
 
 def _find_writers(line: str, known: Collection[str]) -> tuple[list[Writer], list[int]]:
@@ -339,17 +396,13 @@ def _find_writers(line: str, known: Collection[str]) -> tuple[list[Writer], list
 
 def _assign_loose(mentions: Mentions, offsets: list[int], epochs: list[int]) -> None:
     """Gives offsets and epochs of other lines to the only partition or writer of the text."""
-    partitions = {place.partition("@")[0] for place in mentions.places}
+    partitions = list_partitions(mentions.places)
     if offsets and len(partitions) == 1:
-        mentions.places[:0] = [f"{name}@{offset}" for name in partitions for offset in offsets]
+        mentions.places[:0] = [replace(partitions[0], offset=offset) for offset in offsets]
     else:
         mentions.unused += [f"offset {offset}" for offset in offsets]
-    subjects = mentions.transactional_ids or mentions.producers
-    if (
-        epochs
-        and len(set(subjects)) == 1
-        and (writer := parse_writer(subjects[0])).producer_epoch is None
-    ):
-        subjects[:] = [str(writer._replace(producer_epoch=epoch)) for epoch in epochs]
+    writers = mentions.transactional_ids or mentions.producers
+    if epochs and len(set(writers)) == 1 and writers[0].producer_epoch is None:
+        writers[:] = [writers[0]._replace(producer_epoch=epoch) for epoch in epochs]
     else:
         mentions.unused += [f"epoch {epoch}" for epoch in epochs]

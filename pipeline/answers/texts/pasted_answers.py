@@ -211,12 +211,11 @@ def _is_ordinary(answers: Iterable[Answer]) -> bool:
 
 def _answer_absent(copies: Sequence[CopyTables], subject: str, mentions: Mentions) -> list[Answer]:
     is_group = subject in mentions.groups
-    name = subject if is_group else parse_writer(subject).transactional_id
-    if (
-        name is None
-        or copies[0].is_redacted
-        or not (is_group or subject in mentions.transactional_ids)
-    ):
+    ids = (
+        writer.transactional_id for writer in mentions.transactional_ids if str(writer) == subject
+    )
+    name = subject if is_group else next(ids, None)
+    if name is None or copies[0].is_redacted:
         return []
     answer = Answer().add(answer_absent(copies[0], name, is_group=is_group))
     return [answer] if answer else []
@@ -257,7 +256,7 @@ def _collect_clues(
     """Collects what the logs show about the subjects of the lines with an error, or else about all subjects."""
     shown: set[str] = set()
     is_conclusive = True
-    failed = [subject for subject in answers if subject in mentions.failed]
+    failed = mentions.failed_subjects.intersection(answers)
     for subject in failed or answers:
         place = parse_place(subject)
         writer = parse_writer(subject)
