@@ -102,7 +102,8 @@ READING: Options = (
         "--read-all",
         is_flag=True,
         default=None,
-        help="With --incremental, read all segments again. Other audits always read every byte.",
+        help="With --incremental, read all segments again. Other audits always read every byte of their copy. "
+        "With --bootstrap-server, also fetch the user partitions that have transactions again.",
     ),
     click.option(
         "--cluster-id",

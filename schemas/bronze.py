@@ -386,7 +386,8 @@ SIDECAR = Table(
     "bronze",
     "sidecar",
     "One row for each entry of the files that Kafka keeps next to the segments. An entry is a producer in a "
-    "snapshot, an aborted transaction in a `.txnindex`, or a line of a checkpoint file.",
+    "snapshot, an aborted transaction in a `.txnindex`, or a line of a checkpoint file. A fetched copy has a row "
+    "for each Fetch response with transactional batches, and for each aborted transaction that the response listed.",
     (
         Column("segment_id", "long", "A hash that identifies the file."),
         Column(
@@ -398,7 +399,8 @@ SIDECAR = Table(
         Column(
             "entry_kind",
             "string",
-            "producer_snapshot, aborted_txn, leader_epoch, or the name of a checkpoint.",
+            "producer_snapshot, aborted_txn, leader_epoch, or the name of a checkpoint. A Fetch response is "
+            "abort_list, or no_abort_list if it had no list. An entry of its list is listed_abort.",
         ),
         Column(
             "end_offset",
@@ -419,14 +421,14 @@ SIDECAR = Table(
         Column(
             "first_offset",
             "long",
-            "First offset of the aborted transaction, or of the leader epoch.",
+            "First offset of the aborted transaction, of the leader epoch, or of the Fetch response.",
             True,
         ),
         Column(
             "last_offset",
             "long",
             "The last offset of the producer's last batch. For an aborted transaction, the offset of its ABORT "
-            "marker.",
+            "marker. For a Fetch response and its entries, the last offset of the response.",
             True,
         ),
         Column(
@@ -441,7 +443,9 @@ SIDECAR = Table(
             "The last sequence number of the producer's last batch, minus its first one.",
             True,
         ),
-        Column("timestamp_ms", "long", "Producer's last timestamp.", True),
+        Column(
+            "timestamp_ms", "long", "Producer's last timestamp, or the time of the fetch.", True
+        ),
         Column(
             "coordinator_epoch", "int", "Coordinator epoch of the producer's last marker.", True
         ),
@@ -454,11 +458,21 @@ SIDECAR = Table(
         Column(
             "offset",
             "long",
-            "The offset in a line of a checkpoint. For the kind leader_epoch, the epoch.",
+            "The offset in a line of a checkpoint. For the kind leader_epoch, the epoch. For listed_abort, the "
+            "first offset of the Fetch response.",
             True,
         ),
+        Column("broker_id", "int", "The broker that sent the Fetch response.", True),
     ),
-    ("segment_id", "entry_kind", "producer_id", "first_offset", "topic", "partition"),
+    (
+        "segment_id",
+        "entry_kind",
+        "producer_id",
+        "first_offset",
+        "last_offset",
+        "topic",
+        "partition",
+    ),
     since=(1, 0),
     history=ByLog(
         ("replica_id",),

@@ -200,8 +200,12 @@ class Client:
         *,
         max_bytes: int = 1 << 20,
         partition_max_bytes: int = 1 << 20,
+        read_committed: bool = False,
     ) -> Answers[Fetched]:
-        """Reads uncommitted batches of a leader or follower. Under a quota, the answer has no partitions."""
+        """Reads batches of a leader or follower. Under a quota, the answer has no partitions.
+
+        With `read_committed`, they end at the last stable offset. They still include the aborted ones.
+        """
         request = consumer.FetchRequest
         channel = self._find_channel(broker)
         topic_ids = {partition.topic: partition.topic_id for partition in offsets}
@@ -222,6 +226,7 @@ class Client:
             max_wait_ms=min(_REMOTE_WAIT_MS, int(500 * self.connection.request_timeout_s)),
             min_bytes=0,
             max_bytes=max_bytes,
+            isolation_level=int(read_committed),
             topics=[
                 request.FetchTopic(topic=name, topic_id=topic_ids[name], partitions=rows)
                 for name, rows in topics
@@ -238,6 +243,7 @@ class Client:
                     row.last_stable_offset,
                     row.high_watermark,
                     row.preferred_read_replica if row.preferred_read_replica >= 0 else None,
+                    _read_aborts(row.aborted_transactions) if read_committed else None,
                 )
             )
             for topic in answer.responses
@@ -686,6 +692,10 @@ def _read_partitions(answer: Any, read_row: Callable[[Any], _T]) -> Answers[_T]:
         for topic in answer.topics
         for row in topic.partitions
     }
+
+
+def _read_aborts(rows: Sequence[Any] | None) -> list[tuple[int, int]] | None:
+    return None if rows is None else [(row.producer_id, row.first_offset) for row in rows]
 
 
 def _read_configs(rows: Sequence[Any]) -> Configs:

@@ -19,6 +19,7 @@ from pipeline.cluster.messages import (
     Unreachable,
 )
 from pipeline.inputs.fetch_notes import Change, Failure
+from pipeline.wire.batch import TRANSACTIONAL_MASK
 from pipeline.wire.header import HEADER, LEGACY_MIN_LENGTH, LOG_OVERHEAD, MIN_LENGTH
 from pipeline.wire.limits import MIB
 
@@ -29,12 +30,20 @@ NO_LEADER = Refusal("LEADER_NOT_AVAILABLE", is_retriable=True)
 _LONGEST_THROTTLE_S = 600
 _EMPTY_ANSWERS = 4
 """After this many empty answers in a row, the reader checks whether the cleaner removed the rest of the log."""
+_COMMITTED_ATTEMPTS = 2
+"""After this many empty answers in a row, the reader does without the aborted transactions.
+
+To list them, a broker may search the indexes of all later segments, which can take too long in tiered storage.
+"""
 _LATEST_MS = 2**63 - 1
 _ANSWER_BYTES = MIB
 _ANSWERS_PER_SECOND = 4
 """Under a low rate, answers are made so small that the traffic is even."""
 _PREFIX = struct.Struct(">qiib")
 """Offset, length, leader epoch and magic. The formats before 2 have their checksum in place of the epoch."""
+_MAGIC_AT = 16
+_FLAGS_AT = 22
+"""The low byte of a batch's attributes."""
 
 
 class FetchedBatch(NamedTuple):
@@ -48,11 +57,25 @@ class FetchedBatch(NamedTuple):
 
 
 class Piece(NamedTuple):
-    """Consecutive whole batches, at least one, and the high watermark when they were read."""
+    """Consecutive whole batches, at least one, and the high watermark when they were read.
+
+    Attributes:
+        broker: The one that sent them.
+        aborted_transactions: See `Fetched`.
+    """
 
     data: memoryview
     batches: list[FetchedBatch]
     high_watermark: int
+    broker: int
+    has_transactions: bool
+    aborted_transactions: list[tuple[int, int]] | None
+
+
+class _Request(NamedTuple):
+    offset: int
+    size_bytes: int
+    read_committed: bool = False
 
 
 class NotFetched(Exception):
@@ -163,6 +186,7 @@ class BatchReader:
         *,
         after: FetchedBatch | None = None,
         follower: int | None = None,
+        with_aborts: bool = False,
     ) -> Iterator[Piece]:
         """Yields the batches that hold the offsets of a range. It ends only if the log has no further batch in it.
 
@@ -170,6 +194,7 @@ class BatchReader:
             after: The batch before the range, which the log must still hold. The last batch is checked in the same
                 way after every error, because a new leader may have another log.
             follower: The only broker to ask. Without it, the reader follows the leader and its replica selector.
+            with_aborts: Below the last stable offset, ask with read_committed. The batches are the same.
 
         Raises:
             NotFetched: The range cannot be read, even after `patience_s`.
@@ -178,6 +203,7 @@ class BatchReader:
         is_verified = after is None
         deadline = None
         empty_count = 0
+        stable_offset = end_offset
         newest_ms = after.timestamp_ms if after else -1
         if first_broker in self._given_up:  # A dead broker is waited for only once.
             partition = self._refresh(partition)
@@ -186,11 +212,14 @@ class BatchReader:
         while start_offset < end_offset or not is_verified:
             try:
                 if after and not is_verified:
-                    _verify(after, self._ask(partition, follower, after.last_offset, 1))
+                    _, answer = self._ask(partition, follower, _Request(after.last_offset, 1))
+                    _verify(after, answer)
                     is_verified = True
                     empty_count = 0
                     continue
-                answer = self._ask(partition, follower, start_offset, self._answer_bytes)
+                may_list = start_offset < stable_offset and empty_count < _COMMITTED_ATTEMPTS
+                request = _Request(start_offset, self._answer_bytes, with_aborts and may_list)
+                broker, answer = self._ask(partition, follower, request)
             except NotFetched as error:
                 if not error.may_pass:
                     raise
@@ -215,10 +244,13 @@ class BatchReader:
                     partition = self._refresh(partition)
                     is_verified = after is None
                 continue
-            piece = _cut_piece(answer, start_offset, end_offset)
+            piece = _cut_piece(broker, answer, start_offset, end_offset)
             if piece is None:
                 return  # The next batch of the log begins after the range.
             after = piece.batches[-1]
+            if answer.aborted_transactions is None:
+                # Behind a hang, each request with read_committed would be in vain.
+                stable_offset = answer.last_stable_offset
             deadline = None
             empty_count = 0
             newest_ms = max(newest_ms, *(batch.timestamp_ms for batch in piece.batches))
@@ -236,12 +268,16 @@ class BatchReader:
         if error.detail or partition.leader is None:
             self._given_up[broker] = error
 
-    def _ask(self, partition: Partition, follower: int | None, offset: int, size: int) -> Fetched:
+    def _ask(
+        self, partition: Partition, follower: int | None, request: _Request
+    ) -> tuple[int, Fetched]:
+        """Returns the broker that has sent batches, and its answer."""
+        offset = request.offset
         broker = partition.leader if follower is None else follower
         if broker is None:
             raise explain_error(NO_LEADER)
         try:
-            answer = self._ask_within_quota(broker, partition, offset, size)
+            answer = self._ask_within_quota(broker, partition, request)
             if isinstance(answer, Refusal) and answer.name == "OFFSET_OUT_OF_RANGE":
                 starts = self._client.list_offsets(broker, [partition], EARLIEST, any_replica=True)
                 start = starts[partition.key]
@@ -261,24 +297,28 @@ class BatchReader:
                     "replicas cannot be compared. Run the command without --all-replicas"
                 )
             assert answer.preferred_read_replica is not None
-            return self._ask_preferred(answer.preferred_read_replica, partition, offset, size)
+            return self._ask_preferred(answer.preferred_read_replica, partition, request)
         if answer.high_watermark <= offset:  # A follower or a new leader soon catches up.
             raise NotFetched(
                 "the broker now reports a lower high watermark than when the read began",
                 may_pass=True,
             )
+        if not answer.records and request.read_committed and answer.last_stable_offset <= offset:
+            return self._ask(partition, follower, request._replace(read_committed=False))
         if not answer.records:
             raise _EmptyAnswer(answer.high_watermark)
         self._keep_rate(len(answer.records))
-        return answer
+        return broker, answer
 
-    def _ask_preferred(self, broker: int, partition: Partition, offset: int, size: int) -> Fetched:
+    def _ask_preferred(
+        self, broker: int, partition: Partition, request: _Request
+    ) -> tuple[int, Fetched]:
         """Asks the replica that the leader's replica selector chose (KIP-392).
 
         Its errors prove nothing about the leader or its log, and the leader may choose another replica next time.
         """
         try:
-            return self._ask(partition, broker, offset, size)
+            return self._ask(partition, broker, request)
         except NotFetched as error:
             cause = f"its leader sends consumers to broker {broker}, and reading from that broker failed"
             raise NotFetched(f"{cause}: {error.cause}", may_pass=True) from None
@@ -314,13 +354,18 @@ class BatchReader:
         return 0 <= local_start.offset <= offset and later_record.offset < offset
 
     def _ask_within_quota(
-        self, broker: int, partition: Partition, offset: int, size: int
+        self, broker: int, partition: Partition, request: _Request
     ) -> Fetched | Refusal:
         """Over its quota, a client gets an empty answer and a time to wait, which `Client` keeps."""
         deadline = time.monotonic() + self._throttle_s
+        size = request.size_bytes
         while time.monotonic() < deadline:
             answers = self._client.fetch(
-                broker, {partition: offset}, max_bytes=size, partition_max_bytes=size
+                broker,
+                {partition: request.offset},
+                max_bytes=size,
+                partition_max_bytes=size,
+                read_committed=request.read_committed,
             )
             if partition.key in answers:
                 return answers[partition.key]
@@ -356,16 +401,20 @@ def _verify(expected: FetchedBatch, answer: Fetched) -> None:
         raise LogChanged("compacted" if is_rewritten else "truncated")
 
 
-def _cut_piece(answer: Fetched, start_offset: int, end_offset: int) -> Piece | None:
+def _cut_piece(broker: int, answer: Fetched, start_offset: int, end_offset: int) -> Piece | None:
     """Leaves out what lies beyond the range. The first batch of an answer is whole, unless the log is damaged."""
     batches: list[FetchedBatch] = []
     size = 0
     is_damaged = True
-    for batch, end in split_batches(answer.records):
+    has_transactions = False
+    records = answer.records
+    for batch, end in split_batches(records):
         is_damaged = not start_offset <= batch.last_offset < answer.high_watermark
         if is_damaged or batch.base_offset >= end_offset:
             break
         batches.append(batch)
+        if records[size + _FLAGS_AT] & TRANSACTIONAL_MASK and records[size + _MAGIC_AT] == 2:
+            has_transactions = True
         start_offset = batch.last_offset + 1
         size = end
     if is_damaged:
@@ -373,5 +422,13 @@ def _cut_piece(answer: Fetched, start_offset: int, end_offset: int) -> Piece | N
             f"the broker sent no valid batch for offset {start_offset}. Its log may be "
             "damaged. To find out, audit a copy of that broker's log directory"
         )
-    data = memoryview(answer.records)[:size]
-    return Piece(data, batches, answer.high_watermark) if batches else None
+    if not batches:
+        return None
+    return Piece(
+        data=memoryview(records)[:size],
+        batches=batches,
+        high_watermark=answer.high_watermark,
+        broker=broker,
+        has_transactions=has_transactions,
+        aborted_transactions=answer.aborted_transactions,
+    )

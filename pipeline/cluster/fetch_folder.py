@@ -46,6 +46,13 @@ class CopyFolder:
     def topics(self) -> set[str]:
         return {key.topic for key in self._holders}
 
+    def list_partition_folders(self) -> dict[str, TopicPartition]:
+        return {
+            self._locate(broker, str(key)): key
+            for key, brokers in self._holders.items()
+            for broker in brokers
+        }
+
     def check_cluster(self, cluster_id: str | None) -> None:
         if others := self._cluster_ids - {str(cluster_id)}:
             raise UsageError(

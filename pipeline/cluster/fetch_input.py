@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.fetch import FetchProgress, FetchResult, Source, connect, fetch_cluster
+from pipeline.cluster.fetch_again import FaultyLog, mark_outdated
 from pipeline.cluster.fetch_batches import BatchReader, LogStartMoved, NotFetched
 from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.cluster.fetch_plan import Planner
@@ -46,10 +47,14 @@ def check_cluster(config: Config) -> str:
 
 @contextmanager
 def fetch_input(
-    config: Config, core_count: int, begin_stage: Callable[[str, int], None]
+    config: Config,
+    core_count: int,
+    begin_stage: Callable[[str, int], None],
+    faulty_logs: Collection[FaultyLog] = (),
 ) -> Iterator[Plan]:
-    """Fetches the cluster and yields the plan of its copy."""
+    """Fetches the cluster and yields the plan of its copy. The faulty logs are fetched from their start."""
     with _choose_folder(config) as root:
+        mark_outdated(config, root, faulty_logs)
         fetched = fetch_cluster(config, root, FetchProgress(begin_stage))
         begin_stage("finding files", 0)
         plan = build_plan([root], cluster_id=config.cluster_id)

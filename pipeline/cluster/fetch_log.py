@@ -7,7 +7,7 @@ files count. So a killed fetch loses nothing that an earlier one has stored.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -35,6 +35,7 @@ from pipeline.wire import codecs
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import MIB
+from pipeline.wire.sidecars import abort_lists
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 _STORED_BYTES = 16 * MIB
@@ -54,6 +55,7 @@ class LogTask(NamedTuple):
         noted_offset: The high watermark when the fetch began. Only the coordinators' logs are fetched beyond it.
         is_compared: Other replicas are fetched too, so no other broker may stand in for this one.
         may_skip_offsets: See `FetchedLog`. Then a hole in the log does not show that the cleaner has run.
+        planned_ms: The driver's time. It tells the responses of this fetch from those of earlier ones.
     """
 
     partition: Partition
@@ -67,6 +69,7 @@ class LogTask(NamedTuple):
     is_compared: bool = False
     may_skip_offsets: bool = False
     may_be_compacted: bool = False
+    planned_ms: int = 0
 
     @property
     def topic_id(self) -> str | None:
@@ -93,6 +96,9 @@ class LogState(BaseModel):
         first_bytes: The size of the segments after their first complete fetch. Earlier releases did not note it.
         open_offset: The segments that begin below this offset will not change. Earlier releases joined no segments, so
             all of theirs are open.
+        abort_sizes: The size of each segment's `.aborts` file by its base offset. Only one with transactions has it.
+        may_have_transactions: Earlier releases did not note that a log has none.
+        is_outdated: The next fetch reads the log from its start.
     """
 
     topic_id: str | None
@@ -105,6 +111,9 @@ class LogState(BaseModel):
     has_holes: bool = False
     first_bytes: int | None = None
     open_offset: int = 0
+    abort_sizes: dict[int, int] = {}
+    may_have_transactions: bool = True
+    is_outdated: bool = False
 
     @property
     def size_bytes(self) -> int:
@@ -114,15 +123,38 @@ class LogState(BaseModel):
         return f"{segment.base_offset:020d}.log{'' if self.has_payloads else HEADERS_SUFFIX}"
 
     def list_files(self) -> dict[str, int]:
-        return {self.name_file(segment): segment.size_bytes for segment in self.segments}
+        return dict(file for segment in self.segments for file in self._list_files_of(segment))
+
+    def _list_files_of(self, segment: FetchedSegment) -> Iterator[tuple[str, int]]:
+        yield self.name_file(segment), segment.size_bytes
+        if size := self.abort_sizes.get(segment.base_offset):
+            yield _name_abort_file(segment), size
 
     def is_open(self, segment: FetchedSegment) -> bool:
         return segment.base_offset >= self.open_offset
 
     def is_stored(self, segment: FetchedSegment, sizes: Mapping[str, int]) -> bool:
-        """Whether its file has the right size. A fetch that was killed may have made an open one longer."""
-        size = sizes.get(self.name_file(segment), -1)
-        return size >= segment.size_bytes if self.is_open(segment) else size == segment.size_bytes
+        """Whether its files have the right sizes. A fetch that was killed may have made those of an open one longer."""
+        return all(
+            sizes.get(name, -1) >= size if self.is_open(segment) else sizes.get(name) == size
+            for name, size in self._list_files_of(segment)
+        )
+
+
+def _name_abort_file(segment: FetchedSegment) -> str:
+    return f"{segment.base_offset:020d}.{abort_lists.KIND}"
+
+
+def read_state(folder: str) -> LogState | None:
+    """Returns None if the state is missing or damaged."""
+    try:
+        return LogState.model_validate_json(store.read_bytes(store.join(folder, LOG_STATE)))
+    except (FileNotFoundError, ValidationError):
+        return None
+
+
+def write_state(folder: str, state: LogState) -> None:
+    store.write_bytes(store.join(folder, LOG_STATE), state.model_dump_json().encode())
 
 
 @dataclass
@@ -144,12 +176,17 @@ class LogCopy:
 
     @property
     def next_offset(self) -> int:
-        return self.state.segments[-1].end_offset if self.state.segments else self.task.start_offset
+        if self.state.is_outdated or not self.state.segments:
+            return self.task.start_offset
+        return self.state.segments[-1].end_offset
 
 
 def _begin_state(task: LogTask) -> LogState:
     return LogState(
-        topic_id=task.topic_id, has_payloads=task.has_payloads, end_offset=task.end_offset
+        topic_id=task.topic_id,
+        has_payloads=task.has_payloads,
+        end_offset=task.end_offset,
+        may_have_transactions=False,
     )
 
 
@@ -157,9 +194,7 @@ def read_log_copy(root: str, task: LogTask) -> LogCopy:
     """Returns what can be kept of an earlier fetch, as far as that shows without reading a batch."""
     empty = _begin_state(task)
     folder = task.locate(root)
-    try:
-        state = LogState.model_validate_json(store.read_bytes(store.join(folder, LOG_STATE)))
-    except (FileNotFoundError, ValidationError):
+    if (state := read_state(folder)) is None:
         return LogCopy(task, empty)
     if state.topic_id != task.topic_id:
         return LogCopy(task, empty, "re-created")
@@ -233,6 +268,11 @@ class _LogWriter:
     def append_from(self, reader: BatchReader, on_piece: Callable[[int], None]) -> None:
         log = self._log
         task = self._log.task
+        follower = task.broker if task.is_compared else None
+        if log.state.is_outdated:
+            # An empty range only checks the last batch, so that a truncation is still noticed.
+            list(reader.read(task.partition, 0, 0, after=self._last_batch, follower=follower))
+            raise LogChanged("outdated")
         self._remove_unlisted()
         if task.partition.topic == TXN_TOPIC and "has_holes" not in log.state.model_fields_set:
             log.state.has_holes = any(map(self._has_stored_hole, log.state.segments))
@@ -246,7 +286,8 @@ class _LogWriter:
                 self._next_offset,
                 log.state.end_offset,
                 after=self._last_batch,
-                follower=task.broker if task.is_compared else None,
+                follower=follower,
+                with_aborts=task.partition.topic != TXN_TOPIC,
             ):
                 on_piece(piece.batches[-1].last_offset + 1 - self._next_offset)
                 self._add(piece)
@@ -291,8 +332,7 @@ class _LogWriter:
             self._write_state()
 
     def _write_state(self) -> None:
-        content = self._log.state.model_dump_json().encode()
-        store.write_bytes(store.join(self._folder, LOG_STATE), content)
+        write_state(self._folder, self._log.state)
 
     def _locate(self, segment: FetchedSegment) -> str:
         return store.join(self._folder, self._log.state.name_file(segment))
@@ -313,6 +353,7 @@ class _LogWriter:
         topic = self._log.task.partition.topic
         self._stripper = Stripper(topic, crc=google_crc32c.value, decompress=_decompress)
         self._content, self._base_offset = bytearray(), self._next_offset
+        self._abort_lists = bytearray()
         self._due = time.monotonic() + self._interval_s
 
     def _add(self, piece: Piece) -> None:
@@ -334,7 +375,17 @@ class _LogWriter:
         else:
             self._stripper.add_batches(piece.data, verify_all=True)
             self._content += self._stripper.take()
-        is_full = len(self._content) >= _STORED_BYTES or self._stripper.position >= MAX_LOG_BYTES
+        if piece.has_transactions:
+            log.state.may_have_transactions = True
+            self._abort_lists += abort_lists.AbortList(
+                broker_id=piece.broker,
+                fetched_ms=log.task.planned_ms,
+                first_offset=piece.batches[0].base_offset,
+                last_offset=piece.batches[-1].last_offset,
+                entries=piece.aborted_transactions,
+            ).encode()
+        kept_bytes = len(self._content) + len(self._abort_lists)
+        is_full = kept_bytes >= _STORED_BYTES or self._stripper.position >= MAX_LOG_BYTES
         if is_full or time.monotonic() > self._due:
             self._write_segment()
             self._interval_s = min(2 * self._interval_s, _LATER_WRITE_S)
@@ -351,14 +402,34 @@ class _LogWriter:
         segments = [segment for segment in state.segments if not state.is_open(segment)]
         while waiting:
             segment, count = self._store_first(waiting)
+            self._store_abort_lists(waiting[:count], new)
             segments.append(segment)
             del waiting[:count]
         state.segments = segments
+        state.abort_sizes = {
+            segment.base_offset: size
+            for segment in segments
+            if (size := state.abort_sizes.get(segment.base_offset))
+        }
         state.open_offset = segments[-1].base_offset
         state.last_batch = self._last_batch
         self._write_state()
         for name in earlier_names - state.list_files().keys():
             store.remove(store.join(self._folder, name))
+
+    def _store_abort_lists(self, joined: Sequence[FetchedSegment], new: FetchedSegment) -> None:
+        """Stores the lists of segments that have become one. Those of `new` are in memory."""
+        sizes = self._log.state.abort_sizes
+        stored = [
+            segment for segment in joined if segment is not new and segment.base_offset in sizes
+        ]
+        added = self._abort_lists if joined[-1] is new else b""
+        if not added and all(segment is joined[0] for segment in stored):
+            return
+        addresses = (store.join(self._folder, _name_abort_file(segment)) for segment in stored)
+        content = b"".join([*map(store.read_bytes, addresses), added])
+        store.write_bytes(store.join(self._folder, _name_abort_file(joined[0])), content)
+        sizes[joined[0].base_offset] = len(content)
 
     def _store_first(self, segments: Sequence[FetchedSegment]) -> tuple[FetchedSegment, int]:
         """Stores the first segment with those that can join it, and returns the result and their number.

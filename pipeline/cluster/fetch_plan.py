@@ -150,6 +150,7 @@ class Planner:
                 or self._begins_before(key, readable[key], ends[key], since_ms)
             ]
             cuts = self._find_cuts(cuttable, since_ms, stable, ends)
+        planned_ms = time.time_ns() // 1_000_000
         tasks = [
             LogTask(
                 partition=partition,
@@ -163,6 +164,7 @@ class Planner:
                 is_compared=settings.all_replicas and len(partition.in_sync_replicas) > 1,
                 may_skip_offsets=self._may_skip_offsets(key.topic),
                 may_be_compacted=self.settings.may_be_compacted(key.topic),
+                planned_ms=planned_ms,
             )
             for key, partition in self._partitions.items()
             for broker in self._choose_brokers(partition)

@@ -124,6 +124,8 @@ class Fetched(NamedTuple):
     """Bytes of a log. They may begin before the offset asked for, and end inside a batch.
 
     A leader with a replica selector (KIP-392) may send no bytes and name a `preferred_read_replica` instead.
+    `aborted_transactions` has producer ids with first offsets. It is None unless the broker listed them for
+    read_committed.
     """
 
     records: bytes
@@ -131,6 +133,7 @@ class Fetched(NamedTuple):
     last_stable_offset: int
     high_watermark: int
     preferred_read_replica: int | None = None
+    aborted_transactions: list[tuple[int, int]] | None = None
 
 
 class ActiveProducer(NamedTuple):

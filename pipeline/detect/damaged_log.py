@@ -145,7 +145,9 @@ CLASSES = (
     TIMEINDEX_MISMATCH,
 )
 TAILS = ("torn_tail", "zero_tail")
-ONLY_ON_DISKS = "indexes, snapshots and lost segments, which only the brokers' disks show"
+ONLY_ON_DISKS = (
+    "offset indexes, time indexes, snapshots and lost segments, which only the brokers' disks show"
+)
 _TITLES = {
     "crc": "A batch has a wrong checksum",
     "unreadable": "Some bytes cannot be read",

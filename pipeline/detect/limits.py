@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.detect.common import served_extent
 from pipeline.detect.common.broker_files import find_log_places
 from pipeline.detect.common.rows import SEQUENCE_EVENTS
 from pipeline.detect.served_offsets.comparison import count_uncompared_offsets
@@ -37,6 +38,7 @@ def count_limits(facts: Facts) -> dict[str, int]:
             for event in facts.select(SEQUENCE_EVENTS)
         ),
         Limit.TRANSACTION_INDEXES: _count_unchecked_indexes(facts),
+        **served_extent.count_unchecked(facts),
     }
     return {limit.value: count for limit, count in counts.items() if count}
 

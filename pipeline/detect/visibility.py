@@ -30,10 +30,23 @@ If a segment has an aborted transaction and its `.txnindex` is missing or empty,
 may not have been copied. The detector's state names the segment. If the segment's indexes were copied and the marker
 had been flushed to disk, the verdict is unknown.
 
-Normal: Brokers up to 2.7 write entries for empty transactions. An entry may remain after compaction has removed its
-transaction. In a copy of a running broker, the file may be older or newer than its log.
+A running cluster does not show these files. But with read_committed, each Fetch response lists the aborted transactions
+that a consumer must skip. The audit applies each list to the batches of its response, as a consumer does, and compares
+the result with the markers. It asks the leaders, and with `--all-replicas` also the in-sync followers.
+* `aborted_exposed`: A consumer gets records that an ABORT marker ends.
+* `committed_hidden`: A consumer skips records that a COMMIT marker ends.
+* `outcome_removed`: A consumer gets records whose producer's next marker is an ABORT, and the cleaner has removed
+  batches in between.
 
-Refuted by: Another copy of the same `.txnindex` that is correct.
+If batches are missing between the records and the marker, both must be in one response. Otherwise the cleaner may have
+removed the records' own marker during the fetch. The run counts such partitions under "Not checked", as it does for
+records without a list.
+
+Normal: Brokers up to 2.7 write entries for empty transactions. An entry may remain after compaction has removed its
+transaction. In a copy of a running broker, the file may be older or newer than its log. A Fetch response may
+list a transaction that has no record in it, or whose marker lies beyond the fetched offsets.
+
+Refuted by: Another copy of the same `.txnindex` that is correct. For a Fetch response, a proxy that has changed it.
 """
 
 from __future__ import annotations
@@ -56,24 +69,40 @@ from pipeline.detect.common.broker_files import (
 )
 from pipeline.detect.common.compacted_records import Remnant, find_remnants
 from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Need
+from pipeline.detect.common.served_aborts import (
+    Link,
+    Mismatch,
+    find_mismatches,
+    list_logs_with_responses,
+)
+from pipeline.detect.common.served_advice import (
+    advise_asking_again,
+    advise_on_exposed,
+    advise_on_hidden,
+    name_brokers,
+)
+from pipeline.detect.common.served_extent import list_serving_brokers
 from pipeline.detect.common.txn_index_gaps import find_index_gaps
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange, Writer
 from pipeline.model.finding import CRITICAL, INFO, MINOR, PROVEN, Finding, Place
 from pipeline.model.query import Query, Select, Span
 from pipeline.model.row_limit import RowLimit
-from pipeline.model.text import format_count, format_value, plural
+from pipeline.model.text import format_count, format_utc, format_value, plural
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 from schemas.gold import Effect
 
 CODE = "visibility"
+_identify_transaction = attrgetter("label", "topic", "partition", "producer_id", "last_offset")
+"""The marker stays the same if another run reads more or less of the transaction's records."""
 ABORTED_EXPOSED = FindingClass(
     CODE,
     "aborted_exposed",
     (CRITICAL,),
     PROVEN,
-    "The `.txnindex` does not list an aborted transaction.",
+    "The `.txnindex` or a Fetch response does not list an aborted transaction.",
+    get_fault_key=_identify_transaction,
     advice=Advice(
         "Consumers may have processed aborted records.",
         REBUILD_TXN_INDEXES,
@@ -85,7 +114,8 @@ COMMITTED_HIDDEN = FindingClass(
     "committed_hidden",
     (CRITICAL,),
     PROVEN,
-    "The `.txnindex` lists a committed transaction as aborted.",
+    "The `.txnindex` or a Fetch response lists a committed transaction as aborted.",
+    get_fault_key=_identify_transaction,
     advice=Advice(
         "Consumers that read from this broker have skipped committed records.",
         REBUILD_TXN_INDEXES,
@@ -110,6 +140,14 @@ INDEX_WRONG = FindingClass(
 )
 CLASSES = (ABORTED_EXPOSED, COMMITTED_HIDDEN, OUTCOME_REMOVED, INDEX_WRONG)
 _EXPOSED = "read_committed consumers get aborted records of {name} from offset {offset}"
+_HIDDEN = "read_committed consumers do not get committed records of {name} from offset {offset}"
+_REMOVED = (
+    "Compacted records of {name} from offset {offset} have lost the outcome of their transaction"
+)
+BROKER_MAY_BE_CAUSE = (
+    "The application may be correct: a broker gives read_committed consumers the wrong records at some of these "
+    "offsets. Follow the advice of the visibility finding about this topic first."
+)
 _REWRITE_KEYS = Advice(
     "Until these records are replaced, do not abort them, rebuild this partition's indexes, or add a replica. In a "
     "log that has lost a marker, each of these can hide committed records.",
@@ -217,6 +255,119 @@ def find(facts: Facts) -> Iterator[Finding]:
     proven = [remnant for remnant in _list_remnants(facts) if remnant.is_proven]
     for replicas in group_rows(proven, _identify_remnant).values():
         yield _describe_remnant(replicas)
+    yield from _find_served(facts)
+
+
+def is_served(finding: Finding) -> bool:
+    """Whether a finding rests on Fetch responses. Only new responses can then show a repair."""
+    return finding.code == CODE and bool(list_serving_brokers(finding))
+
+
+def changes_reads(finding: Finding) -> bool:
+    """Whether a finding says that consumers get other records than the markers allow."""
+    return finding.code == CODE and finding.severity == CRITICAL
+
+
+def name_as_cause(findings: Sequence[Finding]) -> list[Finding]:
+    """Warns in the advice of an application's finding if a broker serves the same records wrongly."""
+    get_subject = attrgetter("topic", "partition", "effect")
+    wrong_ranges = group_rows(
+        (span for finding in filter(changes_reads, findings) for span in finding.ranges),
+        get_subject,
+    )
+
+    def is_explained(finding: Finding) -> bool:
+        return finding.group_id is not None and any(
+            span.first_offset <= wrong.last_offset and wrong.first_offset <= span.last_offset
+            for span in finding.ranges
+            for wrong in wrong_ranges[get_subject(span)]
+        )
+
+    return [
+        replace(finding, advice=Advice(BROKER_MAY_BE_CAUSE, finding.advice))
+        if is_explained(finding)
+        else finding
+        for finding in findings
+    ]
+
+
+def _find_served(facts: Facts) -> Iterator[Finding]:
+    by_marker = defaultdict(list)
+    for row, link in find_mismatches(facts):
+        if link is not Link.UNKNOWN:
+            log = facts.replica_by_id[row.replica_id]
+            is_outcome_known = row.is_skipped or link is Link.WHOLE
+            by_marker[log.key, row.marker_offset, row.is_skipped, is_outcome_known].append(row)
+    # A broker that this run did not ask still has its fault.
+    earlier_brokers = {
+        _identify_transaction(finding): finding.instance_names
+        for finding in filter(is_served, facts.earlier_findings)
+    }
+    for (*_, is_outcome_known), rows in by_marker.items():
+        finding = _describe_served(facts, rows, is_outcome_known=is_outcome_known)
+        names = {*finding.instance_names, *earlier_brokers.get(_identify_transaction(finding), ())}
+        yield replace(finding, instance_names=tuple(sorted(names)))
+
+
+def _describe_served(facts: Facts, rows: Sequence[Mismatch], *, is_outcome_known: bool) -> Finding:
+    """Makes one finding of a transaction, which can be in several responses of several brokers."""
+    first = min(rows, key=attrgetter("first_offset"))
+    log = facts.replica_by_id[first.replica_id]
+    brokers = sorted({row.broker_id for row in rows})
+    by_replica = group_rows(rows, attrgetter("replica_id")).values()
+    count = max(sum(row.record_count for row in own) for own in by_replica)
+    if first.is_skipped:
+        finding_class, title, effects = COMMITTED_HIDDEN, _HIDDEN, [Effect.LOST]
+        detail = f"listed them as aborted. But the COMMIT marker at offset {first.marker_offset} ends them."
+        advice = advise_on_hidden(facts, log, first, brokers)
+    elif is_outcome_known:
+        finding_class, title, effects = ABORTED_EXPOSED, _EXPOSED, [Effect.ABORTED]
+        detail = f"did not list them as aborted. But the ABORT marker at offset {first.marker_offset} ends them."
+        copied = facts.copied_logs[log.replica_id]
+        is_compacted = max(first.first_offset, copied.copied_from) < copied.complete_from
+        advice = _REWRITE_KEYS if is_compacted else advise_on_exposed(facts, log, first, brokers)
+    else:
+        finding_class, title, effects = OUTCOME_REMOVED, _REMOVED, [Effect.ABORTED, Effect.LOST]
+        detail = (
+            f"did not list them as aborted. The producer's next marker is the ABORT at offset {first.marker_offset}. "
+            "Either they were aborted, or the log cleaner has removed their own COMMIT marker."
+        )
+        advice = _REWRITE_KEYS
+    return Finding(
+        copy=log.copy,
+        label=finding_class.name,
+        title=title.format(name=f"{log.topic}-{log.partition}", offset=first.first_offset),
+        explanation=f"The fetch of {format_utc(first.fetched_ms)} got {format_count(count, 'record')} of producer "
+        f"{first.producer_id} with read_committed. The response of {name_brokers(brokers)} {detail}",
+        advice=Advice(advice, advise_asking_again(log)),
+        refuted_by="a proxy that has changed the Fetch response, and that consumers do not use",
+        places=[
+            Place(log.topic, log.partition, first.first_offset, "first batch"),
+            Place(log.topic, log.partition, first.marker_offset, "marker"),
+        ],
+        ranges=[
+            AffectedRange(
+                log.topic,
+                log.partition,
+                row.first_offset,
+                row.last_offset,
+                effect,
+                record_count=row.record_count if is_outcome_known else None,
+                is_exact=is_outcome_known and row.is_dense,
+                writer=Writer(row.producer_id) if is_outcome_known else None,
+            )
+            for row in rows
+            for effect in effects
+        ],
+        topic=log.topic,
+        partition=log.partition,
+        producer_id=first.producer_id,
+        producer_epoch=first.marker_epoch,
+        first_offset=first.first_offset,
+        last_offset=first.marker_offset,
+        record_count=count,
+        instance_names=tuple(map(str, brokers)),
+    )
 
 
 def _list_remnants(facts: Facts) -> list[Remnant]:
@@ -237,7 +388,7 @@ def _describe_remnant(replicas: Sequence[Remnant]) -> Finding:
     records = remnant.records
     first = records.first_offset
     label = "outcome_removed"
-    title = f"Compacted records of {place.name} from offset {first} have lost the outcome of their transaction"
+    title = _REMOVED.format(name=place.name, offset=first)
     if remnant.is_aborted:
         label = "aborted_exposed"
         title = _EXPOSED.format(name=place.name, offset=first)
@@ -409,7 +560,7 @@ def _describe_unmatched(place: LogPlace, abort: Abort, covered: _Covered | None)
         return _describe_wrong(
             place, abort, f"there is no ABORT marker at offset {abort.marker_offset}"
         )
-    title = f"read_committed consumers do not get committed records of {place.name} from offset {covered.hidden_offset}"
+    title = _HIDDEN.format(name=place.name, offset=covered.hidden_offset)
     hiding = _describe_entry(
         place, abort, title, f"the marker at {covered.commit_offset} is a COMMIT."
     )
@@ -473,7 +624,16 @@ def _describe_unproven_remnants(facts: Facts) -> Iterator[Doubt]:
         yield make_doubt(DoubtKind.MISSING_PIECE, message, place.topic, place.partition)
 
 
+def _explain_skip(facts: Facts) -> str | None:
+    has_markers = any(segment.marker_count for segment in facts.segments)
+    if is_fetched(facts.plan) and has_markers and not list_logs_with_responses(facts):
+        return "needs the aborted transactions that the brokers list, which this copy lacks"
+    return None
+
+
 def _list_exceptions(facts: Facts) -> Iterator[str]:
+    if is_fetched(facts.plan):
+        yield "the .txnindex files themselves, and any replica that was not fetched (see --all-replicas)"
     yield from describe_distrusted(facts)
     if gaps := find_index_gaps(facts):
         yield (
@@ -488,11 +648,10 @@ DETECTOR = Detector(
     find,
     classes=CLASSES,
     refuted_by="another copy of the same .txnindex that is correct",
-    explain_skip=lambda facts: (
-        "needs the brokers' .txnindex files" if is_fetched(facts.plan) else None
-    ),
+    explain_skip=_explain_skip,
     list_exceptions=_list_exceptions,
     list_doubts=lambda facts: [*_describe_index_gaps(facts), *_describe_unproven_remnants(facts)],
+    get_cause_key=attrgetter("label", "topic", "partition"),
     affects_reads=True,
     lifetime=Lifetime.FILES,
 )

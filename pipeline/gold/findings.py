@@ -11,7 +11,14 @@ from functools import reduce
 from typing import Any, NamedTuple
 
 from pipeline.coverage import certainty_limits
-from pipeline.detect import DETECTORS, get_class, get_detector, lso_pinned, replica_divergence
+from pipeline.detect import (
+    DETECTORS,
+    get_class,
+    get_detector,
+    lso_pinned,
+    replica_divergence,
+    visibility,
+)
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Ending
 from pipeline.detect.common.elections import Elections, find_unclean_elections
@@ -97,7 +104,8 @@ def detect(
     detectors = [detector for detector in DETECTORS if attempted.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
     findings = [finding for of_detector in by_detector for finding in of_detector]
-    return complete_findings(facts, replica_divergence.share_advice(findings), previous)
+    findings = visibility.name_as_cause(replica_divergence.share_advice(findings))
+    return complete_findings(facts, findings, previous)
 
 
 def complete_findings(

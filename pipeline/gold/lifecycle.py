@@ -137,8 +137,16 @@ class _Comparison:
         corrected = [proof for proof in absent if proof.is_corrected]
         for proof in (*corrected, *(state for state, _ in pair_with_hangs(absent, corrected))):
             reasons[proof.finding_id] = EndReason.RULE_CORRECTED
+        present = (
+            proof
+            for proof in absent
+            if proof.finding_id not in reasons
+            and self._is_present(proof)
+            and not self._has_other_declaration(proof)
+        )
+        repaired_ids = repairs.find_repaired(self._logs, present, self._unmet_needs)
         for proof in absent:
-            if reason := reasons.get(proof.finding_id) or self._find_end(proof):
+            if reason := reasons.get(proof.finding_id) or self._find_end(proof, repaired_ids):
                 self._end(proof, reason)
         if torn:
             self._add(finding_rows.complete_findings(self._facts, torn))
@@ -309,15 +317,14 @@ class _Comparison:
     def _lacks_declaration(self, proof: Proof) -> bool:
         return bool(proof.declaration) and self._get_declaration(proof) is None
 
-    def _find_end(self, proof: Proof) -> EndReason | None:
+    def _find_end(self, proof: Proof, repaired_ids: set[str]) -> EndReason | None:
         fate = self._fates[proof.finding_id]
         if self._has_other_declaration(proof):
             return EndReason.DECLARATION_CHANGED
         if self._is_refuted(proof):
             return None  # `end_refuted` comes after a more exact class has had its turn.
         if self._is_present(proof):
-            is_repaired = repairs.is_repaired(self._logs, proof, self._unmet_needs)
-            return EndReason.REPAIRED if is_repaired else None
+            return EndReason.REPAIRED if proof.finding_id in repaired_ids else None
         return fate if isinstance(fate, EndReason) else None
 
     def _is_refuted(self, proof: Proof) -> bool:

@@ -13,7 +13,7 @@ from pipeline.ingest.chunk_rows import build_chunk_rows
 from pipeline.ingest.entry import Row, build_detail_batch, build_unreadable_row
 from pipeline.ingest.equal_parts import DecodedChunk, EqualParts, Piece
 from pipeline.ingest.read_export import read_export_rows
-from pipeline.ingest.read_sidecar import read_sidecar_rows
+from pipeline.ingest.read_sidecar import read_abort_list_rows, read_sidecar_rows
 from pipeline.ingest.read_text import read_text_rows
 from pipeline.ingest.resume import confirm_start
 from pipeline.ingest.segment_stats import SegmentStats, repeat_scan
@@ -52,6 +52,8 @@ def read_task(
         return read_export_rows(task)
     if task.kind == "log":
         return _name_failures(task, _read_log(task, headers_only, equal or EqualParts()))
+    if task.kind == "aborts":
+        return _name_failures(task, read_abort_list_rows(task))
     return _name_failures(task, read_sidecar_rows(task))
 
 

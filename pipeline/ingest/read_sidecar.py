@@ -1,22 +1,24 @@
-"""Reads the entries of producer snapshots and transaction indexes as rows."""
+"""Reads the entries of producer snapshots, transaction indexes and fetched lists of aborts as rows."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from itertools import islice
 
 import pyarrow as pa
 
-from pipeline.ingest.entry import build_detail_batch, build_entry_batch, build_unreadable_row
+from pipeline.ingest.entry import Row, build_detail_batch, build_entry_batch, build_unreadable_row
 from pipeline.ingest.tasks import Task
 from pipeline.storage.files import describe_error, read_bounded
 from pipeline.wire.altered import ALTERED, find_cause_in_sidecar
 from pipeline.wire.errors import WireError
-from pipeline.wire.sidecars import producer_snapshot, txn_index
+from pipeline.wire.sidecars import abort_lists, producer_snapshot, txn_index
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from pipeline.wire.sidecars.txn_index import AbortedTxn
 
 Entries = Sequence[SnapshotEntry | AbortedTxn]
+_ROWS_AT_ONCE = 50_000
 
 
 def read_sidecar_rows(task: Task) -> Iterator[pa.RecordBatch]:
@@ -33,6 +35,46 @@ def read_sidecar_rows(task: Task) -> Iterator[pa.RecordBatch]:
         return
     if entries:
         yield build_sidecar_batch(task, entries)
+
+
+def read_abort_list_rows(task: Task) -> Iterator[pa.RecordBatch]:
+    """Yields the rows of an `.aborts` file, or one row that says why it cannot be read."""
+    try:
+        lists = abort_lists.read(read_bounded(task.path))
+    except (WireError, OSError) as error:
+        reason, detail = describe_error(error)
+        row = build_unreadable_row(task.name, f"sidecar_{reason}", detail, is_tail=True)
+        yield build_detail_batch(task, "unreadable", [row])
+        return
+    rows = (
+        row
+        for response in lists
+        if response.last_offset >= task.stored_offset
+        for row in _describe_response(task, response)
+    )
+    while some := list(islice(rows, _ROWS_AT_ONCE)):
+        yield build_detail_batch(task, "sidecar", some)
+
+
+def _describe_response(task: Task, response: abort_lists.AbortList) -> Iterator[Row]:
+    shared = {
+        "file": task.name,
+        "end_offset": task.base_offset,
+        "last_offset": response.last_offset,
+    }
+    yield shared | {
+        "entry_kind": "no_abort_list" if response.entries is None else "abort_list",
+        "first_offset": response.first_offset,
+        "broker_id": response.broker_id,
+        "timestamp_ms": response.fetched_ms,
+    }
+    for producer_id, first_offset in response.entries or ():
+        yield shared | {
+            "entry_kind": "listed_abort",
+            "producer_id": producer_id,
+            "first_offset": first_offset,
+            "offset": response.first_offset,
+        }
 
 
 def _decode_entries(task: Task, data: bytes) -> Entries:

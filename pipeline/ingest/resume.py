@@ -56,7 +56,8 @@ def make_resumer(plan: Plan, resumes: Mapping[int, Resume]) -> Callable[[Task], 
         if (resume := resumes.get(task.replica_id)) is None:
             return task
         if task.kind != "log":
-            is_needed = task.base_offset >= needed_from[task.replica_id, task.kind]
+            kind = "txnindex" if task.kind == "aborts" else task.kind  # It stands in for that file.
+            is_needed = task.base_offset >= needed_from[task.replica_id, kind]
             return task._replace(stored_offset=resume.indexed_offset) if is_needed else None
         scan = resume.scans.get(task.base_offset) if task.snapshot is None else None
         if scan and scan["last_offset"] >= resume.offset:

@@ -15,7 +15,7 @@ from pipeline.wire.limits import DEFAULT_LIMITS, MIB
 from pipeline.wire.sidecars.indexes import INDEX_LAYOUTS, read_index
 from schemas.codes import METADATA_TOPIC
 
-READ_KINDS = ("log", "snapshot", "txnindex")
+READ_KINDS = ("log", "snapshot", "txnindex", "aborts")
 _FILE_COST_BYTES = 20_000
 """Opening a file costs as much as reading so many bytes."""
 PART_BYTES = 32 * MIB

@@ -14,7 +14,7 @@ from pipeline.wire.errors import WireError
 LOG_STATE = "fetched.json"
 """The file in a partition's folder from which the next fetch continues."""
 Cut = Literal["since", "tiered"]
-Change = Literal["truncated", "re-created", "compacted", "doubled"]
+Change = Literal["truncated", "re-created", "compacted", "doubled", "outdated"]
 _Text = Annotated[str, AfterValidator(sanitise)]
 _Int32 = Annotated[int, Field(ge=-1, lt=1 << 31)]
 

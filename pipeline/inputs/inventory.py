@@ -114,7 +114,7 @@ class SourceFile:
     """One file of a current replica.
 
     Attributes:
-        kind: log, index, timeindex, snapshot, txnindex or checkpoint.
+        kind: log, index, timeindex, snapshot, txnindex, checkpoint or aborts.
         size: Its size in bytes when it was listed.
         segment_id: A hash of replica, kind and base offset.
         is_stripped: It is a `.headers` file. Its name is that of the broker's file, its size is its own.

@@ -20,3 +20,5 @@ class Limit(StrEnum):
     LATE_WRITES = "late_writes"
     SEQUENCE_RESTARTS = "sequence_restarts"
     TRANSACTION_INDEXES = "transaction_indexes"
+    SERVED_ABORTS = "served_aborts"
+    EARLIER_SERVED_ABORTS = "earlier_served_aborts"

@@ -74,6 +74,19 @@ _TEXTS = {
         "committed offset",
         "The group was committing, its coordinator was loading, or the Kafka user lacks Describe on the group.",
     ),
+    Limit.SERVED_ABORTS: _Text(
+        "how brokers serve some transactions of {}",
+        "partition",
+        "The copy lacks their marker, or the broker's list of aborted transactions. A broker sends no list beyond the "
+        "last stable offset, and releases up to 1.4 stored none. To ask again, audit the running cluster with "
+        "--read-all.",
+    ),
+    Limit.EARLIER_SERVED_ABORTS: _Text(
+        "how brokers now serve the older transactions of {}",
+        "partition",
+        "A broker lists aborted transactions only with their records, and those were not read again. To ask again, "
+        "audit the running cluster with --read-all.",
+    ),
     Limit.LATE_WRITES: _Text(
         "late writes before {}",
         "COMMIT marker",

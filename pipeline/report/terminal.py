@@ -24,7 +24,11 @@ from pipeline.model.summary import Summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import defect_text, limit_text, run_text
 from pipeline.report.advice import format_question, format_run_options, format_show_command
-from pipeline.report.applications.deliveries import describe_uncounted, sum_deliveries
+from pipeline.report.applications.deliveries import (
+    describe_uncounted,
+    sum_deliveries,
+    warn_of_wrong_reads,
+)
 from pipeline.report.examples import format_reference, group_by_cause
 from pipeline.report.finding_text import MAX_LISTED, print_list_entry
 from pipeline.report.problems import (
@@ -114,6 +118,7 @@ def render(
     print_labelled(target, run_text.list_rule_lines(summary))
     if delivered := sum_deliveries(tables, summary):
         text = delivered.describe() + describe_uncounted(delivered, result.findings)
+        text = ". ".join([text, *warn_of_wrong_reads(result.findings, delivered.topics)])
         print_labelled(target, [Line("Pipelines", text)])
     print_labelled(target, run_text.list_warnings(summary))
     print_labelled(target, _list_open_checks(summary))

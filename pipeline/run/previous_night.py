@@ -146,7 +146,7 @@ def _lacks_files(output: str, run_id: str) -> bool:
 def _list_partitions_with_flawed_files(output: str, run_id: str) -> set[TopicPartition]:
     """A file can be repaired, and only a full read shows whether it was."""
     columns = ("code", "class", "severity", "topic", "partition")
-    statuses = {"status": [*gold.CURRENT, "suppressed"]}
+    statuses = {"status": [*gold.CURRENT, "suppressed", "not_seen"]}
     findings = RunTables(output, run_id).allow_lost().read(gold.FINDING, columns, statuses)
     return {
         (row["topic"], row["partition"])

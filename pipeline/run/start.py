@@ -18,6 +18,7 @@ from pipeline.run.handover import Origin
 from pipeline.run.run_name import run_name
 from pipeline.run.selection import check_topics
 from pipeline.run.step import AuditStep
+from pipeline.run.stored_proofs import list_wrongly_served
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.storage import unfinished
@@ -100,11 +101,17 @@ def _find_input(step: AuditStep) -> Plan:
         step.begin_stage("finding files")
         return build_plan(config.inputs, cluster_id=config.cluster_id)
 
-    from pipeline.cluster import fetch_input  # Kafka's protocol is slow to import.
+    from pipeline.cluster import fetch_again, fetch_input  # Kafka's protocol is slow to import.
 
     check_same_cluster(step.history, fetch_input.check_cluster(config))
     redaction.claim(config.output, config.redact)
-    fetching = fetch_input.fetch_input(config, count_cores(step.spark), step.begin_stage)
+    faulty_logs = {
+        fetch_again.FaultyLog(records.topic, records.topic_id, records.partition)
+        for records in list_wrongly_served(config.output, step.history)
+    }
+    fetching = fetch_input.fetch_input(
+        config, count_cores(step.spark), step.begin_stage, faulty_logs
+    )
     return step.cleanup.enter_context(fetching)
 
 

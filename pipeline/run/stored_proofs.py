@@ -11,8 +11,9 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.detect import visibility
 from pipeline.gold.lifecycle import Memory
-from pipeline.gold.proofs.proof import Proof
+from pipeline.gold.proofs.proof import LogRange, Proof
 from pipeline.ingest.redaction import ONE_RUN_KEY, get_key_name
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.summary import ProofFacts, parse_summary
@@ -135,6 +136,27 @@ def read_unended(tables: RunTables, earlier_runs: Sequence[dict[str, Any]]) -> d
     previous = tables.open_other(earlier_runs[-1]["run_id"])
     rows = previous.read(gold.FINDING, ("finding_id", "status")).to_pylist()
     return {row["finding_id"]: row["status"] for row in rows if row["status"] not in gold.ENDED}
+
+
+def list_wrongly_served(output: str, runs: Sequence[dict[str, Any]]) -> list[LogRange]:
+    """Returns the records that a broker served wrongly according to the last run, unless that is suppressed."""
+    if not runs:
+        return []
+    run_id = runs[-1]["run_id"]
+    for table in (gold.FINDING, gold.PROOF):
+        files = stored.list_files(table, output, run_id)
+        if not all(parquet.is_readable(file.address) for file in files):
+            return []  # `StoredProofs` reports the loss.
+    tables = RunTables(output, run_id).allow_lost()
+    wanted = {"code": [visibility.CODE], "status": [*gold.CURRENT, "not_seen"]}
+    ids = tables.read(gold.FINDING, ("finding_id",), wanted)["finding_id"].to_pylist()
+    rows = tables.read(gold.PROOF, only={"finding_id": ids}).to_pylist() if ids else []
+    return [
+        records
+        for proof in map(Proof.from_row, rows)
+        if visibility.is_served(proof.finding)
+        for records in proof.records
+    ]
 
 
 def _count_serious(proofs: Sequence[Proof]) -> int:

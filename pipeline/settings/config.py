@@ -120,7 +120,8 @@ class Config(Strict):
         accept_gaps: topics whose retention is shorter than the time between two incremental audits, as names or
             patterns. If their records were deleted before any run had read them, the run can still pass. The report
             lists these [gaps](../reference/incremental.md#gaps).
-        read_all: in an incremental audit, read every byte again. Other audits always do.
+        read_all: in an incremental audit, read every byte again. Other audits always do. An audit of a running
+            cluster also fetches the user partitions that have transactions again.
         deep: also compare the contents of records, and of the stores in `state_dirs`. The audit compares keyed
             hashes, and reads the log files a second time for this.
         redact: replace ids, hosts and folders with pseudonyms. The same name always gets the same pseudonym.

@@ -18,7 +18,7 @@ _DIRECTORY = re.compile(
     r"(?:\.[0-9a-f]{32}-(?P<suffix>future|delete|stray))?"
 )
 _FILE = re.compile(
-    r"(?P<offset>[0-9]{20})(?:-[0-9]{10})?\.(?P<kind>log|index|timeindex|snapshot|txnindex|checkpoint)"
+    r"(?P<offset>[0-9]{20})(?:-[0-9]{10})?\.(?P<kind>log|index|timeindex|snapshot|txnindex|checkpoint|aborts)"
     r"(?:\.(?P<suffix>deleted|cleaned|swap))?"
 )
 
@@ -42,7 +42,7 @@ class SegmentFile(NamedTuple):
 
     Attributes:
         base_offset: The number in the name. For a snapshot it is the exclusive end offset.
-        kind: log, index, timeindex, snapshot, txnindex or checkpoint (a KRaft snapshot).
+        kind: log, index, timeindex, snapshot, txnindex, checkpoint (a KRaft snapshot) or aborts (from `fetch`).
         suffix: Empty, deleted, cleaned or swap.
     """
 

@@ -98,7 +98,7 @@ def test_one_fetch_decides_every_hang_and_stores_no_payload(lab, tmp_path):
     assert notes.topic_settings["bulk"]["min.insync.replicas"] == "1"
     assert notes.broker_settings["transaction.partition.verification.enable"] == "false"
     states = describe_detectors(audit, find_unmet_needs(audit))
-    assert states["visibility"].extent is Extent.NOT_ATTEMPTED
+    assert states["visibility"].extent is Extent.WITH_EXCEPTIONS
     assert ONLY_ON_DISKS in states["damaged_log"].text
     assert run_fetch(tmp_path, *_log_in(lab))["fetched_bytes"] == 0
 

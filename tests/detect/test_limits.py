@@ -9,6 +9,7 @@ from pipeline.model.limits import Limit
 from pipeline.settings.config import Config
 from pipeline.wire.log_dir import partition_for
 from tests.detect.small import STATE_TOPIC, TOPIC, Small, start
+from tests.fetch.transactions import ORDERS, serve
 from tests.support import harness, log_layout
 from tests.support.builders import ABORT, COMPLETE_COMMIT, NOW_MS, ONGOING, PREPARE_COMMIT
 from tests.support.shared_fixtures import shared_fixture
@@ -107,6 +108,17 @@ def follower_lacks_hanging_write(root):
     _write_follower(root, logs, 3, leads_one=True)
 
 
+def abort_missing_behind_open_transaction(root):
+    serve("b a a-", index=[], stable=0).fetch_into(root)
+
+
+def index_lost_after_first_fetch(root):
+    served = serve("a a-", index=[("a", 0, 1)])
+    served.fetch_into(root)
+    served[ORDERS].indexes[1].clear()
+    served.fetch_into(root)
+
+
 FAULTS = {
     Limit.REMOVED_HISTORY: (duplicate_of_deleted_batch, 1),
     Limit.OLD_MARKERS: (wrong_marker_of_compacted_decision, 1),
@@ -118,6 +130,8 @@ FAULTS = {
     Limit.LATE_WRITES: (late_write_in_next_transaction, 1),
     Limit.SEQUENCE_RESTARTS: (first_batch_twice_with_append_time, 1),
     Limit.TRANSACTION_INDEXES: (abort_missing_from_index_of_follower, 1),
+    Limit.SERVED_ABORTS: (abort_missing_behind_open_transaction, 1),
+    Limit.EARLIER_SERVED_ABORTS: (index_lost_after_first_fetch, 1),
 }
 
 

@@ -24,13 +24,18 @@ from pipeline.cluster.messages import (
 )
 from pipeline.settings.config import load
 from pipeline.storage.files import read_bounded
+from pipeline.wire.sidecars import txn_index
 from pipeline.wire.sidecars.visit_file import Visit
 from schemas.codes import INTERNAL_TOPICS, METADATA_TOPIC
 
 
 @dataclass
 class Log:
-    """`batches` holds each batch's identity and bytes. `cleaned_end` outlasts the removal of the last ones."""
+    """`batches` holds each batch's identity and bytes. `cleaned_end` outlasts the removal of the last ones.
+
+    `indexes` has for each broker the producer id, first offset and marker offset of its aborted transactions. A broker
+    without an index sends no list.
+    """
 
     leader: int | None = 1
     topic_id: uuid.UUID | None = None
@@ -42,6 +47,7 @@ class Log:
     followers: tuple = ()
     preferred: int | None = None
     settings: dict = field(default_factory=dict)
+    indexes: dict = field(default_factory=dict)
 
     @property
     def end(self):
@@ -139,7 +145,7 @@ class Served(dict):
 
         return {row.key: EpochOffset(find(self[row.key]), 0) for row in partitions}
 
-    def fetch(self, broker, offsets, max_bytes, partition_max_bytes):
+    def fetch(self, broker, offsets, max_bytes, partition_max_bytes, read_committed=False):
         ((partition, offset),) = offsets.items()
         self.before_fetch(partition.key, offset)
         log = self[partition.key]
@@ -151,9 +157,17 @@ class Served(dict):
             partition.key, offset
         ):
             return {partition.key: Fetched(b"", log.start, log.end, log.end, preferred)}
-        rest = [data for batch, data in log.batches if batch.last_offset >= offset] or [b""]
+        stable = log.end if log.stable is None else log.stable
+        end = stable if read_committed else log.end
+        rest = [data for batch, data in log.batches if offset <= batch.last_offset < end] or [b""]
         records = b"".join(rest)[: max(min(max_bytes, self.answer_bytes), len(rest[0]))]
-        return {partition.key: Fetched(records, log.start, log.end, log.end)}
+        aborts = None
+        if read_committed and broker in log.indexes:
+            # A broker's offset index is sparse, so it also lists transactions that begin after the records.
+            aborts = [
+                (producer, first) for producer, first, last in log.indexes[broker] if last >= offset
+            ]
+        return {partition.key: Fetched(records, log.start, stable, log.end, None, aborts)}
 
 
 def serve_disks(audit):
@@ -178,6 +192,12 @@ def serve_disks(audit):
             log.topic_id = uuid.UUID(bytes=base64.urlsafe_b64decode(replica.topic_id + "=="))
         for _, path in segments:
             log.append(read_bounded(path))
+        indexes = (read_bounded(file.path) for file in files if file.kind == "txnindex")
+        log.indexes[replica.broker_id] = [
+            (entry.producer_id, entry.first_offset, entry.last_offset)
+            for data in indexes
+            for entry in txn_index.read(data)[0]
+        ]
         opened = [
             row for row in audit.runs if row["is_open"] and row["replica_id"] == replica.replica_id
         ]

@@ -18,7 +18,7 @@ from tests.support.shared_spark import map_together
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 QUICK = ("06", "10a", "16a", "19")
 PLACE = ("code", "topic", "partition", "first_offset")
-ONLY_ON_DISKS = ("replica_divergence", "visibility")
+ONLY_ON_DISKS = ("replica_divergence",)
 
 
 def _list_alarms(audit):

@@ -159,7 +159,17 @@ class SimulatedClient:
 
         return self._ask_replicas(broker, partitions, find)
 
-    def fetch(self, broker, offsets, *, max_bytes=1 << 20, partition_max_bytes=1 << 20):
+    def fetch(
+        self,
+        broker,
+        offsets,
+        *,
+        max_bytes=1 << 20,
+        partition_max_bytes=1 << 20,
+        read_committed=False,
+    ):
+        assert not read_committed, "a visit reads beyond the last stable offset"
+
         def read(partition, log):
             if not log.start <= offsets[partition] <= log.end:
                 return Refusal("OFFSET_OUT_OF_RANGE", is_retriable=False)

@@ -87,7 +87,11 @@ def _list_logs_with_aborts(
     facts: Facts, replica_ids: Collection[int]
 ) -> Iterator[tuple[int, list[Segment]]]:
     """Yields the replayed replica's id and the own segments, for those replicas whose partition has aborts."""
-    logs = {replica.replica_id for replica in facts.plan.replicas if replica.source == LOG}
+    logs = {
+        replica.replica_id
+        for replica in facts.plan.replicas
+        if replica.source == LOG and not facts.plan.log_dir_by_path[replica.log_dir_path].fetch
+    }
     replayed = {_get_partition(row): row.replica_id for row in facts.replicas if row.is_replayed}
     with_aborts = {
         row.replica_id for row in facts.select(PARTITION_TOTALS) if row.aborted_records is not None

@@ -9,6 +9,7 @@ from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.visits import find_visits
 from pipeline.detect import get_detector
+from pipeline.detect.common.served_aborts import get_notes
 from pipeline.gold.proofs.proof import InputKind
 from pipeline.inputs.inventory import LOG
 from pipeline.model.finding import Finding
@@ -85,6 +86,8 @@ class PresentLogs:
         history = self.facts.plan.histories.get(log.copy)
         if history and (states := history.list_states(log.topic, log.partition, log.topic_id)):
             brokers = brokers & set(states[-1].replicas)
+        if (notes := get_notes(self.facts, log)) and notes.replicas:
+            brokers = brokers & set(notes.replicas)
         return brokers - {row.broker_id for row in self.replicas[log.key]}
 
     def _list_doubted(self, code: str) -> set[tuple[str, int]]:

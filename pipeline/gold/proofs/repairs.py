@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
-from pipeline.detect import get_detector
+from pipeline.coverage.fetched_copies import is_fetched
+from pipeline.detect import get_detector, visibility
+from pipeline.detect.common import served_extent
 from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.services.profiles import read_profiles
 from pipeline.gold.proofs.logs import PresentLogs
@@ -21,12 +23,29 @@ _ABOUT_LATEST_COMMIT = {Assumption.NO_COMMIT_DURING_COPY, Assumption.COPY_HAS_LA
 """The cleaner keeps the latest commit, so each run can judge a finding with these assumptions anew."""
 
 
-def is_repaired(logs: PresentLogs, proof: Proof, unmet_needs: Mapping[str, str | None]) -> bool:
-    """Whether the run has checked the same files, store or setting at a later time."""
+def find_repaired(
+    logs: PresentLogs, proofs: Iterable[Proof], unmet_needs: Mapping[str, str | None]
+) -> set[str]:
+    """Returns the ids of the proofs whose files, responses, store or setting the run has checked at a later time."""
+    facts = logs.facts
+    repaired = set()
+    served = []
+    for proof in proofs:
+        finding = proof.finding
+        if unmet_needs.get(finding.code, "unknown") or logs.as_of_ms < proof.as_of_ms or facts.cuts:
+            continue
+        if visibility.is_served(finding):
+            served.append(finding)
+        elif _is_repaired(logs, proof):
+            repaired.add(finding.finding_id)
+    return repaired | served_extent.find_repaired(facts, served) if served else repaired
+
+
+def _is_repaired(logs: PresentLogs, proof: Proof) -> bool:
     facts = logs.facts
     finding = proof.finding
-    if unmet_needs.get(finding.code, "unknown") or logs.as_of_ms < proof.as_of_ms or facts.cuts:
-        return False
+    if finding.code == visibility.CODE and is_fetched(facts.plan):
+        return False  # A fetch does not see the file, and need not have asked for these records.
     if is_checked := get_detector(finding.code).is_repaired:
         return is_checked(facts, finding)
     if isinstance(proof.lifetime, Repair):
@@ -53,6 +72,8 @@ def list_absent_brokers(logs: PresentLogs, proof: Proof) -> list[int]:
     if log is None or proof.lifetime is not Lifetime.FILES:
         return []
     brokers = {item.broker for item in finding.evidence if item.broker is not None}
+    if visibility.is_served(finding):
+        brokers = served_extent.list_serving_brokers(finding)
     return sorted(logs.find_absent_brokers(log, brokers))
 
 

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
 from markupsafe import Markup
 
+from pipeline.detect.visibility import changes_reads
 from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_utc, sanitise
 from pipeline.report import charts
-from pipeline.report.words import Row
+from pipeline.report.words import Row, join_some
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables
@@ -34,6 +35,7 @@ class DeliveryCount(NamedTuple):
     Attributes:
         counts: By outcome. It is empty if nothing was compared.
         is_complete: Every partition was checked. Otherwise the true numbers may be higher.
+        topics: The inputs and outputs.
     """
 
     run_id: str
@@ -41,6 +43,7 @@ class DeliveryCount(NamedTuple):
     counts: dict[str, int]
     is_complete: bool
     table_version: int | None
+    topics: frozenset[str] = frozenset()
 
     def format_cell(self, outcome: str) -> str:
         if outcome not in self.counts:
@@ -178,9 +181,28 @@ def describe_uncounted(total: DeliveryCount, findings: Iterable[Finding]) -> str
     return f"; also {counts} whose input this run could not compare"
 
 
+def warn_of_wrong_reads(findings: Iterable[Finding], topics: Collection[str]) -> list[str]:
+    """Returns a sentence if the counts of some topics are not what their consumers get."""
+    names = {
+        finding.partition_name
+        for finding in filter(changes_reads, findings)
+        if finding.topic in topics and finding.status in CURRENT
+    }
+    if not names:
+        return []
+    return [
+        f"The counts follow the markers, but consumers of {join_some(sorted(names))} get other records."
+    ]
+
+
 def _read_pipelines(tables: RunTables) -> dict[tuple[str, str], list[Row]]:
     rows = tables.read(DELIVERY).to_pylist()
     return group_rows(rows, lambda row: (row["group_id"], row["output"]))
+
+
+def _list_topics(row: Row) -> list[str]:
+    outputs = [] if row["is_table"] else row["output"].split(", ")
+    return [row["topic"], *outputs]
 
 
 def _sum_partitions(run_id: str, rows: Sequence[Row]) -> DeliveryCount:
@@ -193,4 +215,5 @@ def _sum_partitions(run_id: str, rows: Sequence[Row]) -> DeliveryCount:
         counts={name: sum(values) for name in OUTCOMES if (values := list_values(f"{name}_count"))},
         is_complete=not any(row["obstacle"] or row["arrived_count"] is None for row in rows),
         table_version=max(list_values("table_version"), default=None),
+        topics=frozenset(topic for row in rows for topic in _list_topics(row)),
     )

@@ -21,7 +21,7 @@ from pipeline.model.summary import GroupGaps, PartialSummary, Summary, read_dete
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import run_text
 from pipeline.report.applications import stores
-from pipeline.report.applications.deliveries import Delivery, read_deliveries
+from pipeline.report.applications.deliveries import Delivery, read_deliveries, warn_of_wrong_reads
 from pipeline.report.applications.history import tell_history
 from pipeline.report.applications.view import ApplicationView, Flow, Precision
 from pipeline.report.examples import sort_findings
@@ -251,6 +251,7 @@ class _Context:
             possible_losses=self._possible_losses[name],
             topic_findings=self._list_topic_findings(topic_names),
             unchecked=[
+                *warn_of_wrong_reads(self._list_topic_findings(topic_names), topic_names),
                 *self.limits,
                 *self._list_own_doubts(name),
                 *(_describe_gaps(self._gaps[name]) if name in self._gaps else ()),
@@ -300,6 +301,7 @@ class _Context:
             possible_losses=self._possible_losses[name],
             topic_findings=self._list_topic_findings(topics),
             unchecked=[
+                *warn_of_wrong_reads(self._list_topic_findings(topics), topics),
                 *self._job_limits,
                 *self._list_own_doubts(name),
                 *([] if has_outputs else [_NO_JOB_OUTPUT]),
