@@ -34,7 +34,7 @@ Refuted by: A copy of the older replica that was taken before it truncated its l
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
@@ -46,11 +46,8 @@ from pipeline.detect.common.elections import UncleanElection, find_unclean_elect
 from pipeline.detect.replicas.classes import (
     CLASSES,
     CODE,
-    LOST_TAIL,
     MISSED_MARKER,
     RECORDS_ON_ONE_REPLICA,
-    SAME_OFFSET_OTHER_BYTES,
-    TRUNCATED_LOG,
     UNCLEAN_ELECTION,
     UNCOMMITTED_TAIL,
 )
@@ -541,13 +538,6 @@ def _explain_skip(facts: Facts) -> str | None:
     )
 
 
-def _get_cause_key(finding: Finding) -> Hashable | None:
-    """One election can show in the metadata, between two replicas, and between two runs."""
-    if finding.is_of(TRUNCATED_LOG, LOST_TAIL, SAME_OFFSET_OTHER_BYTES, UNCLEAN_ELECTION):
-        return "lost records", finding.partition_name
-    return finding.partition_name if is_about_outcomes(finding) else None
-
-
 DETECTOR = Detector(
     CODE,
     (),
@@ -563,5 +553,5 @@ DETECTOR = Detector(
     list_exceptions=_list_exceptions,
     affects_reads=True,
     cause_rank=-1,
-    get_cause_key=_get_cause_key,
+    get_cause_key=lambda finding: finding.partition_name if is_about_outcomes(finding) else None,
 )

@@ -10,9 +10,19 @@ from collections.abc import Hashable, Iterable, Iterator
 from typing import Any
 
 from pipeline.detect import get_class, get_detector
+from pipeline.detect.marker_audit import VANISHED
+from pipeline.detect.replicas.classes import (
+    LOST_TAIL,
+    SAME_OFFSET_OTHER_BYTES,
+    TRUNCATED_LOG,
+    UNCLEAN_ELECTION,
+)
 from pipeline.detect.served_offset import POSSIBLY_USED, STILL_SERVED
 from pipeline.model.finding import MAJOR, Finding
 from schemas.gold import CURRENT, SEVERITIES
+
+_OF_ONE_LOSS = (UNCLEAN_ELECTION, LOST_TAIL, SAME_OFFSET_OTHER_BYTES, TRUNCATED_LOG, VANISHED)
+"""One truncation can show in the metadata, between two replicas, between two runs, and in a coordinator's log."""
 
 
 def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
@@ -39,6 +49,8 @@ def get_cause_key(finding: Finding) -> Hashable | None:
     detector = get_detector(finding.code)
     if get_class(finding).shows_unread_input:
         return "unread input", finding.group_id
+    if finding.is_of(*_OF_ONE_LOSS):
+        return "lost records", finding.partition_name
     if key := detector.get_cause_key(finding):
         return finding.code, key
     if detector.is_about_applications and finding.group_id is not None:

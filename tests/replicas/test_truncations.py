@@ -1,5 +1,6 @@
 """Records that one run has read and a later leader lacks are a loss, and nothing else is."""
 
+from dataclasses import replace
 from typing import NamedTuple
 
 import pytest
@@ -9,6 +10,7 @@ import kafka_transaction_audit as kta
 from pipeline.coverage.doubts import DoubtKind
 from pipeline.model.assumptions import Assumption
 from pipeline.model.errors import UsageError
+from pipeline.report.causes import find_effects
 from pipeline.run.start import check_same_cluster
 from schemas import bronze
 from schemas.codes import TXN_TOPIC
@@ -164,6 +166,12 @@ def test_a_loss_has_its_ranges_and_outlasts_its_night(nights, topic):
 def test_what_is_no_fault_gets_no_finding(nights, topic):
     for night in nights:
         assert night.select(topic) == night.doubts == []
+
+
+def test_the_transactions_that_vanished_with_a_loss_are_no_second_problem(nights):
+    (loss,) = nights[-1].select("transactions")
+    vanished = replace(loss, code="marker_audit", label="vanished", finding_id="v")
+    assert find_effects([vanished, loss]) == {"v": loss.finding_id}
 
 
 def test_another_cluster_is_never_compared():
