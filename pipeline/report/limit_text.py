@@ -9,6 +9,7 @@ from pipeline.model.summary import Summary
 from pipeline.model.text import format_count
 
 MAX_SUMMARISED = 3
+_ASK_AGAIN = "To ask again, audit the running cluster with --read-all. For __consumer_offsets, use a new copy."
 
 
 class _Text(NamedTuple):
@@ -78,14 +79,13 @@ _TEXTS = {
         "how brokers serve some transactions of {}",
         "partition",
         "The copy lacks their marker, or the broker's list of aborted transactions. A broker sends no list beyond the "
-        "last stable offset, and releases up to 1.4 stored none. To ask again, audit the running cluster with "
-        "--read-all.",
+        "last stable offset, and releases up to 1.4 stored none. " + _ASK_AGAIN,
     ),
     Limit.EARLIER_SERVED_ABORTS: _Text(
         "how brokers now serve the older transactions of {}",
         "partition",
-        "A broker lists aborted transactions only with their records, and those were not read again. To ask again, "
-        "audit the running cluster with --read-all.",
+        "A broker lists aborted transactions only with their records, and those were not read again. "
+        + _ASK_AGAIN,
     ),
     Limit.LATE_WRITES: _Text(
         "late writes before {}",

@@ -306,7 +306,8 @@ def _describe_aborted(copy: CopyTables, replica: Row, txn: Row, offset: int) -> 
         ).command,
         kind="check_library",
     )
-    yield from _describe_stretch(copy, replica, offset)
+    if not any(find_contradiction(copy, replica)):  # Otherwise consumers may get these offsets.
+        yield from _describe_stretch(copy, replica, offset)
 
 
 def find_partition_txn(copy: CopyTables, batch: Row) -> Row | None:
