@@ -1,4 +1,4 @@
-"""Audits of the harness that share one output, and run only `replica_divergence`."""
+"""Audits of the harness that share one output, and by default run only `replica_divergence`."""
 
 import json
 from typing import NamedTuple
@@ -31,15 +31,17 @@ class Night(NamedTuple):
 
 
 class Series:
-    def __init__(self):
+    def __init__(self, codes=(CODE,)):
+        self._codes = codes
+        self.facts = None
         self.output = ScratchOutput()
         self.runs = []
         self._memory = Memory()
 
     def audit(self, root):
-        audit = harness.prepare(*harness.decode(root, output=self.output))
+        audit = self.facts = harness.prepare(*harness.decode(root, output=self.output))
         run = audit.tables.run = audit.tables.run._replace(earlier_runs=list(self.runs))
-        needs = dict.fromkeys(BY_CODE, "not tested") | {CODE: find_unmet_needs(audit)[CODE]}
+        needs = find_unmet_needs(audit) | dict.fromkeys(BY_CODE.keys() - self._codes, "not tested")
         result = follow_findings(audit, needs, self._memory, run.run_id)
         statuses = {row.finding_id: row.status for row in result.findings if not row.end_reason}
         self._memory = Memory(result.proofs, statuses)
