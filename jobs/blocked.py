@@ -7,11 +7,11 @@ from dataclasses import replace
 from pipeline.answers.live.blocked import Blocked
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
-from pipeline.cluster.fetch_batches import explain_error
-from pipeline.cluster.hang_logs import HangLogs
+from pipeline.cluster.fetch.batches import explain_error
 from pipeline.cluster.messages import Unreachable
-from pipeline.cluster.pending_commits import PendingCommits, read_pending_commits
-from pipeline.cluster.visit import visit_cluster
+from pipeline.cluster.visit.cluster import visit_cluster
+from pipeline.cluster.visit.hang_logs import HangLogs
+from pipeline.cluster.visit.pending_commits import PendingCommits, read_pending_commits
 from pipeline.ingest.redaction import redact_visit
 from pipeline.model.errors import UsageError
 from pipeline.model.escaping import quote_words

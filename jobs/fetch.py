@@ -6,8 +6,8 @@ import json
 
 from jobs import lock
 from jobs.progress import show_progress
-from pipeline.cluster.fetch import FetchProgress, FetchResult, fetch_cluster
-from pipeline.cluster.fetch_folder import CopyFolder
+from pipeline.cluster.fetch.cluster import FetchProgress, FetchResult, fetch_cluster
+from pipeline.cluster.fetch.folder import CopyFolder
 from pipeline.coverage.fetched_copies import describe_fetch, list_failures, list_limits
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.escaping import quote_words

@@ -263,7 +263,7 @@ def _check_spark(spark: Sequence[str]) -> None:
 def _check_cluster(config: Config) -> None:
     """Finds a wrong address or login before Spark starts."""
     if config.cluster.bootstrap_server is not None:
-        from pipeline.cluster import fetch_input
+        from pipeline.cluster.fetch import audit_input as fetch_input
 
         fetch_input.check_cluster(config)
     elif not config.inputs and config.cluster.model_dump(exclude_defaults=True):

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kafka_transaction_audit.frames import name_frames
 from kafka_transaction_audit.runs import Place, Run, build_config, run_audit
-from pipeline.cluster.fetch import connect
-from pipeline.cluster.fetch_plan import Planner
+from pipeline.cluster.fetch.cluster import connect
+from pipeline.cluster.fetch.plan import Planner
 from pipeline.cluster.messages import LATEST
 from pipeline.model.errors import ConfigError
 from pipeline.model.text import format_count, sanitise, suggest_nearest

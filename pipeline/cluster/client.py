@@ -25,6 +25,7 @@ from kafka.protocol import admin, consumer, metadata
 from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 from pipeline.cluster.connection import Address, Connection
+from pipeline.cluster.login.sasl import MSK_IAM, OAUTHBEARER, Sasl
 from pipeline.cluster.messages import (
     ALL_NAMES,
     EARLIEST,
@@ -44,7 +45,6 @@ from pipeline.cluster.messages import (
     Unreachable,
     UnsupportedRequest,
 )
-from pipeline.cluster.sasl import MSK_IAM, OAUTHBEARER, Sasl
 from pipeline.model.version import VERSION
 
 _T = TypeVar("_T")

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 import javaproperties
 
-from pipeline.cluster.login_files import read_login_file
-from pipeline.cluster.sasl import Sasl, read_sasl
-from pipeline.cluster.tls import Tls, read_tls
+from pipeline.cluster.login.files import read_login_file
+from pipeline.cluster.login.sasl import Sasl, read_sasl
+from pipeline.cluster.login.tls import Tls, read_tls
 from pipeline.model.errors import ConfigError, UsageError
 
 _ADDRESS = re.compile(r"(?:\w+://)?(?:\[([0-9a-fA-F:.%\w]+)\]|([\w.-]+))(?::([0-9]{1,5}))?")

@@ -8,9 +8,9 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.cluster.client import Client
-from pipeline.cluster.fetch import Source, connect
-from pipeline.cluster.fetch_batches import explain_error
-from pipeline.cluster.fetch_input import fetch_payloads
+from pipeline.cluster.fetch.audit_input import fetch_payloads
+from pipeline.cluster.fetch.batches import explain_error
+from pipeline.cluster.fetch.cluster import Source, connect
 from pipeline.cluster.messages import LATEST, Partition, Refusal
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER

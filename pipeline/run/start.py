@@ -101,7 +101,8 @@ def _find_input(step: AuditStep) -> Plan:
         step.begin_stage("finding files")
         return build_plan(config.inputs, cluster_id=config.cluster_id)
 
-    from pipeline.cluster import fetch_again, fetch_input  # Kafka's protocol is slow to import.
+    from pipeline.cluster.fetch import again as fetch_again  # Kafka's protocol is slow to import.
+    from pipeline.cluster.fetch import audit_input as fetch_input
 
     check_same_cluster(step.history, fetch_input.check_cluster(config))
     redaction.claim(config.output, config.redact)

@@ -12,7 +12,7 @@ import pytest
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
-from pipeline.cluster.sasl import Sasl
+from pipeline.cluster.login.sasl import Sasl
 from pipeline.model.finding import Finding
 from pipeline.report.words import format_utc
 from schemas import gold

@@ -11,7 +11,7 @@ from kafka.errors import ElectionNotNeededError
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
-from pipeline.cluster.visit import visit_cluster
+from pipeline.cluster.visit.cluster import visit_cluster
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.wire.log_dir import partition_for

@@ -10,7 +10,7 @@ from kafka.errors import ElectionNotNeededError
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
-from pipeline.cluster.fetch_batches import NO_LEADER, explain_error
+from pipeline.cluster.fetch.batches import NO_LEADER, explain_error
 from pipeline.coverage import fetched_copies
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.settings.config import Config

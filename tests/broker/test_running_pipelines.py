@@ -12,7 +12,7 @@ from deltalake import DeltaTable
 from pyspark.sql import SparkSession
 
 from pipeline import audit
-from pipeline.cluster import fetch_input
+from pipeline.cluster.fetch import audit_input as fetch_input
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
 from schemas import delivery, gold

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from pipeline.cluster import fetch_log
-from pipeline.cluster.fetch_again import FaultyLog, mark_outdated
+from pipeline.cluster.fetch import log as fetch_log
+from pipeline.cluster.fetch.again import FaultyLog, mark_outdated
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
 from pipeline.wire.errors import WireError

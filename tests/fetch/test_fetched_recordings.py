@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pipeline.cluster import fetch_plan
+from pipeline.cluster.fetch import plan as fetch_plan
 from pipeline.coverage.report import summarise_coverage
 from schemas.codes import INTERNAL_TOPICS
 from tests.fetch.served import serve_disks

@@ -8,7 +8,9 @@ from unittest import mock
 
 import pytest
 
-from pipeline.cluster import fetch_log, fetch_moves, fetch_segments
+from pipeline.cluster.fetch import log as fetch_log
+from pipeline.cluster.fetch import moves as fetch_moves
+from pipeline.cluster.fetch import segments as fetch_segments
 from pipeline.inputs.fetch_notes import LOG_STATE
 from pipeline.inputs.stripped import scan_file
 from pipeline.settings.config import Config

@@ -6,8 +6,8 @@ from uuid import uuid4
 
 import pytest
 
-from pipeline.cluster import fetch_log
-from pipeline.cluster.fetch_batches import NO_LEADER, LogChanged, explain_error
+from pipeline.cluster.fetch import log as fetch_log
+from pipeline.cluster.fetch.batches import NO_LEADER, LogChanged, explain_error
 from pipeline.coverage import fetched_copies
 from pipeline.coverage.completeness import find_gaps
 from pipeline.coverage.fetched_copies import describe_fetch

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.cluster import fetch_input
+from pipeline.cluster.fetch import audit_input as fetch_input
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
 from tests.fetch.served import Log, Served

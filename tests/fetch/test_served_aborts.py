@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.cluster.fetch_again import mark_outdated
+from pipeline.cluster.fetch.again import mark_outdated
 from pipeline.detect import BY_CODE, visibility
 from pipeline.detect.common.served_extent import count_unchecked
 from pipeline.detect.extents import find_unmet_needs

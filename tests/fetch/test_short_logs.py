@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.cluster import fetch_batches, fetch_input
+from pipeline.cluster.fetch import audit_input as fetch_input
+from pipeline.cluster.fetch import batches as fetch_batches
 from pipeline.cluster.messages import Refusal
 from pipeline.coverage.completeness import find_gaps
 from pipeline.coverage.fetched_copies import list_failures

@@ -96,7 +96,7 @@ def test_an_audit_that_cannot_reach_the_cluster_keeps_the_old_run_from_passing(o
         assert unfinished.is_marked(config.output)  # The build's timeout may kill it here.
         raise AuditError("no broker answers")
 
-    monkeypatch.setattr("pipeline.cluster.fetch_input.check_cluster", refuse)
+    monkeypatch.setattr("pipeline.cluster.fetch.audit_input.check_cluster", refuse)
     output.write()
     assert output.run("audit", "--bootstrap-server", "127.0.0.1:1") == 4
     assert output.run("gate") == 3

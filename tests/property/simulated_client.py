@@ -15,8 +15,8 @@ from unittest import mock
 
 from jobs import blocked
 from jobs import fetch as fetch_job
-from pipeline.cluster import fetch
 from pipeline.cluster.connection import Address, load_connection
+from pipeline.cluster.fetch import cluster as fetch
 from pipeline.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,

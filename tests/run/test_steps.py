@@ -17,7 +17,7 @@ from deltalake import DeltaTable
 
 from jobs import cli, lock
 from pipeline import audit
-from pipeline.cluster import fetch_input
+from pipeline.cluster.fetch import audit_input as fetch_input
 from pipeline.inputs.inventory import Plan, SourceFile
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError

@@ -10,7 +10,7 @@ from functools import cached_property
 from rich.console import Console
 
 from pipeline.answers.live.hang_text import HangRow, print_hang_table, print_remedies
-from pipeline.cluster.pending_commits import PendingCommits
+from pipeline.cluster.visit.pending_commits import PendingCommits
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.visits import list_unanswered
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum, auto
 
-from pipeline.cluster.sasl import MSK_IAM
+from pipeline.cluster.login.sasl import MSK_IAM
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, Outlook
 from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
 from pipeline.model.advice import (

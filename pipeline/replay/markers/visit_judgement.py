@@ -1,4 +1,4 @@
-"""Judges an open partition transaction by what the running cluster said about it (`pipeline.cluster.visit`)."""
+"""Judges an open partition transaction by what the running cluster said about it (`pipeline.cluster.visit.cluster`)."""
 
 from __future__ import annotations
 

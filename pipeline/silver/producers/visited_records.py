@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 import pyarrow as pa
 
-from pipeline.cluster.hang_logs import HangHistory, HangLogs, LogPart
+from pipeline.cluster.visit.hang_logs import HangHistory, HangLogs, LogPart
 from pipeline.coverage.visits import build_snapshot_entry
 from pipeline.replay.coordinator.state_machine import IdOwner, IdReplay
 from pipeline.replay.coordinator.transaction import Transaction

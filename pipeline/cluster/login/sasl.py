@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from importlib.util import find_spec
 from urllib.parse import quote_plus, unquote, urlsplit
 
-from pipeline.cluster.login_files import read_login_file
+from pipeline.cluster.login.files import read_login_file
 from pipeline.model.errors import ConfigError
 
 OAUTHBEARER = "OAUTHBEARER"

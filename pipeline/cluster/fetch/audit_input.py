@@ -10,11 +10,17 @@ from dataclasses import replace
 from functools import partial
 
 from pipeline.cluster.client import Client
-from pipeline.cluster.fetch import FetchProgress, FetchResult, Source, connect, fetch_cluster
-from pipeline.cluster.fetch_again import FaultyLog, mark_outdated
-from pipeline.cluster.fetch_batches import BatchReader, LogStartMoved, NotFetched
-from pipeline.cluster.fetch_folder import CopyFolder
-from pipeline.cluster.fetch_plan import Planner
+from pipeline.cluster.fetch.again import FaultyLog, mark_outdated
+from pipeline.cluster.fetch.batches import BatchReader, LogStartMoved, NotFetched
+from pipeline.cluster.fetch.cluster import (
+    FetchProgress,
+    FetchResult,
+    Source,
+    connect,
+    fetch_cluster,
+)
+from pipeline.cluster.fetch.folder import CopyFolder
+from pipeline.cluster.fetch.plan import Planner
 from pipeline.cluster.messages import Partition
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER, Plan
 from pipeline.inputs.plan import build_plan

@@ -21,7 +21,7 @@ from typing import NamedTuple, TypeVar
 
 from pipeline.cluster.client import Answers
 from pipeline.cluster.messages import EARLIEST, LATEST, Metadata, Partition, TopicPartition
-from pipeline.cluster.visit_requests import Obstacle, ReplicaKey, Requests
+from pipeline.cluster.visit.requests import Obstacle, ReplicaKey, Requests
 from pipeline.model.text import format_count
 from pipeline.wire.sidecars.visit_file import FollowerTransaction
 

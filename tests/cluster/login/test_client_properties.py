@@ -9,7 +9,7 @@ import pytest
 
 from pipeline.cluster import client
 from pipeline.cluster.connection import Address, load_connection
-from pipeline.cluster.login_files import MAX_BYTES
+from pipeline.cluster.login.files import MAX_BYTES
 from pipeline.cluster.messages import Unreachable
 from pipeline.model.errors import UsageError
 from pipeline.model.installation import ROOT

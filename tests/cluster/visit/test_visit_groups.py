@@ -8,7 +8,6 @@ import pytest
 from rich.console import Console
 
 from pipeline.answers.live.blocked import Blocked
-from pipeline.cluster import visit_groups
 from pipeline.cluster.messages import (
     EpochOffset,
     Fetched,
@@ -17,12 +16,13 @@ from pipeline.cluster.messages import (
     Unreachable,
     UnsupportedRequest,
 )
-from pipeline.cluster.visit import visit_cluster
+from pipeline.cluster.visit import groups as visit_groups
+from pipeline.cluster.visit.cluster import visit_cluster
 from pipeline.ingest.redaction import redact_visit
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings.config import Config
 from pipeline.wire.sidecars.visit_file import UnstableOffset, read_visit
-from tests.cluster.test_visit_hidden import GuardedClient
+from tests.cluster.visit.test_visit_hidden import GuardedClient
 from tests.support import builders
 
 ORDERS = TopicPartition("orders", 0)

@@ -10,8 +10,8 @@ from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from pipeline.cluster.fetch_folder import CopyFolder
-from pipeline.cluster.fetch_log import read_state, write_state
+from pipeline.cluster.fetch.folder import CopyFolder
+from pipeline.cluster.fetch.log import read_state, write_state
 from pipeline.cluster.messages import TopicPartition
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits

@@ -24,8 +24,8 @@ from pipeline.cluster.messages import (
     TopicPartition,
     UnsupportedRequest,
 )
-from pipeline.cluster.pending_commits import MOST_FETCHES, decode_commits, split_batches
-from pipeline.cluster.visit_requests import Obstacle, Requests, explain_refusal
+from pipeline.cluster.visit.pending_commits import MOST_FETCHES, decode_commits, split_batches
+from pipeline.cluster.visit.requests import Obstacle, Requests, explain_refusal
 from pipeline.wire.batch import CONTROL_MASK
 from pipeline.wire.errors import WireError
 from pipeline.wire.log_dir import partition_for

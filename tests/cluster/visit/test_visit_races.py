@@ -4,7 +4,6 @@ from itertools import count
 
 import pytest
 
-from pipeline.cluster import visit
 from pipeline.cluster.connection import Address, Connection
 from pipeline.cluster.messages import (
     ActiveProducer,
@@ -15,6 +14,7 @@ from pipeline.cluster.messages import (
     Transaction,
     Unreachable,
 )
+from pipeline.cluster.visit import cluster as visit
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import judge_visited
 from schemas.codes import TXN_TOPIC

@@ -5,15 +5,15 @@ from itertools import count
 
 import pytest
 
-from pipeline.cluster import visit
 from pipeline.cluster.connection import Address
 from pipeline.cluster.messages import EARLIEST, ActiveProducer, EpochOffset, Metadata, Refusal
-from pipeline.cluster.visit_followers import LAGS
+from pipeline.cluster.visit import cluster as visit
+from pipeline.cluster.visit.followers import LAGS
 from pipeline.coverage.visits import list_unanswered
 from pipeline.ingest.redaction import redact_visit
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.wire.sidecars.visit_file import FollowerTransaction, read_visit
-from tests.cluster.test_visit_races import COMPLETE, LOG, ONGOING, ORDERS, ScriptedClient
+from tests.cluster.visit.test_visit_races import COMPLETE, LOG, ONGOING, ORDERS, ScriptedClient
 
 OPEN = ActiveProducer(7, 0, 10, 1000, 0)
 END = 30

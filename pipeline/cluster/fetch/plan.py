@@ -9,11 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property
 
-from pipeline.cluster import fetch_batches
 from pipeline.cluster.client import Client
-from pipeline.cluster.fetch_batches import NO_LEADER, BatchReader, NotFetched, explain_error
-from pipeline.cluster.fetch_log import LogCopy, LogTask
-from pipeline.cluster.fetch_settings import ClusterSettings, read_settings
+from pipeline.cluster.fetch import batches as fetch_batches
+from pipeline.cluster.fetch.batches import NO_LEADER, BatchReader, NotFetched, explain_error
+from pipeline.cluster.fetch.log import LogCopy, LogTask
+from pipeline.cluster.fetch.settings import ClusterSettings, read_settings
 from pipeline.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
@@ -26,7 +26,7 @@ from pipeline.cluster.messages import (
     Unreachable,
     UnsupportedRequest,
 )
-from pipeline.cluster.visit import visit_cluster
+from pipeline.cluster.visit.cluster import visit_cluster
 from pipeline.inputs.fetch_notes import Failure
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.settings.config import Config

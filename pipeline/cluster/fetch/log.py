@@ -14,7 +14,7 @@ from typing import NamedTuple
 import google_crc32c
 from pydantic import BaseModel, ValidationError
 
-from pipeline.cluster.fetch_batches import (
+from pipeline.cluster.fetch.batches import (
     BatchReader,
     FetchedBatch,
     LogChanged,
@@ -23,7 +23,7 @@ from pipeline.cluster.fetch_batches import (
     Piece,
     ReadRefused,
 )
-from pipeline.cluster.fetch_segments import MAX_LOG_BYTES, SMALL_BYTES, join_segments
+from pipeline.cluster.fetch.segments import MAX_LOG_BYTES, SMALL_BYTES, join_segments
 from pipeline.cluster.messages import Partition
 from pipeline.collect import HEADERS_SUFFIX, Stripper, Unreadable
 from pipeline.inputs.fetch_notes import LOG_STATE, Change, Failure

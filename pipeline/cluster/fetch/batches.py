@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from pipeline.cluster.client import Client
-from pipeline.cluster.fetch_settings import read_settings
+from pipeline.cluster.fetch.settings import read_settings
 from pipeline.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,

@@ -36,10 +36,10 @@ from pipeline.cluster.messages import (
     Transaction,
     Unreachable,
 )
-from pipeline.cluster.visit_followers import check_followers
-from pipeline.cluster.visit_groups import check_groups
-from pipeline.cluster.visit_hidden import choose_probes, find_hidden_topics, list_acl_patterns
-from pipeline.cluster.visit_requests import Obstacle, Owners, Requests, explain_refusal
+from pipeline.cluster.visit.followers import check_followers
+from pipeline.cluster.visit.groups import check_groups
+from pipeline.cluster.visit.hidden import choose_probes, find_hidden_topics, list_acl_patterns
+from pipeline.cluster.visit.requests import Obstacle, Owners, Requests, explain_refusal
 from pipeline.model.advice import ACL_WARNING
 from pipeline.settings.patterns import fits
 from pipeline.wire.log_dir import partition_for

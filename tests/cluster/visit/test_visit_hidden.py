@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pipeline.cluster.connection import Address
+from pipeline.cluster.login.sasl import MSK_IAM, Sasl
 from pipeline.cluster.messages import (
     ALL_NAMES,
     AclPattern,
@@ -16,9 +17,8 @@ from pipeline.cluster.messages import (
     Refusal,
     UnsupportedRequest,
 )
-from pipeline.cluster.sasl import MSK_IAM, Sasl
-from pipeline.cluster.visit import visit_cluster
-from pipeline.cluster.visit_hidden import (
+from pipeline.cluster.visit.cluster import visit_cluster
+from pipeline.cluster.visit.hidden import (
     GRANT_IT,
     choose_probes,
     explain_hidden_prefix,

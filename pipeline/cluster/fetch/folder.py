@@ -6,8 +6,8 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from pipeline.cluster.fetch_log import LogCopy, LogTask
-from pipeline.cluster.fetch_moves import Move, move_partitions
+from pipeline.cluster.fetch.log import LogCopy, LogTask
+from pipeline.cluster.fetch.moves import Move, move_partitions
 from pipeline.cluster.messages import TopicPartition
 from pipeline.collect import MANIFEST, format_manifest
 from pipeline.inputs.fetch_notes import FetchNotes

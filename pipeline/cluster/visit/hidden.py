@@ -19,6 +19,7 @@ from string import ascii_letters, digits
 from typing import NamedTuple
 
 from pipeline.cluster.client import Client
+from pipeline.cluster.login.sasl import MSK_IAM
 from pipeline.cluster.messages import (
     TOPIC_NAME,
     AclPattern,
@@ -29,8 +30,7 @@ from pipeline.cluster.messages import (
     TopicPartition,
     UnsupportedRequest,
 )
-from pipeline.cluster.sasl import MSK_IAM
-from pipeline.cluster.visit_requests import Obstacle, Requests, explain_refusal
+from pipeline.cluster.visit.requests import Obstacle, Requests, explain_refusal
 from pipeline.model.advice import ACL_WARNING
 from pipeline.settings.patterns import fits, split
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC

@@ -28,8 +28,8 @@ from pipeline.cluster.messages import (
     Unreachable,
     UnsupportedRequest,
 )
-from pipeline.cluster.visit_groups import GROUPS_PER_REQUEST, UNUSED_GROUP
-from pipeline.cluster.visit_requests import Requests
+from pipeline.cluster.visit.groups import GROUPS_PER_REQUEST, UNUSED_GROUP
+from pipeline.cluster.visit.requests import Requests
 from pipeline.inputs.served_offsets import (
     NO_OFFSET,
     CoordinatorAnswers,

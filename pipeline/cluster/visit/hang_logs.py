@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from pipeline.cluster.client import Client
-from pipeline.cluster.fetch_batches import NO_LEADER, BatchReader, NotFetched, explain_error
+from pipeline.cluster.fetch.batches import NO_LEADER, BatchReader, NotFetched, explain_error
 from pipeline.cluster.messages import EARLIEST, LATEST, Refusal, TopicPartition, Unreachable
 from pipeline.replay.coordinator.transaction_state import (
     LIST_SEPARATOR,

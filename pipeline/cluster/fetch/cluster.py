@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import Address, Connection, load_connection
-from pipeline.cluster.fetch_batches import BatchReader
-from pipeline.cluster.fetch_folder import CopyFolder
-from pipeline.cluster.fetch_log import LogCopy, LogTask, fetch_log, read_log_copy
-from pipeline.cluster.fetch_offsets import ServedOffsets
-from pipeline.cluster.fetch_plan import Planner
-from pipeline.cluster.fetch_settings import ClusterSettings
+from pipeline.cluster.fetch.batches import BatchReader
+from pipeline.cluster.fetch.folder import CopyFolder
+from pipeline.cluster.fetch.log import LogCopy, LogTask, fetch_log, read_log_copy
+from pipeline.cluster.fetch.offsets import ServedOffsets
+from pipeline.cluster.fetch.plan import Planner
+from pipeline.cluster.fetch.settings import ClusterSettings
 from pipeline.cluster.messages import LATEST, TopicPartition
 from pipeline.collect import MANIFEST
 from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes

@@ -1,0 +1,1 @@
+"""Turns the settings of a Java client into a TLS context and SASL credentials."""
