@@ -15,8 +15,8 @@ import pyarrow.compute as pc
 from pipeline.answers.copy_ids import CopyIds
 from pipeline.coverage.copied_log import find_deleted_below
 from pipeline.coverage.doubts import read_doubts
-from pipeline.detect.common.left_behind import SUBTASK_END, LastCommit, LeftBehind, find_left_behind
 from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
+from pipeline.detect.hangs.left_behind import SUBTASK_END, LastCommit, LeftBehind, find_left_behind
 from pipeline.gold.affected_ranges import list_possible_losses
 from pipeline.model.finding import Finding
 from pipeline.model.query import RowT, Span, build_row

@@ -9,7 +9,7 @@ from pipeline.answers.logs.partitions import describe_blockers, is_partly_read, 
 from pipeline.answers.producers.timeouts import IsSelected, describe_timeouts
 from pipeline.answers.producers.transactions import index_hanging, is_flink
 from pipeline.coverage.doubts import DoubtKind, read_doubts
-from pipeline.detect.common.open_transactions import HANGING
+from pipeline.detect.hangs.open_transactions import HANGING
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_count

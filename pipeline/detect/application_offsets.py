@@ -66,22 +66,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from pipeline.detect.applications.assessment import assess_applications
+from pipeline.detect.applications.classes import CLASSES, CODE, OVERTAKEN, SKIPPED_DELETED_INPUT
+from pipeline.detect.applications.counting.profiles import read_profiles
+from pipeline.detect.applications.inferred.cancelled_pairs import find_cancelled_pairs
+from pipeline.detect.applications.inferred.deleted_input import describe_deleted_input
+from pipeline.detect.applications.inferred.imbalance_findings import describe_imbalances
+from pipeline.detect.applications.inferred.output_without_offsets import (
+    describe_output_without_offsets,
+)
+from pipeline.detect.applications.inferred.plain_commits import find_offsets_outside
+from pipeline.detect.applications.inferred.rewinds import find_repeated_rewinds
 from pipeline.detect.common.declarations import format_declaration
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.services.assessment import assess_applications
-from pipeline.detect.services.cancelled_pairs import find_cancelled_pairs
-from pipeline.detect.services.classes import (
-    CLASSES,
-    CODE,
-    OVERTAKEN,
-    SKIPPED_DELETED_INPUT,
-)
-from pipeline.detect.services.deleted_input import describe_deleted_input
-from pipeline.detect.services.imbalance_findings import describe_imbalances
-from pipeline.detect.services.output_without_offsets import describe_output_without_offsets
-from pipeline.detect.services.plain_commits import find_offsets_outside
-from pipeline.detect.services.profiles import read_profiles
-from pipeline.detect.services.rewinds import find_repeated_rewinds
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts

@@ -39,6 +39,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from pipeline.coverage.visits import find_visits
+from pipeline.detect.applications.inferred.rewinds import list_repeated_rewinds
 from pipeline.detect.common.detector import (
     CausedBy,
     Detector,
@@ -48,13 +49,6 @@ from pipeline.detect.common.detector import (
     Need,
     Repair,
 )
-from pipeline.detect.common.open_transactions import (
-    HANGING,
-    Outlook,
-    contains_offset,
-    list_outlooks,
-    rate_open_transaction,
-)
 from pipeline.detect.common.rows import (
     NO_MARKER,
     UNUSUAL_COMMITS,
@@ -62,7 +56,13 @@ from pipeline.detect.common.rows import (
     CommittedOffset,
 )
 from pipeline.detect.consumers.deleted_offsets import enclose, find_deleted_at_join
-from pipeline.detect.services.rewinds import list_repeated_rewinds
+from pipeline.detect.hangs.open_transactions import (
+    HANGING,
+    Outlook,
+    contains_offset,
+    list_outlooks,
+    rate_open_transaction,
+)
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,

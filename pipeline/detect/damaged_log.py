@@ -38,7 +38,8 @@ from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.coverage.gaps import find_segment_gaps
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Unreadable
-from pipeline.detect.common.broker_files import (
+from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Need
+from pipeline.detect.files.broker_files import (
     REBUILD_INDEXES,
     REBUILD_LEADER_EPOCHS,
     REPLAY_PRODUCERS,
@@ -48,8 +49,7 @@ from pipeline.detect.common.broker_files import (
     describe_leftovers,
     find_log_places,
 )
-from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Need
-from pipeline.detect.common.snapshot_check import find_wrong_entries
+from pipeline.detect.files.snapshot_check import find_wrong_entries
 from pipeline.ingest.segment_stats import NOTHING
 from pipeline.inputs.inventory import Replica
 from pipeline.model.advice import Advice, Case, Step

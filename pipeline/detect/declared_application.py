@@ -33,21 +33,18 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.detect.common.declarations import format_declaration
-from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Need
-from pipeline.detect.consumers.missing_offsets import list_short_returns
-from pipeline.detect.services.accounts import SEVERAL_GROUPS
-from pipeline.detect.services.assessment import Assessment, assess_applications, look_up_ranges
-from pipeline.detect.services.consumed_ranges import ConsumedInput, Period
-from pipeline.detect.services.count_proofs import Behaviour, Deviation
-from pipeline.detect.services.declared_counts import DeclaredCount, UncountedReason
-from pipeline.detect.services.imbalance_ranges import ImbalanceRanges
-from pipeline.detect.services.occasions import (
+from pipeline.detect.applications.assessment import Assessment, assess_applications, look_up_ranges
+from pipeline.detect.applications.counting.accounts import SEVERAL_GROUPS
+from pipeline.detect.applications.counting.consumed_ranges import ConsumedInput, Period
+from pipeline.detect.applications.counting.imbalance_ranges import ImbalanceRanges
+from pipeline.detect.applications.counting.occasions import (
     CHECK_REFUSED_RECORDS,
     FENCE_FORMER_OWNERS,
     get_diagnosis,
 )
-from pipeline.detect.services.stretch_findings import (
+from pipeline.detect.applications.declared.count_proofs import Behaviour, Deviation
+from pipeline.detect.applications.declared.counts import DeclaredCount, UncountedReason
+from pipeline.detect.applications.declared.stretch_findings import (
     EXTRA_BETWEEN_COMMITS,
     MISSING_BETWEEN_COMMITS,
     describe_deviating,
@@ -56,6 +53,9 @@ from pipeline.detect.services.stretch_findings import (
     explain_uncounted,
     is_excused,
 )
+from pipeline.detect.common.declarations import format_declaration
+from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Need
+from pipeline.detect.consumers.missing_offsets import list_short_returns
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding
 from pipeline.model.text import format_count, sanitise, suggest_nearest

@@ -30,11 +30,15 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.detect.applications.declared.delivery_advice import advise, advise_on_older_rows
+from pipeline.detect.applications.declared.delivery_causes import (
+    EventAtRange,
+    PipelineEvent,
+    find_events,
+)
+from pipeline.detect.applications.declared.missing_records import DELETABLE, Variant, explain_causes
 from pipeline.detect.common.detector import CausedBy, Detector, FindingClass, Lifetime
 from pipeline.detect.consumers.classes import READS_UNCOMMITTED, SKIPPED
-from pipeline.detect.services.delivery_advice import advise, advise_on_older_rows
-from pipeline.detect.services.delivery_causes import EventAtRange, PipelineEvent, find_events
-from pipeline.detect.services.missing_records import DELETABLE, Variant, explain_causes
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.delivery import Delivery

@@ -63,8 +63,9 @@ from operator import attrgetter
 from pipeline.coverage.doubts import Doubt, make_hang_doubt
 from pipeline.coverage.visits import find_visits
 from pipeline.detect.common.detector import Detector, FindingClass, Need
-from pipeline.detect.common.hanging_advice import Hang
-from pipeline.detect.common.open_transactions import (
+from pipeline.detect.common.rows import UNUSUAL_COMMITS, UNUSUAL_TXNS, PartitionTxn
+from pipeline.detect.hangs.advice import Hang
+from pipeline.detect.hangs.open_transactions import (
     ENDS_WITH_MARKER,
     HANGING,
     LATE,
@@ -75,8 +76,7 @@ from pipeline.detect.common.open_transactions import (
     list_outlooks,
     rate_open_transaction,
 )
-from pipeline.detect.common.rows import UNUSUAL_COMMITS, UNUSUAL_TXNS, PartitionTxn
-from pipeline.detect.common.visited import list_unreplayed, list_visit_doubts
+from pipeline.detect.hangs.visited import list_unreplayed, list_visit_doubts
 from pipeline.model.advice import Advice
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, PROVEN, Finding
 from pipeline.model.text import format_count, format_value

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.detect.common import served_extent
-from pipeline.detect.common.broker_files import find_log_places
 from pipeline.detect.common.rows import SEQUENCE_EVENTS
+from pipeline.detect.files.broker_files import find_log_places
+from pipeline.detect.served_aborts import extent as served_extent
 from pipeline.detect.served_offsets.comparison import count_uncompared_offsets
 from pipeline.detect.served_offsets.coordinators import count_unasked_logs
 from pipeline.model.limits import Limit

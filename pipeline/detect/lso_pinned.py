@@ -22,8 +22,9 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, FindingClass, Need
-from pipeline.detect.common.left_behind import select_left_behind
-from pipeline.detect.common.open_transactions import (
+from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS, PartitionTxn
+from pipeline.detect.hangs.left_behind import select_left_behind
+from pipeline.detect.hangs.open_transactions import (
     ENDS_WITH_MARKER,
     FOLLOW_HANG,
     INSIDE_HANGING_TRANSACTION,
@@ -31,7 +32,6 @@ from pipeline.detect.common.open_transactions import (
     list_outlooks,
     rate_open_transaction,
 )
-from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS, PartitionTxn
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding

@@ -55,15 +55,15 @@ from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import CausedBy, Detector, Ending, FindingClass, Lifetime, Need
-from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.detect.common.rows import (
     UNUSUAL_MARKERS,
     UNUSUAL_TXNS,
     PartitionTxn,
     TransactionPartition,
 )
-from pipeline.detect.common.split_transactions import find_split_transactions
-from pipeline.detect.common.vanished_transactions import select_vanished
+from pipeline.detect.hangs.open_transactions import SKIPPED_PARTITION, is_same_partition
+from pipeline.detect.markers.split_transactions import find_split_transactions
+from pipeline.detect.markers.vanished_transactions import select_vanished
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import (

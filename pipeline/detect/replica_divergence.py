@@ -42,7 +42,6 @@ from typing import NamedTuple
 from pipeline.coverage.doubts import Doubt
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.detect.common.detector import Detector
-from pipeline.detect.common.elections import UncleanElection, find_unclean_elections
 from pipeline.detect.replicas.classes import (
     CLASSES,
     CODE,
@@ -51,6 +50,7 @@ from pipeline.detect.replicas.classes import (
     UNCLEAN_ELECTION,
     UNCOMMITTED_TAIL,
 )
+from pipeline.detect.replicas.elections import UncleanElection, find_unclean_elections
 from pipeline.detect.replicas.findings import find_other_outcomes, list_uncompared, list_unproven
 from pipeline.detect.replicas.pairs import CopiedLog, LogPair, pair_logs, select_overlaps
 from pipeline.detect.replicas.truncated_logs import (

@@ -32,8 +32,8 @@ from typing import NamedTuple
 from pipeline.detect.common.applications import IDS, select_applications
 from pipeline.detect.common.declarations import format_limits
 from pipeline.detect.common.detector import Detector, FindingClass, Need
-from pipeline.detect.common.left_behind import select_left_behind
 from pipeline.detect.common.rows import ONGOING_TRANSACTIONS
+from pipeline.detect.hangs.left_behind import select_left_behind
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import MINOR, PROVEN, SUSPICION, Finding, Place
 from pipeline.model.query import Query, format_list

@@ -24,10 +24,10 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.detect.applications.inferred.deleted_input import classify_topics
 from pipeline.detect.common.detector import Detector, FindingClass, Repair
 from pipeline.detect.common.spark_advice import AFTER_LOWER_END, AFTER_REMOVAL
 from pipeline.detect.consumers.skips import divide_offsets
-from pipeline.detect.services.deleted_input import classify_topics
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption

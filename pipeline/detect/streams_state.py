@@ -35,8 +35,8 @@ from collections.abc import Hashable, Iterator
 from operator import attrgetter
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.detect.common import changelog_findings, store_findings
 from pipeline.detect.common.detector import Detector, FindingClass, Need, Repair
+from pipeline.detect.streams import changelog_findings, store_findings
 from pipeline.inputs.input_check import join_first
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, PROVEN, SUSPICION, Finding
 from pipeline.model.query import Query

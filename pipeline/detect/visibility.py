@@ -61,28 +61,28 @@ from typing import NamedTuple
 from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.coverage.missing_pieces import find_cut_txn_indexes
-from pipeline.detect.common.broker_files import (
+from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Need
+from pipeline.detect.files.broker_files import (
     REBUILD_TXN_INDEXES,
     LogPlace,
     describe_distrusted,
     find_log_places,
 )
-from pipeline.detect.common.compacted_records import Remnant, find_remnants
-from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Need
-from pipeline.detect.common.served_aborts import (
-    Link,
-    Mismatch,
-    find_mismatches,
-    list_logs_with_responses,
-)
-from pipeline.detect.common.served_advice import (
+from pipeline.detect.files.compacted_records import Remnant, find_remnants
+from pipeline.detect.files.txn_index_gaps import find_index_gaps
+from pipeline.detect.served_aborts.advice import (
     advise_asking_again,
     advise_on_exposed,
     advise_on_hidden,
     name_brokers,
 )
-from pipeline.detect.common.served_extent import list_serving_brokers
-from pipeline.detect.common.txn_index_gaps import find_index_gaps
+from pipeline.detect.served_aborts.comparison import (
+    Link,
+    Mismatch,
+    find_mismatches,
+    list_logs_with_responses,
+)
+from pipeline.detect.served_aborts.extent import list_serving_brokers
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange, Writer
 from pipeline.model.finding import CRITICAL, INFO, MINOR, PROVEN, Finding, Place

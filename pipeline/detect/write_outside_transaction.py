@@ -22,11 +22,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, FindingClass, Need
-from pipeline.detect.common.open_transactions import (
-    INSIDE_HANGING_TRANSACTION,
-    identify_stray_write,
-)
 from pipeline.detect.common.rows import UNUSUAL_TXNS, PartitionTxn
+from pipeline.detect.hangs.open_transactions import INSIDE_HANGING_TRANSACTION, identify_stray_write
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, SUSPICION, Finding
 from pipeline.model.text import format_value

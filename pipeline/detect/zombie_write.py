@@ -25,11 +25,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 
 from pipeline.detect.common.detector import Detector, FindingClass, Need
-from pipeline.detect.common.open_transactions import (
-    INSIDE_HANGING_TRANSACTION,
-    identify_stray_write,
-)
 from pipeline.detect.common.rows import SEQUENCE_EVENTS, UNUSUAL_TXNS, PartitionTxn, SequenceEvent
+from pipeline.detect.hangs.open_transactions import INSIDE_HANGING_TRANSACTION, identify_stray_write
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.keys import PartitionKey

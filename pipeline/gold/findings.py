@@ -21,7 +21,7 @@ from pipeline.detect import (
 )
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Ending
-from pipeline.detect.common.elections import Elections, find_unclean_elections
+from pipeline.detect.replicas.elections import Elections, find_unclean_elections
 from pipeline.gold.affected_ranges import complete_ranges
 from pipeline.model.advice import Advice
 from pipeline.model.affected_range import join_ranges

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pipeline.detect import application_offsets
-from pipeline.detect.services.profiles import read_profiles
+from pipeline.detect.applications.counting.profiles import read_profiles
 from pipeline.model.summary import GroupGaps
 from pipeline.model.text import sanitise
 from pipeline.silver.facts import Facts

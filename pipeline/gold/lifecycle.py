@@ -11,9 +11,9 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from pipeline.detect import get_class, get_detector, hanging_transaction, served_offset
+from pipeline.detect.applications.classes import OVERTAKEN
 from pipeline.detect.common.detector import Lifetime, Repair
-from pipeline.detect.common.open_transactions import ENDS_WITH_MARKER
-from pipeline.detect.services.classes import OVERTAKEN
+from pipeline.detect.hangs.open_transactions import ENDS_WITH_MARKER
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.affected_ranges import update_ranges
 from pipeline.gold.proofs import renewal, repairs

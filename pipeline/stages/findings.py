@@ -14,9 +14,9 @@ from typing import NamedTuple
 from pipeline.coverage.doubts import Doubt
 from pipeline.coverage.report import summarise_coverage
 from pipeline.detect import application_offsets
+from pipeline.detect.applications.assessment import assess_applications
+from pipeline.detect.applications.inferred.plain_commits import read_pairs
 from pipeline.detect.extents import find_unmet_needs
-from pipeline.detect.services.assessment import assess_applications
-from pipeline.detect.services.plain_commits import read_pairs
 from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
 from pipeline.gold import lifecycle, metrics

@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt
 from pipeline.detect import application_offsets, declared_application
+from pipeline.detect.applications.counting.profiles import Profile, read_profiles
 from pipeline.detect.declared_application import Obstacle, list_obstacles
-from pipeline.detect.services.profiles import Profile, read_profiles
 from pipeline.gate.policy import is_failing
 from pipeline.gold.findings import compute_finding_id, run_detector
 from pipeline.settings.config import Config

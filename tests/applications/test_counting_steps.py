@@ -2,10 +2,15 @@
 
 import pytest
 
-from pipeline.detect.services.accounts import UNDECLARED
-from pipeline.detect.services.balance import BALANCES, AbortedTxn, Balance, DeviatingTxn
-from pipeline.detect.services.imbalances import Occasion, find_imbalances
-from pipeline.detect.services.transactions import TRANSACTIONS
+from pipeline.detect.applications.counting.accounts import UNDECLARED
+from pipeline.detect.applications.counting.balance import (
+    BALANCES,
+    AbortedTxn,
+    Balance,
+    DeviatingTxn,
+)
+from pipeline.detect.applications.counting.imbalances import Occasion, find_imbalances
+from pipeline.detect.applications.counting.transactions import TRANSACTIONS
 from pipeline.tables.queries import chain_views
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.applications import TRANSACTION_INPUT, TRANSACTION_LEDGER

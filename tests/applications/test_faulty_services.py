@@ -4,8 +4,8 @@ import random
 
 import pytest
 
+from pipeline.detect.applications.declared.count_proofs import Behaviour
 from pipeline.detect.declared_application import Obstacle
-from pipeline.detect.services.count_proofs import Behaviour
 from schemas.applications import INPUT_REASONS, InputReason
 from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from kafka.protocol.metadata import ApiVersionsRequest
 
-from pipeline.detect.common.broker_files import advise_fetching_again
+from pipeline.detect.files.broker_files import advise_fetching_again
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab.lab import Lab, wait_until
 from tests.lab.questions import find_commands

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.detect.common.broker_files import REBUILD_INDEXES
+from pipeline.detect.files.broker_files import REBUILD_INDEXES
 from tests.broker.conftest import FAULTS, VERSION_PARAMS, run_lab
 from tests.lab.clients import consume_offsets
 from tests.lab.lab import AuditedCopy, Finding, Lab, wait_until

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from pipeline.detect import delivery
-from pipeline.detect.services.delivery_causes import EventAtRange
+from pipeline.detect.applications.declared.delivery_causes import EventAtRange
 from pipeline.gold.proofs.renewal import add_extent
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding

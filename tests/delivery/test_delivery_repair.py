@@ -8,7 +8,7 @@ import pytest
 from deltalake import DeltaTable
 
 from pipeline.answers.logs import record_findings
-from pipeline.detect.services.delivery_advice import advise
+from pipeline.detect.applications.declared.delivery_advice import advise
 from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
 from schemas import gold

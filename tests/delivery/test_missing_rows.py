@@ -4,8 +4,12 @@ import random
 
 import pytest
 
+from pipeline.detect.applications.declared.delivery_advice import (
+    APPLY_ERASURES,
+    DECLARE_UPSERTS,
+    MAY_BE_ERASED,
+)
 from pipeline.detect.delivery import OLDER_ROWS_LIMIT
-from pipeline.detect.services.delivery_advice import APPLY_ERASURES, DECLARE_UPSERTS, MAY_BE_ERASED
 from pipeline.report.run_text import list_partly_checked
 from tests.applications.simulated import Broker
 from tests.delivery.simulated_tables import TableJob, audit_tables

@@ -5,7 +5,8 @@ from unittest import mock
 import pytest
 
 from pipeline.detect import committed_offset, zombie_write
-from pipeline.detect.common import rows, visited
+from pipeline.detect.common import rows
+from pipeline.detect.hangs import visited
 from pipeline.model.row_limit import RowCount
 from pipeline.replay.log_coverage import Coverage, Tolerances
 from pipeline.settings.config import Config

@@ -6,7 +6,7 @@ from pipeline.coverage.gaps import find_segment_gaps
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.detect import damaged_log, visibility
-from pipeline.detect.common.broker_files import LogPlace
+from pipeline.detect.files.broker_files import LogPlace
 from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.replay.index_check import IndexProblem
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry

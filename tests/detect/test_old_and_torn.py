@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.detect.common.open_transactions import ALL_BROKERS, GIVE_COPY_TIME, SECOND_COPY
+from pipeline.detect.hangs.open_transactions import ALL_BROKERS, GIVE_COPY_TIME, SECOND_COPY
 from pipeline.settings.config import Config
 from tests.detect.small import (
     COMPLETE,

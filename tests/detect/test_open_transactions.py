@@ -8,10 +8,10 @@ import pytest
 
 from pipeline.coverage.segments import Segment
 from pipeline.detect import hanging_transaction, lso_pinned
-from pipeline.detect.common import open_transactions
-from pipeline.detect.common.hanging_advice import DO_NOT_ABORT, FIND_COORDINATOR_EPOCH, Hang
-from pipeline.detect.common.open_transactions import RESTORE, Outlook, list_outlooks
 from pipeline.detect.common.rows import PartitionTxn
+from pipeline.detect.hangs import open_transactions
+from pipeline.detect.hangs.advice import DO_NOT_ABORT, FIND_COORDINATOR_EPOCH, Hang
+from pipeline.detect.hangs.open_transactions import RESTORE, Outlook, list_outlooks
 from pipeline.gold.findings import run_detector
 from pipeline.model.advice import REMOVE_GROUP_ID, Role
 from pipeline.model.finding import Finding

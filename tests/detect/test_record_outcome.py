@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.detect.common.hanging_advice import OUTCOME_UNKNOWN, STOP_BEFORE_ABORT, STOP_PRODUCER
+from pipeline.detect.hangs.advice import OUTCOME_UNKNOWN, STOP_BEFORE_ABORT, STOP_PRODUCER
 from tests.detect.small import OTHER, STATE_TOPIC, TAGS, TOPIC, start
 from tests.support import builders, harness, log_layout
 from tests.support.archives import unpack_archive

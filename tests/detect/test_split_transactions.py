@@ -5,7 +5,7 @@ Each word of a history is a transaction: `+` commits and `-` aborts. The letters
 
 import pytest
 
-from pipeline.detect.common.split_transactions import find_split_transactions
+from pipeline.detect.markers.split_transactions import find_split_transactions
 from tests.detect.small import COMPLETE, PREPARE, TAGS, TOPIC, Small
 from tests.support import harness
 from tests.support.builders import ABORT, COMMIT, EMPTY, ONGOING

@@ -7,8 +7,8 @@ import pytest
 
 from pipeline.cluster.fetch.again import mark_outdated
 from pipeline.detect import BY_CODE, visibility
-from pipeline.detect.common.served_extent import count_unchecked
 from pipeline.detect.extents import find_unmet_needs
+from pipeline.detect.served_aborts.extent import count_unchecked
 from pipeline.gold.lifecycle import Memory, follow_findings
 from pipeline.inputs.fetch_notes import LOG_STATE
 from pipeline.model.advice import Advice

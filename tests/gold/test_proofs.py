@@ -8,8 +8,8 @@ import pytest
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment
 from pipeline.detect import BY_CODE, DETECTORS, MODULES, spark_checkpoint
+from pipeline.detect.applications.classes import OVERTAKEN
 from pipeline.detect.common.detector import FindingClass
-from pipeline.detect.services.classes import OVERTAKEN
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs import repairs

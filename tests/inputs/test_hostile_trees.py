@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.detect.common.broker_files import find_log_places
+from pipeline.detect.files.broker_files import find_log_places
 from pipeline.ingest.entry import get_row_kind
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks

@@ -7,8 +7,8 @@ from typing import NamedTuple
 import pytest
 
 from pipeline.detect import declared_application
+from pipeline.detect.applications.assessment import assess_applications
 from pipeline.detect.declared_application import Obstacle
-from pipeline.detect.services.assessment import assess_applications
 from pipeline.run.conclusion import list_open_counts
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import pytest
 
 from pipeline.detect import visibility
-from pipeline.detect.common.broker_files import LogPlace
+from pipeline.detect.files.broker_files import LogPlace
 from pipeline.wire.batch import Batch
 from tests.detect.handmade import make_facts
 from tests.replay.rows import ABORT, data, marker

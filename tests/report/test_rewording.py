@@ -18,8 +18,8 @@ from pipeline.coverage.doubts import (
     select_input_doubts,
     store_doubts,
 )
-from pipeline.detect.common.open_transactions import advise_rescue, explain_deadline
 from pipeline.detect.common.rows import PartitionTxn
+from pipeline.detect.hangs.open_transactions import advise_rescue, explain_deadline
 from pipeline.inputs.inventory import Skipped
 from pipeline.inputs.plan import build_plan
 from pipeline.model.summary import parse_summary

@@ -14,7 +14,7 @@ import pytest
 import kafka_transaction_audit as kta
 from pipeline import audit
 from pipeline.detect import streams_state
-from pipeline.detect.common.store_findings import DELETE_TASK, RESTORE_LOST_ENTRIES
+from pipeline.detect.streams.store_findings import DELETE_TASK, RESTORE_LOST_ENTRIES
 from pipeline.gold.findings import run_detector
 from pipeline.inputs.rocksdb import TIMESTAMPED
 from pipeline.inputs.state_dirs import read_state_dirs

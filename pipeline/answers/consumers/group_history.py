@@ -11,8 +11,8 @@ from pipeline.answers.answer import Fact, Part, weigh
 from pipeline.answers.consumers.offset_causes import REMOVAL_CAUSES, REWIND_CAUSES, Commit, Removal
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.producers.transactions import format_at
+from pipeline.detect.applications.classes import REPEATED_REWIND
 from pipeline.detect.committed_offset import REGRESSED
-from pipeline.detect.services.classes import REPEATED_REWIND
 from pipeline.model.advice import Step
 from pipeline.model.group_tool import GroupTool
 from pipeline.model.text import format_count, format_span

@@ -58,11 +58,11 @@ from pipeline.answers.logs.partitions import (
 from pipeline.answers.logs.records import describe_next_data
 from pipeline.answers.producers.transactions import advise_on_open, describe_open
 from pipeline.detect import committed_offset, offset_race, replica_divergence, spark_checkpoint
+from pipeline.detect.applications.classes import FORMER_INPUT
 from pipeline.detect.common.detector import FindingClass
 from pipeline.detect.consumers.classes import NO_COMMIT, POSSIBLE_SKIP, SKIPPED, WAIT_CLASSES
 from pipeline.detect.consumers.skips import divide_offsets
 from pipeline.detect.served_offset import STILL_SERVED
-from pipeline.detect.services.classes import FORMER_INPUT
 from pipeline.gold.held_advice import list_wrong_offsets, refer_to
 from pipeline.model.advice import Step
 from pipeline.model.finding import Finding

@@ -14,16 +14,16 @@ from pipeline.cluster.visit.pending_commits import PendingCommits
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.visits import list_unanswered
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
-from pipeline.detect.common.hanging_advice import Hang
-from pipeline.detect.common.open_transactions import (
+from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
+from pipeline.detect.hangs.advice import Hang
+from pipeline.detect.hangs.open_transactions import (
     HANGING,
     Outlook,
     advise_on_listed,
     is_at_risk,
     rate_open_transaction,
 )
-from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
-from pipeline.detect.common.visited import build_outlook
+from pipeline.detect.hangs.visited import build_outlook
 from pipeline.gold import findings
 from pipeline.model.advice import ANY_CLUSTER, Advice, Step
 from pipeline.model.finding import INFO, Finding

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from rich.console import Console
 
-from pipeline.detect.common.hanging_advice import Hang
+from pipeline.detect.hangs.advice import Hang
 from pipeline.model.advice import Step, are_plain, fill_command, number_steps
 from pipeline.model.text import format_count, sanitise
 from pipeline.replay.markers.outcome import RecordOutcome

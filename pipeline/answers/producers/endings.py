@@ -8,7 +8,7 @@ from typing import NamedTuple
 from pipeline.answers.answer import Cause, Explanation, Fact, Status, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.producers.transactions import format_at
-from pipeline.detect.common.split_transactions import PREVENT_LATE_END
+from pipeline.detect.markers.split_transactions import PREVENT_LATE_END
 from pipeline.model.text import format_span
 from pipeline.replay.application import Framework, IdentifiedApplication
 from pipeline.report.words import Row

@@ -8,8 +8,8 @@ from pipeline.answers.answer import Cause, Part, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect import hanging_transaction
-from pipeline.detect.common.left_behind import LEFT_BEHIND
-from pipeline.detect.common.open_transactions import HANGING
+from pipeline.detect.hangs.left_behind import LEFT_BEHIND
+from pipeline.detect.hangs.open_transactions import HANGING
 from pipeline.model.advice import ANY_CLUSTER, Step
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.installation import get_launcher

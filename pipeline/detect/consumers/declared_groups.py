@@ -7,8 +7,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.detect.services.assessment import assess_applications
-from pipeline.detect.services.profiles import GROUPS, read_profiles
+from pipeline.detect.applications.assessment import assess_applications
+from pipeline.detect.applications.counting.profiles import GROUPS, read_profiles
 from pipeline.model.finding import CONSISTENT_WITH
 from pipeline.model.query import Query
 from pipeline.model.text import sanitise, suggest_nearest

@@ -28,11 +28,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from pipeline.detect.applications.classes import OVERTAKEN
+from pipeline.detect.applications.inferred.deleted_input import classify_topics
 from pipeline.detect.common.declarations import assume_position, must_read
 from pipeline.detect.consumers.classes import MOVED, POSSIBLE_SKIP, RESET, SKIPPED
 from pipeline.detect.consumers.incidents import GroupIncident
-from pipeline.detect.services.classes import OVERTAKEN
-from pipeline.detect.services.deleted_input import classify_topics
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption

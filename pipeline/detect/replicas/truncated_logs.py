@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.detect.common.elections import Elections, UncleanElection
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
+from pipeline.detect.replicas.elections import Elections, UncleanElection
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from pipeline.detect import get_class, get_detector, hanging_transaction, marker_audit
 from pipeline.detect.common.detector import Ending
-from pipeline.detect.common.open_transactions import ENDS_WITH_MARKER
 from pipeline.detect.common.rows import PartitionTxn
+from pipeline.detect.hangs.open_transactions import ENDS_WITH_MARKER
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import Proof
 from pipeline.model.finding import Finding

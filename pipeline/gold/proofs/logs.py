@@ -9,7 +9,7 @@ from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.visits import find_visits
 from pipeline.detect import get_detector
-from pipeline.detect.common.served_aborts import get_notes
+from pipeline.detect.served_aborts.comparison import get_notes
 from pipeline.gold.proofs.proof import InputKind
 from pipeline.inputs.inventory import LOG
 from pipeline.model.finding import Finding

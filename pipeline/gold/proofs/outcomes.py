@@ -7,9 +7,9 @@ from functools import cache
 from operator import attrgetter
 
 from pipeline.detect import hanging_transaction
-from pipeline.detect.common.open_transactions import find_visited
 from pipeline.detect.common.rows import UNUSUAL_MARKERS, UNUSUAL_TXNS, PartitionTxn
-from pipeline.detect.common.visited import list_unreplayed
+from pipeline.detect.hangs.open_transactions import find_visited
+from pipeline.detect.hangs.visited import list_unreplayed
 from pipeline.gold.proofs.batches import BatchTotals, sum_batches
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import Proof, ProvenOutcome

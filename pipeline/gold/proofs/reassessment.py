@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pipeline.detect import delivery, get_detector
+from pipeline.detect.applications.classes import OVERTAKEN, REPEATED_REWIND, SKIPPED_DELETED_INPUT
 from pipeline.detect.common.declarations import assume_position
 from pipeline.detect.consumers.classes import SKIPPED
 from pipeline.detect.declared_application import MISSING_OUTPUT
-from pipeline.detect.services.classes import OVERTAKEN, REPEATED_REWIND, SKIPPED_DELETED_INPUT
 from pipeline.detect.spark_checkpoint import BEYOND_END
 from pipeline.detect.streams_state import CHANGELOG_TRIMMED
 from pipeline.gold.proofs.proof import InputKind, Proof

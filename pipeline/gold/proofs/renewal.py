@@ -9,9 +9,9 @@ from operator import attrgetter
 
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect import get_class, get_detector
+from pipeline.detect.applications.classes import OVERTAKEN
+from pipeline.detect.applications.inferred.deleted_input import format_overtaken
 from pipeline.detect.common.detector import Lifetime, Repair
-from pipeline.detect.services.classes import OVERTAKEN
-from pipeline.detect.services.deleted_input import format_overtaken
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import InputKind, LastCount, Proof
 from pipeline.gold.proofs.records import is_about_group_records, locate_records

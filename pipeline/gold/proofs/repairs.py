@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping
 
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.detect import get_detector, visibility
-from pipeline.detect.common import served_extent
+from pipeline.detect.applications.counting.profiles import read_profiles
 from pipeline.detect.common.detector import Lifetime, Repair
-from pipeline.detect.services.profiles import read_profiles
+from pipeline.detect.served_aborts import extent as served_extent
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import InputKind, LogRange, Proof
 from pipeline.gold.proofs.records import is_about_group_records

@@ -11,8 +11,8 @@ import yaml
 
 from pipeline.coverage.doubts import read_doubts
 from pipeline.detect import application_offsets, get_detector, lso_pinned
+from pipeline.detect.applications.classes import FORMER_INPUT, WITHOUT_PLUS_ONE
 from pipeline.detect.consumers.classes import NO_COMMIT
-from pipeline.detect.services.classes import FORMER_INPUT, WITHOUT_PLUS_ONE
 from pipeline.gold.affected_ranges import list_possible_losses
 from pipeline.model.advice import are_plain
 from pipeline.model.detector_state import Extent

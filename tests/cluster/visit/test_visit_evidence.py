@@ -6,7 +6,7 @@ import pytest
 
 from pipeline.coverage.doubts import MAY_HANG
 from pipeline.detect import hanging_transaction
-from pipeline.detect.common.open_transactions import FETCH_AGAIN
+from pipeline.detect.hangs.open_transactions import FETCH_AGAIN
 from pipeline.ingest.redaction import redact_plan
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.wire.sidecars.visit_file import VISIT_FILE, OpenTransaction, Owner, Visit

@@ -1,0 +1,1 @@
+"""The rules of `application_offsets`, `declared_application` and `delivery`. Begin to read at `assessment.py`."""

@@ -1,0 +1,1 @@
+"""Holds an application against its declaration."""

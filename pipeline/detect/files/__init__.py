@@ -1,0 +1,1 @@
+"""Checks a broker's indexes, snapshots and compacted segments against its log."""

@@ -1,0 +1,1 @@
+"""The rules and the advice for open and hanging transactions."""

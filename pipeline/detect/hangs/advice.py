@@ -1,0 +1,536 @@
+"""What to do about a hanging transaction.
+
+The advice follows from whether its records were committed (`pipeline.replay.markers.outcome`). Without that value
+there is no abort, and every abort comes after its cost and after a check on the running cluster.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from enum import IntEnum, auto
+
+from pipeline.cluster.login.sasl import MSK_IAM
+from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
+from pipeline.detect.hangs.open_transactions import SKIPPED_PARTITION, Outlook
+from pipeline.model.advice import (
+    CONSOLE_CONSUMER,
+    REMOVE_GROUP_ID,
+    Role,
+    Step,
+    format_option,
+    make_command,
+)
+from pipeline.model.installation import LAUNCHER
+from pipeline.model.text import format_value, sanitise
+from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
+from pipeline.replay.known_defects import advise_upgrade, get_defect
+from pipeline.replay.markers.outcome import Basis, RecordOutcome
+from pipeline.replay.markers.reasons import Reason
+from pipeline.replay.markers.txn_judgement import UNLISTED
+from schemas.codes import OFFSETS_TOPIC
+
+_TOOL = "kafka-transactions.sh"
+DO_NOT_ABORT = "Stop, and do not abort."
+STOP_PRODUCER = "stop the producer"
+_COMMITS_NAMED = 3
+"""The advice names at most this many pending commits."""
+_PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]+")
+_PRINT_RECORDS = (
+    "--property print.offset=true --property print.key=true --property print.headers=true"
+)
+_PRINT_COMMITS = "--formatter org.apache.kafka.tools.consumer.OffsetsMessageFormatter"
+_MOST_MESSAGES = 2**31 - 1
+_WHY_UNKNOWN = {
+    Basis.PARTLY_LOST_COMMIT: "A commit lost its marker in {partition}, but some of the {records} may not belong "
+    "to that commit.",
+    Basis.SIGNS_OF_LOST_COMMIT: "A COMMIT marker may have been lost: {owner} committed a transaction "
+    "to which the last batch could belong.",
+    Basis.MARKERS_UNKNOWN: "The producer has committed to {partition} before, and the logs do not show that each of "
+    "those commits got its marker.",
+    Basis.HISTORY_CUT: "The part of __transaction_state that was read does not cover the time at which the "
+    "{records} were written.",
+    Basis.HISTORY_NOT_READ: "The coordinator's history in __transaction_state could not be read.",
+    Basis.CONTRADICTED: "One run found that the {records} were committed, and another found that they were not.",
+}
+FIND_COORDINATOR_EPOCH = (
+    "If the broker refuses coordinator epoch 0, use the current epoch from the broker's log."
+)
+OUTCOME_UNKNOWN = (
+    "The outcome is not known. The {records} may have been committed, and only the marker "
+    "may have been lost."
+)
+STOP_BEFORE_ABORT = (
+    "If you choose to abort, and the application may commit in this partition before you are done, stop it first. Its "
+    "next commit would also commit the hanging {records}. Start it again when the hang has ended."
+)
+_REPEAT_AFTER_ERROR = "If you get any other error, fix it and repeat this step."
+_ALREADY_DELETED = "The records have already been deleted, so an abort does not hide any of them."
+
+
+class Stage(IntEnum):
+    """The order of the advice. Facts are not steps."""
+
+    FACT = auto()
+    CAUSE = auto()
+    COST = auto()
+    SAVE = auto()
+    STOP = auto()
+    COMMIT = auto()
+    STOP_FOR_ABORT = auto()
+    CHECK = auto()
+    ABORT = auto()
+    OLD_ABORT = auto()
+    REPAIR = auto()
+    PREVENTION = auto()
+
+    @property
+    def role(self) -> Role:
+        return Role.STEP if Stage.COST < self < Stage.PREVENTION else Role.NOTE
+
+
+@dataclass(frozen=True)
+class Hang:
+    """A hanging transaction, and what its advice depends on.
+
+    Attributes:
+        commits: Its pending offset commits.
+        has_new_brokers: The brokers can describe transactions, and find one by its first offset (Kafka 3.0).
+        is_redacted: The transactional id is a pseudonym.
+        has_config: The commands get the `--command-config` with which the cluster was read.
+        sasl_mechanism: How that reading logged in.
+        is_one_of_many: Only the commands name it, so that several hangs can share the words.
+        launcher: The command that starts this program.
+    """
+
+    outlook: Outlook
+    commits: Sequence[CommittedOffset] = ()
+    has_new_brokers: bool = True
+    is_redacted: bool = False
+    has_config: bool = False
+    sasl_mechanism: str | None = None
+    is_one_of_many: bool = False
+    launcher: str = LAUNCHER
+
+    def list_steps(self) -> list[Step]:
+        """Returns the notes and the steps, in the order of their stages."""
+        basis = self._txn.basis
+        steps = self._leave_to_coordinator() if basis is None else self._resolve(basis)
+        return [
+            step._replace(role=Stage(step.stage).role)
+            for step in sorted(steps, key=lambda step: step.stage)
+        ]
+
+    @property
+    def _txn(self) -> PartitionTxn:
+        return self.outlook.txn
+
+    @property
+    def is_offsets(self) -> bool:
+        return self._txn.topic == OFFSETS_TOPIC
+
+    @property
+    def is_stuck(self) -> bool:
+        return self._txn.reason_code == Reason.LAST_EPOCH
+
+    @property
+    def _records(self) -> str:
+        return "offsets" if self.is_offsets else "records"
+
+    @property
+    def _partition(self) -> str:
+        return "the blocked partition" if self.is_one_of_many else self._txn.name
+
+    @property
+    def _owner(self) -> str:
+        name = self._txn.transactional_id
+        return "the transactional id" if self.is_one_of_many or name is None else name
+
+    def _leave_to_coordinator(self) -> Iterator[Step]:
+        judgement = self._txn.judgement
+        if judgement in UNLISTED:
+            yield Step(
+                f"Do not abort. An active transaction of {self._owner} includes {self._partition}, and an abort "
+                f"could discard a part of that transaction. {self._explain_next_marker()}",
+                stage=Stage.FACT,
+            )
+        elif judgement in ("prepare_stuck", "past_deadline"):
+            yield from self._restart_coordinator(is_decided=judgement == "prepare_stuck")
+        else:
+            yield Step(
+                "Do not abort. The transaction may still be active, and an abort could discard a part of it.",
+                stage=Stage.FACT,
+            )
+            yield Step(f"To find out whether it hangs, {self.outlook.step}.", stage=Stage.CHECK)
+
+    def _restart_coordinator(self, *, is_decided: bool) -> Iterator[Step]:
+        if is_decided:
+            yield Step(
+                "Do not abort by hand. The coordinator has already decided the outcome, and only its marker is "
+                "missing.",
+                stage=Stage.FACT,
+            )
+            yield Step(
+                f"If {self._partition} has no leader, bring its leader back.", stage=Stage.CHECK
+            )
+            yield Step(
+                "If the brokers run different releases, look in the log of that leader for an unsupported version "
+                "of WriteTxnMarkers. If it is there, finish the upgrade and skip the later steps, because a restart "
+                f"does not help. That is {get_defect(20322).cite()}.",
+                stage=Stage.CHECK,
+            )
+        else:
+            yield Step(
+                "The coordinator should have aborted this transaction at its timeout. The logs do not show why it "
+                "did not. For example, its check for timeouts may not be running, or its writes to "
+                "__transaction_state may fail.",
+                stage=Stage.FACT,
+            )
+            if self._txn.max_epoch == MAX_EPOCH - 1:
+                yield Step(
+                    "If the brokers run 4.0.0, upgrade them and skip the later steps, because a restart does not "
+                    f"help. They cannot abort a transaction of producer epoch {MAX_EPOCH - 1} at its timeout. That "
+                    f"is {get_defect(19367).cite()}.",
+                    stage=Stage.CHECK,
+                )
+        yield Step(
+            "Find the transaction's coordinator. It is the broker in the column CoordinatorId:",
+            self._describe(),
+            stage=Stage.CHECK,
+        )
+        effect = "sends the markers again" if is_decided else "checks the timeouts again"
+        yield Step(
+            "Look for errors in the log of that broker, and then restart the broker. A coordinator that loads its "
+            f"state {effect}.",
+            stage=Stage.REPAIR,
+        )
+
+    def _resolve(self, basis: Basis) -> Iterator[Step]:
+        if self.is_stuck:
+            yield Step(
+                "Restarting the coordinator does not help. The transaction has producer epoch 32767, and brokers "
+                "with the defect KAFKA-20090 can neither commit nor abort such a transaction. They may also "
+                "leave other transactions open beyond their timeout. Once all brokers have the fix, the coordinator "
+                f"aborts it. {advise_upgrade(get_defect(20090))} Follow the steps below only if you decide against "
+                "the upgrade, or if the consumers cannot wait for it.",
+                stage=Stage.CAUSE,
+            )
+            yield Step(
+                "Stop the application, and give it another transactional.id.", stage=Stage.STOP
+            )
+        if basis.outcome is RecordOutcome.NOT_COMMITTED:
+            yield from self._resolve_uncommitted()
+        elif basis.outcome is RecordOutcome.COMMITTED:
+            yield from self._resolve_committed()
+        else:
+            yield from self._resolve_unknown(basis)
+
+    def _resolve_uncommitted(self) -> Iterator[Step]:
+        yield Step(
+            f"The {self._records} were not committed: the coordinator's history has no commit that they can belong to.",
+            stage=Stage.FACT,
+        )
+        yield Step(self._explain_plain_abort(), stage=Stage.COST)
+        if self._txn.zombie:
+            yield Step(
+                f"If the fenced instance that wrote the {self._records} is still running, stop it.",
+                stage=Stage.STOP,
+            )
+        if self._txn.can_commit:
+            yield Step(
+                f"If {self._owner} commits another transaction in {self._partition}, that also commits these "
+                f"{self._records}. If you cannot abort before that happens, stop the application. Start it again "
+                "when the hang has ended.",
+                stage=Stage.COST,
+            )
+        yield from self._check_and_abort("If the check allows it, abort the transaction")
+
+    def _resolve_committed(self) -> Iterator[Step]:
+        yield Step(
+            f"The {self._records} were committed, and only the COMMIT marker was lost.",
+            stage=Stage.FACT,
+        )
+        yield Step(SKIPPED_PARTITION, stage=Stage.PREVENTION)
+        yield from self._save()
+        if self._txn.can_commit:
+            yield Step(f"Do not abort. {self._explain_wrong_abort()}", stage=Stage.COST)
+            yield self._finish_commit("Finish the commit.")
+            return
+        yield Step(
+            f"The {self._records} can no longer be committed, because the transactional id has expired or has a new "
+            f"producer id. Only an abort unblocks the consumers. The abort discards the {self._records}, so you "
+            "have to restore them afterwards.",
+            stage=Stage.COST,
+        )
+        yield from self._check_and_abort("If the check allows it, abort the transaction")
+        yield Step(
+            f"Before the group starts again, set its offsets to the saved ones{self._name_commits()}, with "
+            "kafka-consumer-groups.sh --reset-offsets (for a streams group, kafka-streams-groups.sh). Otherwise it "
+            "processes committed input again."
+            if self.is_offsets
+            else "Take the records of this application from the saved file, and send them again. Consumers will "
+            "get them after the records that were written in the meantime.",
+            stage=Stage.REPAIR,
+        )
+
+    def _resolve_unknown(self, basis: Basis) -> Iterator[Step]:
+        records = self._records
+        yield Step(OUTCOME_UNKNOWN.format(records=records), stage=Stage.FACT)
+        why = _WHY_UNKNOWN[basis].format(
+            records=records, partition=self._partition, owner=self._owner
+        )
+        yield Step(why, stage=Stage.CAUSE)
+        yield from self._save()
+        if not self._txn.can_commit:
+            yield Step(
+                f"The {records} can no longer be committed, so consumers stay blocked until you abort. "
+                f"{self._explain_wrong_abort()}",
+                stage=Stage.COST,
+            )
+            yield from self._check_and_abort("If the check allows it, abort the transaction")
+            return
+        wrong_commit = (
+            "If you commit, all these offsets take effect. If the application never committed them, the group then "
+            "skips input."
+            if self.is_offsets
+            else "If you commit, consumers see all these records, including any that the application never committed."
+        )
+        costs = f"{self._explain_wrong_abort()} {wrong_commit}"
+        if basis.points_to_commit:
+            yield Step(f"Do not abort. {costs}", stage=Stage.COST)
+            yield self._finish_commit(
+                f"Commit the {records}, unless you learn that the application committed none of them."
+            )
+            return
+        yield Step(
+            f"You can commit the {records} or abort them. {costs} The application's logs may help.",
+            stage=Stage.COST,
+        )
+        yield self._finish_commit("If you choose to commit, this is your last step.")
+        yield Step(STOP_BEFORE_ABORT.format(records=records), stage=Stage.STOP_FOR_ABORT)
+        yield from self._check_and_abort(
+            "If you choose to abort and the check allows it, abort the transaction"
+        )
+
+    def _explain_next_marker(self) -> str:
+        return (
+            f"The next marker of {self._owner} in {self._partition} also ends these {self._records}. A COMMIT "
+            "marker commits them, and an ABORT marker discards them permanently."
+        )
+
+    def _explain_wrong_abort(self) -> str:
+        if self.is_offsets:
+            return (
+                "If you abort, the offsets are discarded. If the application had committed them, the group then "
+                "processes input a second time."
+            )
+        if self.outlook.are_records_deleted:
+            return _ALREADY_DELETED
+        return (
+            "If you abort, read_committed consumers will never see the records. Committed records are then "
+            "lost, unless you send them again."
+        )
+
+    def _explain_plain_abort(self) -> str:
+        if self.is_offsets:
+            groups = ", ".join(sorted({commit.group_id for commit in self._named_commits}))
+            group = f"Consumer group {groups}" if groups else "The consumer group"
+            return (
+                f"If you abort, the offsets are discarded, and no record is lost. {group} continues from its "
+                f"last commit and reads the later records again{self._name_restarts()}."
+            )
+        if self.outlook.are_records_deleted:
+            return _ALREADY_DELETED
+        record_count = self._txn.record_count or 0
+        records = f"the {record_count:,} records" if record_count > 1 else "the records"
+        return (
+            f"If you abort, read_committed consumers will never see {records}. If you need the data, the "
+            "application must send it again."
+        )
+
+    @property
+    def _named_commits(self) -> Sequence[CommittedOffset]:
+        """A name that is not plain could pass for a command."""
+        names = [name for commit in self.commits for name in (commit.group_id, commit.topic)]
+        return self.commits if all(map(_PLAIN_NAME.fullmatch, names)) else ()
+
+    def _name_restarts(self) -> str:
+        places = {
+            (commit.topic, commit.partition): _describe_restart(commit)
+            for commit in self._named_commits
+        }
+        return _list_some([places[place] for place in sorted(places)])
+
+    def _name_commits(self) -> str:
+        in_order = sorted(self._named_commits, key=lambda commit: commit.record_offset)
+        newest = {(commit.group_id, commit.name): commit.committed_offset for commit in in_order}
+        return _list_some(
+            [f"{name} of {group} to {offset}" for (group, name), offset in sorted(newest.items())]
+        )
+
+    def _save(self) -> Iterator[Step]:
+        """The consumer would skip to the end of the log if retention has deleted the first offset."""
+        if self.outlook.are_records_deleted:
+            return
+        txn = self._txn
+        last_offset = max(self.outlook.last_offset or 0, txn.open_offset)
+        command = make_command(
+            CONSOLE_CONSUMER,
+            format_option("--topic", txn.topic),
+            f"--partition {txn.partition} --offset {txn.open_offset}",
+            f"--max-messages {min(last_offset - txn.open_offset + 1, _MOST_MESSAGES)} --timeout-ms 10000",
+            "--isolation-level read_uncommitted --consumer-property auto.offset.reset=earliest",
+            _PRINT_COMMITS if self.is_offsets else _PRINT_RECORDS,
+            format_option(">", f"saved-{txn.name}-{txn.open_offset}.txt"),
+        )
+        expected = (
+            "the offsets of the group"
+            if self.is_offsets
+            else "the offset at which the transaction hangs"
+        )
+        tools = ", with the tools of Kafka 3.9 or later" if self.is_offsets else ""
+        yield Step(
+            f"Save the {self._records} to a file{tools}:",
+            command.command,
+            (
+                *([REMOVE_GROUP_ID] if self.has_config else []),
+                "A TimeoutException at the end is normal. Newer tools begin the file with deprecation warnings, even "
+                f"if they fail. Check that it includes {expected}.",
+                "The file can also hold records of other producers, committed or not. So do not send it again as "
+                "it is.",
+            ),
+            stage=Stage.SAVE,
+        )
+
+    def _finish_commit(self, opening: str) -> Step:
+        content = "offsets of the same group" if self.is_offsets else "a record for that partition"
+        by_hand = (
+            "the saved offsets with sendOffsetsToTransaction"
+            if self.is_offsets
+            else "one record for that partition, which consumers must be able to ignore"
+        )
+        return Step(
+            f"{opening} {self._explain_next_marker()}",
+            cases=(
+                f"If the application will commit a transaction with {content}, keep it running until it has done so.",
+                "If it will not, make sure that it is stopped. Then start a producer with the same "
+                f"transactional.id, and commit {by_hand}.",
+                "If an ABORT marker comes first, you need the saved file.",
+            ),
+            stage=Stage.COMMIT,
+        )
+
+    def _describe(self) -> str | None:
+        name = format_value(self._txn.transactional_id)
+        return make_command(_TOOL, "describe", format_option("--transactional-id", name)).command
+
+    def _check_and_abort(self, opening: str) -> Iterator[Step]:
+        """Brokers before 3.0 came without the tool, and those before 2.8 refuse the one of Kafka 4.
+
+        A broker takes no coordinator epoch below that of the producer's last marker in the partition, which may not be
+        in the copy.
+        """
+        txn = self._txn
+        yield self._check()
+        abort = self._make_abort(f"--start-offset {txn.first_offset}")
+        yield Step(f"{opening}{self._name_permission()}:", abort, stage=Stage.ABORT)
+        if self.has_new_brokers or self.is_stuck:
+            return
+        epoch = txn.coordinator_epoch_before
+        is_known = epoch is not None and epoch >= 0
+        yield Step(
+            "Brokers older than 2.8 refuse that command. Only if your brokers are that old, run this one instead, "
+            "with the tools of Kafka 3.9:",
+            self._make_abort(
+                f"--producer-id {txn.producer_id} --producer-epoch {txn.max_epoch} "
+                f"--coordinator-epoch {epoch if is_known else 0}"
+            ),
+            () if is_known else (FIND_COORDINATOR_EPOCH,),
+            stage=Stage.OLD_ABORT,
+        )
+
+    def _make_abort(self, transaction: str) -> str | None:
+        topic = format_option("--topic", self._txn.topic)
+        partition = f"--partition {self._txn.partition}"
+        return make_command(_TOOL, "abort", topic, partition, transaction).command
+
+    def _name_permission(self) -> str:
+        if self.sasl_mechanism == MSK_IAM:
+            return (
+                ". Before Kafka 3.8, IAM cannot grant the permission for this on Amazon MSK. With such brokers, "
+                "change --command-config to a SCRAM or mTLS login"
+            )
+        if self.has_config or self.sasl_mechanism:
+            return (
+                ". This needs more than read permissions. Use a --command-config whose login has ClusterAction "
+                "on the cluster or, from Kafka 3.8 on, Alter on the cluster"
+            )
+        return ""
+
+    def _check(self) -> Step:
+        """The tool's command `list` is no check: it omits the ids that a user may not describe, without an error."""
+        txn = self._txn
+        name = self._txn.transactional_id
+        if self.is_stuck:
+            return Step(
+                "Check the state of the transaction:",
+                self._describe(),
+                (
+                    "If it is still Ongoing with ProducerEpoch 32767, go to the next step.",
+                    'If it has another state or epoch, or you get any error (also "could not be found"), an abort '
+                    f"may not be safe. {DO_NOT_ABORT}",
+                ),
+                stage=Stage.CHECK,
+            )
+        opening = "Check whether the transaction is still active:"
+        producer = "the hanging producer's id" if self.is_one_of_many else txn.producer_id
+        command = self._describe()
+        if not name or self.is_redacted or sanitise(name) != name:
+            # To `describe`, a pseudonym or a garbled name would look like an id that has expired.
+            topics = format_option("--topics", txn.topic)
+            command = make_command(f"{self.launcher} blocked", topics).command
+            place = "the transaction" if self.is_one_of_many else f"{txn.name}@{txn.first_offset}"
+            cases = [
+                f"If the output lists {place} as Blocked, and also prints an abort for it, go to the next step.",
+                "If it is Unchecked, fix the cause and repeat this step. If you cannot, run a new audit with "
+                "--bootstrap-server, and go on only if that audit prints the same abort.",
+                f"In any other case, an abort may not be safe. {DO_NOT_ABORT}",
+            ]
+        elif not txn.can_commit:
+            opening = "Check whether the transactional id still uses the producer id:"
+            cases = [
+                f"If the output has {producer} as its ProducerId, the transaction may be active. {DO_NOT_ABORT}",
+                'If it has another ProducerId, or says "could not be found", go to the next step.',
+                _REPEAT_AFTER_ERROR,
+            ]
+        else:
+            cases = [
+                "If the cluster uses ACLs, your login needs Describe on the topic. Without it, the output "
+                "omits the partition and shows no error, so an active transaction looks like a hang.",
+                f"If the output lists {self._partition}, the transaction is active. {DO_NOT_ABORT}",
+                'If it does not list the partition, or says "could not be found", go to the next step.',
+                _REPEAT_AFTER_ERROR,
+            ]
+        if not self.has_new_brokers:
+            wait = (
+                f"{STOP_PRODUCER} of {self._owner} and wait for its transaction timeout"
+                if name and txn.can_commit
+                else "wait for transaction.max.timeout.ms"
+            )
+            cases.append(
+                f"Brokers older than 3.0 do not support this check. With such brokers, {wait} instead. Go to the "
+                "next step only if the last stable offset has not moved."
+            )
+        return Step(opening, command, tuple(cases), stage=Stage.CHECK)
+
+
+def _describe_restart(commit: CommittedOffset) -> str:
+    if commit.previous_committed_offset is None:
+        return f"{commit.name} as auto.offset.reset says"
+    return f"{commit.name} from {commit.previous_committed_offset} instead of {format_value(commit.committed_offset)}"
+
+
+def _list_some(texts: Sequence[str]) -> str:
+    more = f" and {len(texts) - _COMMITS_NAMED} more" if len(texts) > _COMMITS_NAMED else ""
+    return f" ({', '.join(texts[:_COMMITS_NAMED])}{more})" if texts else ""

@@ -1,0 +1,125 @@
+"""Open transactions that are known only from a visit to the running cluster, as rows for the detectors."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import replace
+from operator import attrgetter
+from typing import NamedTuple
+
+from pipeline.coverage.doubts import Doubt, make_hang_doubt
+from pipeline.coverage.visits import find_visits, list_unanswered
+from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS, PartitionTxn
+from pipeline.detect.hangs.open_transactions import (
+    FETCH_AGAIN,
+    Outlook,
+    advise_on_listed,
+    advise_rescue,
+    explain_deadline,
+    get_timing,
+    is_deleted,
+    is_ongoing,
+)
+from pipeline.model.query import Query
+from pipeline.replay.log_coverage import Tolerances
+from pipeline.replay.markers.outcome import Records
+from pipeline.replay.markers.txn_judgement import UNACCOUNTED
+from pipeline.replay.markers.visit_judgement import HIDDEN_OWNER, judge_visited, was_overdue
+from pipeline.settings.config import Config
+from pipeline.settings.patterns import fits
+from pipeline.silver.facts import Facts
+from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
+from schemas.codes import OFFSETS_TOPIC
+
+
+class OwnedProducer(NamedTuple):
+    """A producer id that a transactional id holds at the end of its coordinator's log."""
+
+    producer_id: int
+
+
+_OWNED_PRODUCERS = Query(
+    OwnedProducer,
+    "SELECT producer_id FROM {owner} LEFT SEMI JOIN {producers} USING (copy, producer_id) WHERE is_current",
+    needs=("owner", "producers"),
+    inputs={"producers": "copy int, producer_id bigint"},
+)
+
+
+def build_outlook(
+    seen: OpenTransaction,
+    visit: Visit,
+    config: Config,
+    tolerances: Tolerances,
+    copy: int = 0,
+    records: Records | None = None,
+) -> Outlook:
+    """Describes an open transaction as far as a visit shows it. `records` is what the logs add."""
+    result = judge_visited(
+        seen, visit.transaction_version, records, is_overdue=was_overdue(seen, tolerances)
+    )
+    txn = PartitionTxn(
+        copy=copy,
+        topic=seen.topic,
+        partition=seen.partition,
+        producer_id=seen.producer_id,
+        is_open=True,
+        first_offset=seen.first_offset,
+        last_offset=max(seen.high_watermark - 1, seen.first_offset),
+        batch_count=0 if is_deleted(seen) else None,
+        record_count=0 if is_deleted(seen) else None,
+        max_epoch=seen.producer_epoch,
+        coordinator_epoch_before=seen.coordinator_epoch,
+        transactional_id=seen.owner.transactional_id if seen.owner else None,
+        judgement=result.judgement,
+        reason=result.reason,
+        reason_code=result.reason_code,
+        outcome_basis=result.outcome_basis,
+        can_commit=result.can_commit,
+    )
+    deadline = explain_deadline(txn, get_timing(seen) if is_ongoing(txn) else None)
+    return Outlook(txn, deadline, advise_rescue(txn, config.health.application_pattern), seen=seen)
+
+
+def list_unreplayed(facts: Facts) -> Iterator[Outlook]:
+    """Yields what was open at a fetch's visit but is not in its logs, for example because retention emptied them."""
+    get_key = attrgetter("copy", "topic", "partition", "producer_id", "first_offset")
+    for copy, visit in find_visits(facts.plan).items():
+        replayed = set(map(get_key, facts.select(UNUSUAL_TXNS)))
+        omitted = facts.count_omitted(UNUSUAL_TXNS, NO_MARKER)
+        unreplayed = [
+            seen
+            for seen in visit.open_transactions
+            if (copy, seen.topic, seen.partition, seen.producer_id, seen.first_offset)
+            not in replayed
+            and (copy, seen.topic, seen.partition) not in omitted
+            and (
+                seen.topic == OFFSETS_TOPIC
+                or fits(seen.topic, facts.config.selection.topics or "*")
+            )
+        ]
+        orphans = [
+            (copy, seen.producer_id) for seen in unreplayed if not (seen.owner or seen.doubt)
+        ]
+        owned = {row.producer_id for row in facts.select(_OWNED_PRODUCERS, producers=orphans)}
+        for seen in unreplayed:
+            doubt = HIDDEN_OWNER if seen.producer_id in owned else seen.doubt
+            yield build_outlook(
+                replace(seen, doubt=doubt), visit, facts.config, facts.coverage.tolerances, copy
+            )
+
+
+def list_visit_doubts(facts: Facts) -> Iterator[Doubt]:
+    """Says what the cluster did not answer while it was fetched, and what the logs do not make up for."""
+    for visit in find_visits(facts.plan).values():
+        yield from list_unanswered(visit)
+    by_ending = defaultdict(set)
+    for txn, *_ in list_unreplayed(facts):
+        if txn.judgement == UNACCOUNTED:
+            ending = f". To find out, {FETCH_AGAIN}: {txn.reason}"
+            if step := advise_on_listed(txn):
+                ending = f" ({txn.reason}). To find out, {step}"
+            by_ending[ending].add((txn.topic, txn.partition, txn.open_offset))
+    for ending, places in by_ending.items():
+        yield make_hang_doubt(places, ending)

@@ -1,0 +1,1 @@
+"""The findings of the detector `streams_state`."""
