@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
     from pipeline.audit import AuditResult
-    from pipeline.run.handover import StepRecord
+    from pipeline.run.steps.handover import StepRecord
 
 DEFAULTS = CONF / "audit.yaml"
 CLOCKS_DIFFER_MS = 60_000
@@ -116,7 +116,7 @@ def _has_run_to_continue(config: Config) -> bool:
     if config.stage not in ("replay", "detect"):
         return False
 
-    from pipeline.run import handover  # It imports Arrow, which --help should not wait for.
+    from pipeline.run.steps import handover  # It imports Arrow, which --help should not wait for.
 
     is_named = config.run_id is not None or "output" in config.model_fields_set
     return is_named or handover.has_steps(config.output)
@@ -126,7 +126,7 @@ def _continue_run(
     own: Config, wait_s: float, spark: Sequence[str], given_options: Collection[str] | None
 ) -> AuditResult:
     """Runs `replay` or `detect` on the tables of the step before it. What is missing is found before Spark starts."""
-    from pipeline.run import handover
+    from pipeline.run.steps import handover
 
     _check_spark(spark)
     _check_output(own)
@@ -204,7 +204,7 @@ def revisit(
         set_up.extend_and_restart(Level.SPARK)
     with lock.hold(config.output, wait_s):
         try:
-            from pipeline.run import rejudge
+            from pipeline.run.verdict import rejudge
 
             result = (
                 rejudge.gate(config, sys.argv[1:], spark)
@@ -234,7 +234,7 @@ def publish_stored(config: Config, wait_s: float, spark: Sequence[str]) -> None:
 def _lacks_figures(config: Config) -> bool:
     """Whether the chosen run was stored without figures, as the runs of earlier releases were."""
     from pipeline.gold.figures import read_figures
-    from pipeline.run import rejudge
+    from pipeline.run.verdict import rejudge
 
     return read_figures(rejudge.load(config.output, config.run_id).tables) is None
 
@@ -314,7 +314,7 @@ def _resolve_address(address: str) -> str:
 
 def _show(result: AuditResult, style: str, run_id: str | None, *, with_details: bool) -> None:
     from pipeline.report import screen, terminal
-    from pipeline.run.step_text import StepResult, print_step_result
+    from pipeline.run.steps.step_text import StepResult, print_step_result
 
     try:
         if isinstance(result, StepResult) and style == "text":

@@ -43,7 +43,7 @@ from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import Timeline, build_timelines
 from pipeline.report.words import join_some
-from pipeline.run.main_judgement import read_main_findings, restore_summary, select_judged
+from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary, select_judged
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, unfinished
 from pipeline.tables.run_tables import RunTables

@@ -8,12 +8,12 @@ from pyspark.sql import SparkSession
 
 from pipeline.delivery.selection import check_conditions
 from pipeline.model.version import VERSION
-from pipeline.run.conclusion import AuditResult
 from pipeline.run.finish import finish_run, stop_early
-from pipeline.run.handover import StepRecord, write_ingest, write_record
-from pipeline.run.resume import extract_state, resume_run
 from pipeline.run.start import start_run
-from pipeline.run.step import AuditStep, ReportProgress, ignore_progress, open_step
+from pipeline.run.steps.handover import StepRecord, write_ingest, write_record
+from pipeline.run.steps.resume import extract_state, resume_run
+from pipeline.run.steps.step import AuditStep, ReportProgress, ignore_progress, open_step
+from pipeline.run.verdict.conclusion import AuditResult
 from pipeline.settings.config import Config
 from pipeline.silver.run import Run
 from pipeline.stages.applications import write_ledger

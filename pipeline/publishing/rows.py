@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.errors import UnknownCluster
 from pipeline.model.summary import parse_summary
-from pipeline.run import rejudge
-from pipeline.run.main_judgement import read_main_findings, restore_summary
+from pipeline.run.verdict import rejudge
+from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import gold

@@ -24,7 +24,7 @@ from pipeline.model.keys import PartitionKey
 from pipeline.repair.sources import AuditedLog, ReadLog, open_cluster, open_copy
 from pipeline.replay.leader_epochs import EpochSpan, find_divergence
 from pipeline.report.range_text import format_place
-from pipeline.run.earlier_logs import read_stored_logs
+from pipeline.run.nights.earlier_logs import read_stored_logs
 from pipeline.settings.config import Config
 from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables

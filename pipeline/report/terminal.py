@@ -70,7 +70,7 @@ _HOW_TO_PROVE = (
 
 
 class Result(Protocol):
-    """What the screen needs of `pipeline.run.conclusion.AuditResult`, which is in a higher layer."""
+    """What the screen needs of `pipeline.run.verdict.conclusion.AuditResult`, which is in a higher layer."""
 
     @property
     def summary(self) -> Summary: ...

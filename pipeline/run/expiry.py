@@ -10,8 +10,8 @@ import warnings
 from collections.abc import Callable, Collection
 
 from pipeline.model.errors import OutputConflict
-from pipeline.run import handover
 from pipeline.run.latest import withdraw_latest
+from pipeline.run.steps import handover
 from pipeline.settings.config import Config
 from pipeline.storage import commits, store
 from pipeline.storage.parquet import RUN

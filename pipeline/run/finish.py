@@ -10,13 +10,13 @@ from pipeline.model.earlier_formats import SEGMENT_CACHE
 from pipeline.model.summary import Policy, Summary, count_findings
 from pipeline.model.verdict import Verdict
 from pipeline.run import expiry
-from pipeline.run.conclusion import AuditResult, write_files, write_result, write_summary
-from pipeline.run.describe import describe_run
-from pipeline.run.handover import TABLES, StepRecord
 from pipeline.run.latest import update_latest
-from pipeline.run.second_read import describe_needs
-from pipeline.run.step import AuditStep
-from pipeline.run.step_text import StepResult
+from pipeline.run.steps.handover import TABLES, StepRecord
+from pipeline.run.steps.second_read import describe_needs
+from pipeline.run.steps.step import AuditStep
+from pipeline.run.steps.step_text import StepResult
+from pipeline.run.verdict.conclusion import AuditResult, write_files, write_result, write_summary
+from pipeline.run.verdict.describe import describe_run
 from pipeline.silver.run import Run
 from pipeline.storage import store, unfinished
 

@@ -10,7 +10,7 @@ import os
 from html import escape
 from urllib.parse import quote
 
-from pipeline.run import open_metrics
+from pipeline.run.verdict import open_metrics
 from pipeline.storage import store
 from pipeline.storage.latest_run import FOLDER, read_latest
 from pipeline.tables import stored

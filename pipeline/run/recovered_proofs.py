@@ -21,7 +21,7 @@ from pipeline.ingest.redaction import get_key_name
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.summary import parse_summary
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
-from pipeline.run.main_judgement import read_findings
+from pipeline.run.verdict.main_judgement import read_findings
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
 from schemas import gold, silver

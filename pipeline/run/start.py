@@ -13,12 +13,13 @@ from pipeline.inputs.state_dirs import read_state_dirs
 from pipeline.model.errors import UnknownCluster, UsageError
 from pipeline.model.summary import parse_summary
 from pipeline.replay.pseudonyms import Pseudonyms
-from pipeline.run import expiry, handover
-from pipeline.run.handover import Origin
+from pipeline.run import expiry
 from pipeline.run.run_name import run_name
-from pipeline.run.selection import check_topics
-from pipeline.run.step import AuditStep
+from pipeline.run.steps import handover
+from pipeline.run.steps.handover import Origin
+from pipeline.run.steps.step import AuditStep
 from pipeline.run.stored_proofs import list_wrongly_served
+from pipeline.run.verdict.selection import check_topics
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.storage import unfinished
@@ -120,7 +121,7 @@ def _filter_plan_by_topics(plan: Plan, config: Config) -> Plan:
     """`--topics` leaves out user partitions; the internal topics are always needed.
 
     Raises:
-        UsageError: See `pipeline.run.selection.check_topics`.
+        UsageError: See `pipeline.run.verdict.selection.check_topics`.
     """
     patterns = config.selection.topics
     refused = {failure.topic for notes in list_notes(plan) for failure in notes.failures}

@@ -18,8 +18,8 @@ from pipeline.ingest.redaction import ONE_RUN_KEY, get_key_name
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.summary import ProofFacts, parse_summary
 from pipeline.model.text import format_count
-from pipeline.run.handover import Origin
 from pipeline.run.recovered_proofs import recover_proofs
+from pipeline.run.steps.handover import Origin
 from pipeline.storage import commits, parquet
 from pipeline.storage.unfinished import list_runs as list_unfinished
 from pipeline.tables import stored

@@ -34,10 +34,10 @@ from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.plan import Plan
 from pipeline.model.query import Select
 from pipeline.model.text import sanitise
-from pipeline.run.night import NightReader
-from pipeline.run.previous_night import can_continue
+from pipeline.run.nights.night import NightReader
+from pipeline.run.nights.previous_night import can_continue
 from pipeline.run.start import StartedRun
-from pipeline.run.step import AuditStep
+from pipeline.run.steps.step import AuditStep
 from pipeline.settings.config import Config
 from pipeline.silver.broker_versions import set_abort_scan
 from pipeline.silver.run import Run

@@ -21,7 +21,7 @@ from pipeline.delivery.windows import PipelineWindows
 from pipeline.model.delivery import Delivery
 from pipeline.records.comparison import compare
 from pipeline.records.request import Fate
-from pipeline.run.second_read import find_lost_logs, hide_payloads
+from pipeline.run.steps.second_read import find_lost_logs, hide_payloads
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.facts import group_rows
 from pipeline.silver.record_reader import make_hash_key

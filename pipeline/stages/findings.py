@@ -29,11 +29,11 @@ from pipeline.model.summary import ProofFacts, SuppressionUsage
 from pipeline.report.advice import fill_address
 from pipeline.report.causes import find_consequences
 from pipeline.report.examples import format_reference
-from pipeline.run import selection
-from pipeline.run.earlier_logs import list_unseen_truncations
-from pipeline.run.handover import Origin
-from pipeline.run.last_reads import read_earlier_ends
+from pipeline.run.nights.earlier_logs import list_unseen_truncations
+from pipeline.run.nights.last_reads import read_earlier_ends
+from pipeline.run.steps.handover import Origin
 from pipeline.run.stored_proofs import StoredProofs
+from pipeline.run.verdict import selection
 from pipeline.silver.facts import Facts
 from pipeline.silver.run import Run
 from schemas import gold

@@ -22,9 +22,9 @@ from pipeline.ingest.shares import divide_tasks, pack_shares
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan
 from pipeline.replay.pseudonyms import Pseudonyms
-from pipeline.run.night import NightReader
+from pipeline.run.nights.night import NightReader
 from pipeline.run.start import StartedRun
-from pipeline.run.step import AuditStep
+from pipeline.run.steps.step import AuditStep
 from pipeline.tables import stored, writer
 from schemas import bronze
 

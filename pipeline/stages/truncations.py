@@ -13,7 +13,7 @@ from operator import attrgetter
 from pyspark.sql import DataFrame
 
 from pipeline.model.query import Span, build_row
-from pipeline.run.earlier_logs import locate_batches, recall_outlines
+from pipeline.run.nights.earlier_logs import locate_batches, recall_outlines
 from pipeline.silver import lost_records
 from pipeline.silver.lost_records import StoredPart
 from pipeline.silver.run import Run

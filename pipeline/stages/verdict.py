@@ -21,11 +21,11 @@ from pipeline.gold.group_gaps import count_group_gaps, find_steady_ratios
 from pipeline.model.query import Span
 from pipeline.records.measure import measure_records
 from pipeline.run import expiry
-from pipeline.run.changes import list_changed_findings
-from pipeline.run.conclusion import AuditResult, build_run_row, conclude
-from pipeline.run.describe import describe_run
-from pipeline.run.handover import Origin
-from pipeline.run.second_read import hide_payloads
+from pipeline.run.steps.handover import Origin
+from pipeline.run.steps.second_read import hide_payloads
+from pipeline.run.verdict.changes import list_changed_findings
+from pipeline.run.verdict.conclusion import AuditResult, build_run_row, conclude
+from pipeline.run.verdict.describe import describe_run
 from pipeline.settings.config import Config
 from pipeline.silver import views
 from pipeline.silver.run import Run

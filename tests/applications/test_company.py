@@ -8,7 +8,7 @@ import pytest
 
 from jobs import cli
 from pipeline.report.problems import find_problems
-from pipeline.run import rejudge
+from pipeline.run.verdict import rejudge
 from schemas import silver
 from tests.applications.company.application import DAYS
 from tests.applications.company.groups import GROUPS

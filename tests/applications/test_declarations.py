@@ -10,7 +10,8 @@ import pytest
 from jobs import show
 from pipeline.answers.paste.files import read_text_file
 from pipeline.model.errors import ConfigError
-from pipeline.run import rejudge, step_settings
+from pipeline.run.steps import step_settings
+from pipeline.run.verdict import rejudge
 from pipeline.settings.config import Config, load
 from pipeline.settings.values import EMPTY
 from tests.applications.simulated import Broker, Service

@@ -23,7 +23,7 @@ from pipeline.coverage.report import summarise_coverage
 from pipeline.detect.damaged_log import ONLY_ON_DISKS
 from pipeline.detect.extents import describe_detectors, find_unmet_needs
 from pipeline.model.detector_state import Extent
-from pipeline.run import selection
+from pipeline.run.verdict import selection
 from pipeline.settings.sections import Selection
 from pipeline.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC

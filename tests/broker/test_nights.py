@@ -26,7 +26,7 @@ from pipeline.cluster.fetch import audit_input as fetch_input
 from pipeline.coverage.night import FullRead
 from pipeline.inputs.fetch_notes import LOG_STATE
 from pipeline.replay.markers.outcome import RecordOutcome
-from pipeline.run import night
+from pipeline.run.nights import night
 from pipeline.settings.config import Config
 from pipeline.tables.history import TopicPartition, read_progress
 from pipeline.tables.run_tables import RunTables

@@ -15,7 +15,7 @@ import pytest
 
 from jobs import __main__ as process
 from pipeline.gate import checkpoint, frames
-from pipeline.run import conclusion
+from pipeline.run.verdict import conclusion
 from tests.gate.test_checkpoint import remove, update
 from tests.support import stored_output
 from tests.support.stored_output import finding

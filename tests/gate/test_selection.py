@@ -179,7 +179,7 @@ def test_a_misspelt_rule_is_refused_and_a_rule_for_another_cluster_is_noted(outp
 
 
 def test_matching_names_are_found_beyond_the_names_kept_for_hints(output, monkeypatch):
-    monkeypatch.setattr("pipeline.run.selection._NAMES_FOR_HINTS", 1)
+    monkeypatch.setattr("pipeline.run.verdict.selection._NAMES_FOR_HINTS", 1)
     assert output.run("gate", "--topics", "orders,pay*", "--producer-id", "7") == 1
 
 

@@ -11,7 +11,7 @@ import pytest
 from jobs import cli
 from pipeline.model.errors import UsageError
 from pipeline.model.installation import get_launcher
-from pipeline.run import rejudge
+from pipeline.run.verdict import rejudge
 from pipeline.settings.config import Config
 from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, finding

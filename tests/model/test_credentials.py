@@ -6,7 +6,7 @@ import pytest
 
 from pipeline.inputs.plan import build_plan
 from pipeline.model.credentials import redact, redact_arguments, sanitise_command_line
-from pipeline.run.run_state import hide_private_parts
+from pipeline.run.steps.run_state import hide_private_parts
 from pipeline.storage.files import REMOTE, encode_place
 from tests.support.recordings import recording
 

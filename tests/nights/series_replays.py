@@ -13,10 +13,10 @@ from pathlib import Path
 import pyarrow as pa
 
 from pipeline.inputs.plan import build_plan
-from pipeline.run import describe
-from pipeline.run.handover import Origin
 from pipeline.run.start import StartedRun
-from pipeline.run.step import AuditStep, ignore_progress
+from pipeline.run.steps.handover import Origin
+from pipeline.run.steps.step import AuditStep, ignore_progress
+from pipeline.run.verdict import describe
 from pipeline.settings.config import Config
 from pipeline.stages.coverage import find_coverage
 from pipeline.stages.ingest import ingest_input

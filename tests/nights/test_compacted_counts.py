@@ -9,7 +9,7 @@ import pytest
 from pipeline.detect import declared_application
 from pipeline.detect.applications.assessment import assess_applications
 from pipeline.detect.declared_application import Obstacle
-from pipeline.run.conclusion import list_open_counts
+from pipeline.run.verdict.conclusion import list_open_counts
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
 from tests.nights.series_replays import Replayed

@@ -8,10 +8,10 @@ import pyarrow as pa
 import pytest
 
 from pipeline.coverage.night import NightLog
-from pipeline.run import accepted_gaps
-from pipeline.run.accepted_gaps import RepartitionSigns
 from pipeline.run.expiry import list_retained_runs
-from pipeline.run.last_reads import find_gaps, find_last_reads
+from pipeline.run.nights import accepted_gaps
+from pipeline.run.nights.accepted_gaps import RepartitionSigns
+from pipeline.run.nights.last_reads import find_gaps, find_last_reads
 from pipeline.silver.ledger.inputs import InputReplay
 from pipeline.silver.ledger.logs import LedgerLog, Lifetime
 from pipeline.tables import stored

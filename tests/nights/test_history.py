@@ -29,10 +29,10 @@ from pipeline.model.finding import Coordinates
 from pipeline.model.query import Span
 from pipeline.report.timeline.build import build_timelines
 from pipeline.report.timeline.nearby_rows import Axis, NearbyRows, RowWindow, read_nearby
-from pipeline.run import night, previous_night
 from pipeline.run.expiry import expire_runs
-from pipeline.run.main_judgement import read_findings
-from pipeline.run.previous_night import PreviousNight
+from pipeline.run.nights import night, previous_night
+from pipeline.run.nights.previous_night import PreviousNight
+from pipeline.run.verdict.main_judgement import read_findings
 from pipeline.settings.config import Config
 from pipeline.storage import commits, parquet
 from pipeline.tables import stored

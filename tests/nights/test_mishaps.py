@@ -12,9 +12,9 @@ import pytest
 from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.model.query import Span
 from pipeline.model.summary import parse_summary
-from pipeline.run import night
-from pipeline.run.main_judgement import read_findings
-from pipeline.run.previous_night import has_sound_history
+from pipeline.run.nights import night
+from pipeline.run.nights.previous_night import has_sound_history
+from pipeline.run.verdict.main_judgement import read_findings
 from pipeline.storage import commits
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables

@@ -25,7 +25,7 @@ from jobs import cli
 from pipeline.model.finding import Finding
 from pipeline.model.installation import ROOT
 from pipeline.model.summary import Summary
-from pipeline.run import rejudge
+from pipeline.run.verdict import rejudge
 from schemas import gold
 from tests.lab.lab import AUDIT_SETTINGS, SETTLED_S
 from tests.lab.mishaps import BILLING, FAULT_NIGHT, LATE_TOPIC, LONE_TOPICS, Mishap, Night, record
@@ -92,7 +92,7 @@ def audit_series(recording: Path, folder: Path) -> Iterator[Audited]:
             continue
         # By default, so short a series would be judged again as a whole in each night.
         with mock.patch.multiple(
-            "pipeline.run.night", OVERLAP_RECORDS=4, MIN_OVERLAP_MS=int(SETTLED_S * 1000)
+            "pipeline.run.nights.night", OVERLAP_RECORDS=4, MIN_OVERLAP_MS=int(SETTLED_S * 1000)
         ):
             assert cli.run(options) in (0, 1, 3), night
         run = rejudge.load(output, run_id)

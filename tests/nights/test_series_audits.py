@@ -14,7 +14,7 @@ import pytest
 from pipeline import audit
 from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.coverage.night import FullRead
-from pipeline.run import night
+from pipeline.run.nights import night
 from pipeline.settings.config import Config
 from pipeline.tables import stored
 from pipeline.tables.history import read_progress

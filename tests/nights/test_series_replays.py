@@ -18,7 +18,7 @@ from pipeline.coverage.night import FullRead
 from pipeline.model.query import Span
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.replay.markers.txn_judgement import UNLISTED
-from pipeline.run import night
+from pipeline.run.nights import night
 from pipeline.settings.config import Config
 from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
 from schemas import silver

@@ -9,8 +9,8 @@ from jobs import cli
 from pipeline.model.errors import UnknownCluster
 from pipeline.model.installation import SAMPLES
 from pipeline.publishing.rows import read_publication
-from pipeline.run import step_settings
-from pipeline.run.previous_night import hash_state_settings
+from pipeline.run.nights.previous_night import hash_state_settings
+from pipeline.run.steps import step_settings
 from pipeline.settings.config import Config
 from pipeline.settings.values import parse_target, split_schema_name
 from tests.publishing.nights import store_night

@@ -9,7 +9,7 @@ from pipeline.detect.extents import find_unmet_needs
 from pipeline.detect.replica_divergence import CODE, DETECTOR
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.gold.lifecycle import Memory, follow_findings
-from pipeline.run.earlier_logs import list_unseen_truncations
+from pipeline.run.nights.earlier_logs import list_unseen_truncations
 from pipeline.tables import stored
 from tests.support import harness
 from tests.support.scratch_output import ScratchOutput

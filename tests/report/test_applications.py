@@ -22,7 +22,7 @@ from pipeline.report.applications.read import (
 from pipeline.report.applications.view import STATE_TEXTS, Precision, State
 from pipeline.report.run_text import describe_unproven
 from pipeline.report.timeline.build import build_timelines
-from pipeline.run.open_metrics import format_metrics
+from pipeline.run.verdict.open_metrics import format_metrics
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import GROUP_TOPIC, INPUT_REASONS, InputReason

@@ -16,8 +16,8 @@ from pipeline.model.verdict import Verdict
 from pipeline.report.figures.trend_chart import MAX_BARS
 from pipeline.report.page import MAX_OPEN_RUNS, render_page_files
 from pipeline.report.trend import INCOMPLETE, MAY_BE_WRONG, UNKNOWN_SELECTION
-from pipeline.run.conclusion import AuditResult, build_run_row
 from pipeline.run.finish import finish_run
+from pipeline.run.verdict.conclusion import AuditResult, build_run_row
 from pipeline.settings.config import Config
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables

@@ -11,7 +11,7 @@ from prometheus_client import parser
 from prometheus_client.openmetrics import parser as strict_parser
 
 from jobs import cli
-from pipeline.run.open_metrics import format_metrics
+from pipeline.run.verdict.open_metrics import format_metrics
 from pipeline.storage import store, unfinished
 from pipeline.tables.run_tables import RunTables
 from tests.support import s3_server, stored_output

@@ -11,7 +11,7 @@ from pipeline.gold.findings import to_stored_rows
 from pipeline.gold.proofs.proof import LogRange, Proof, ProvenOutcome
 from pipeline.replay.markers.outcome import Basis
 from pipeline.run import expiry
-from pipeline.run.handover import Origin
+from pipeline.run.steps.handover import Origin
 from pipeline.run.stored_proofs import StoredProofs
 from pipeline.storage import unfinished
 from pipeline.tables import stored

@@ -15,7 +15,7 @@ import pytest
 from pipeline.model import row_limit
 from pipeline.model.query import Query
 from pipeline.model.verdict import Verdict
-from pipeline.run import rejudge
+from pipeline.run.verdict import rejudge
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection
 from pipeline.tables.queries import RunQueries

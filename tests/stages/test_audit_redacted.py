@@ -14,7 +14,7 @@ from pyspark.sql import SparkSession
 from pipeline.audit import AuditResult
 from pipeline.ingest.redaction import AS_THEY_ARE
 from pipeline.model.errors import ConfigError, UsageError
-from pipeline.run import rejudge
+from pipeline.run.verdict import rejudge
 from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection

@@ -10,7 +10,7 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.model import row_limit
 from pipeline.model.verdict import Verdict
 from pipeline.replay.application import Committer, Framework
-from pipeline.run import rejudge
+from pipeline.run.verdict import rejudge
 from pipeline.settings.config import Config
 from pipeline.tables import queries
 from pipeline.tables.run_tables import RunTables

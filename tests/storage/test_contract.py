@@ -19,7 +19,7 @@ from pipeline.inputs.spark_checkpoint import (
 )
 from pipeline.model.errors import OutputLocked, StorageError, UsageError
 from pipeline.run.expiry import expire_runs
-from pipeline.run.run_state import hide_private_parts
+from pipeline.run.steps.run_state import hide_private_parts
 from pipeline.storage import clients, commits, files, store
 from pipeline.storage.failures import FailureCause
 from pipeline.tables import stored

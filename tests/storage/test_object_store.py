@@ -19,7 +19,7 @@ from moto.server import DomainDispatcherApplication
 
 from jobs import cli, lock
 from pipeline.model.errors import OutputLocked, StorageError
-from pipeline.run import rejudge
+from pipeline.run.verdict import rejudge
 from pipeline.storage import clients, lease, store
 from pipeline.storage.failures import FailureCause
 from pipeline.tables import stored

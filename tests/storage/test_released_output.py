@@ -18,7 +18,7 @@ from pipeline import catalog
 from pipeline.model.earlier_formats import INDEXED_COLUMNS
 from pipeline.records.suite import build_suite
 from pipeline.report.figures.facts import NO_FIGURES
-from pipeline.run import rejudge
+from pipeline.run.verdict import rejudge
 from pipeline.settings.record_rules import SameKeys
 from pipeline.spark import session
 from pipeline.tables import stored

@@ -15,7 +15,8 @@ import schemas
 from jobs import cli
 from jobs.publish import publish_stored
 from pipeline.model.query import Span
-from pipeline.run import handover, rejudge
+from pipeline.run.steps import handover
+from pipeline.run.verdict import rejudge
 from pipeline.tables.history import History
 from pipeline.tables.lost_tables import find_lost_tables
 from pipeline.tables.run_tables import RunTables

@@ -20,7 +20,7 @@ from pipeline.inputs.rocksdb import TIMESTAMPED
 from pipeline.inputs.state_dirs import read_state_dirs
 from pipeline.model.assumptions import Assumption
 from pipeline.replay.cluster_history import Setting, Topic
-from pipeline.run import handover
+from pipeline.run.steps import handover
 from pipeline.settings.config import Config
 from pipeline.silver.streams import changelog_owners, changelogs, state_stores
 from pipeline.silver.streams.store_contents import ContentReader

@@ -13,7 +13,8 @@ from jobs import cli
 from pipeline.gold.figures import read_figures
 from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.query import Span
-from pipeline.run import handover, rejudge
+from pipeline.run.steps import handover
+from pipeline.run.verdict import rejudge
 from pipeline.settings.config import Config
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import with_run

@@ -7,7 +7,7 @@ import pytest
 
 from pipeline.model.errors import ConfigError
 from pipeline.model.installation import CONF
-from pipeline.run import step_settings
+from pipeline.run.steps import step_settings
 from pipeline.settings.config import Config, load
 
 SETTINGS = """

@@ -22,9 +22,9 @@ from pipeline.inputs.inventory import Plan, SourceFile
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError
 from pipeline.model.installation import DEFAULT_SAMPLE
-from pipeline.run import handover, run_state
 from pipeline.run.expiry import expire_runs
-from pipeline.run.second_read import KEEP_INPUT
+from pipeline.run.steps import handover, run_state
+from pipeline.run.steps.second_read import KEEP_INPUT
 from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.storage import unfinished

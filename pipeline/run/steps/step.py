@@ -14,7 +14,7 @@ from pipeline.model.errors import InputReadError
 from pipeline.model.query import Cuts, Select
 from pipeline.model.summary import Timing
 from pipeline.records.formats import load_decoder
-from pipeline.run.handover import Origin
+from pipeline.run.steps.handover import Origin
 from pipeline.settings.config import Config
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, workers

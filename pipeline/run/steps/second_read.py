@@ -12,8 +12,8 @@ from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.ingest.shares import divide_tasks
 from pipeline.ingest.tasks import list_tasks
 from pipeline.report.words import join_some
-from pipeline.run.handover import Origin
-from pipeline.run.run_state import hide_private_parts
+from pipeline.run.steps.handover import Origin
+from pipeline.run.steps.run_state import hide_private_parts
 from pipeline.settings.patterns import fits
 from pipeline.silver.run import Run
 from pipeline.spark.tasks import SparkTasks

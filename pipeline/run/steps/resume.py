@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pipeline.run import handover
-from pipeline.run.handover import StepRecord
-from pipeline.run.run_state import RunState
-from pipeline.run.second_read import find_lost_logs, hide_payloads
-from pipeline.run.selection import check_topics
 from pipeline.run.start import check_same_cluster, withdraw_result
-from pipeline.run.step import AuditStep
+from pipeline.run.steps import handover
+from pipeline.run.steps.handover import StepRecord
+from pipeline.run.steps.run_state import RunState
+from pipeline.run.steps.second_read import find_lost_logs, hide_payloads
+from pipeline.run.steps.step import AuditStep
+from pipeline.run.verdict.selection import check_topics
 from pipeline.settings.sections import Selection
 from pipeline.silver.run import Run
 from pipeline.tables.run_tables import RunTables

@@ -13,7 +13,7 @@ from pipeline.report import run_text
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.terminal import MAX_SHOWN
 from pipeline.report.words import Line, shorten
-from pipeline.run.conclusion import AuditResult
+from pipeline.run.verdict.conclusion import AuditResult
 from pipeline.storage import store, unfinished
 
 _NEXT_STEPS = {"ingest": "replay", "replay": "detect"}

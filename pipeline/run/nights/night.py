@@ -17,8 +17,8 @@ from pipeline.ingest.resume import Resume, find_changed_segments, read_scans
 from pipeline.inputs.inventory import Plan, Replica
 from pipeline.model.replica_ids import drop_sign
 from pipeline.replay.log_coverage import NEVER
-from pipeline.run.last_reads import find_gaps, find_last_reads
-from pipeline.run.previous_night import (
+from pipeline.run.nights.last_reads import find_gaps, find_last_reads
+from pipeline.run.nights.previous_night import (
     PreviousNight,
     can_continue,
     find_previous_night,

@@ -20,8 +20,8 @@ from pipeline.ingest.redaction import redact_later_policy
 from pipeline.model.errors import OutputChanged, UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.version import VERSION
-from pipeline.run import step_settings
-from pipeline.run.run_state import RunState, decode_state, encode_state, list_fields
+from pipeline.run.steps import step_settings
+from pipeline.run.steps.run_state import RunState, decode_state, encode_state, list_fields
 from pipeline.settings.config import Config
 from pipeline.storage import store, unfinished
 from pipeline.tables import stored

@@ -14,10 +14,10 @@ from pipeline.model.credentials import sanitise_command_line
 from pipeline.model.summary import AcceptedGap, NightFacts, RunFacts
 from pipeline.model.version import VERSION
 from pipeline.replay.known_defects import list_broker_defects
-from pipeline.run.accepted_gaps import list_accepted_gaps
-from pipeline.run.handover import Origin
-from pipeline.run.last_reads import find_last_reads, summarise_unread
-from pipeline.run.second_read import list_lost_logs
+from pipeline.run.nights.accepted_gaps import list_accepted_gaps
+from pipeline.run.nights.last_reads import find_last_reads, summarise_unread
+from pipeline.run.steps.handover import Origin
+from pipeline.run.steps.second_read import list_lost_logs
 from pipeline.silver.producers.sequence_events import count_irregular_txns
 from pipeline.silver.run import Run
 from pipeline.tables.history import count_rows

@@ -51,8 +51,8 @@ from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from pipeline.report.page import render_page_files
 from pipeline.report.words import Row
-from pipeline.run import open_metrics
-from pipeline.run.main_judgement import (
+from pipeline.run.verdict import open_metrics
+from pipeline.run.verdict.main_judgement import (
     read_main_findings,
     restore_summary,
     select_findings,

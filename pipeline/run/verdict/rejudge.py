@@ -32,12 +32,12 @@ from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
 from pipeline.report.causes import find_consequences
 from pipeline.report.words import Row
-from pipeline.run import conclusion
-from pipeline.run.conclusion import AuditResult
 from pipeline.run.latest import update_latest
-from pipeline.run.main_judgement import read_findings, select_findings, set_aside
-from pipeline.run.selection import check, check_read_topics, check_topics
 from pipeline.run.stored_proofs import read_unended
+from pipeline.run.verdict import conclusion
+from pipeline.run.verdict.conclusion import AuditResult
+from pipeline.run.verdict.main_judgement import read_findings, select_findings, set_aside
+from pipeline.run.verdict.selection import check, check_read_topics, check_topics
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.sections import Gate, Selection

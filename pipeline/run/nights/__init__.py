@@ -1,0 +1,1 @@
+"""Finds what earlier runs have read, and decides what an incremental audit reads."""

@@ -1,0 +1,1 @@
+"""Hands a run from `ingest` to `replay` and `detect`."""

@@ -1,0 +1,1 @@
+"""Gives a new or a stored run its verdict, and writes its files."""
