@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from pipeline.delivery.due_offsets import PipelineWindows
 from pipeline.delivery.earlier import OutputState
 from pipeline.delivery.logs import Log
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.delivery.ranges import CarriedPart, ProvenPart, Total
 from pipeline.delivery.table_history import has_gone_back, read_history
 from pipeline.delivery.tables import find_written_ms
-from pipeline.delivery.windows import PipelineWindows
 from pipeline.model.keys import Partition
 from pipeline.model.text import format_count
 from pipeline.records.comparison import NOT_READ

@@ -14,10 +14,10 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
+from pipeline.delivery.due_offsets import PipelineWindows
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.table_history import MAX_VERSIONS, Removal, describe_removals, read_history
 from pipeline.delivery.tables import WrongTable, hash_rows
-from pipeline.delivery.windows import PipelineWindows
 from pipeline.model.delivery import Delivery
 from pipeline.records.comparison import compare
 from pipeline.records.request import Fate

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from pipeline.delivery.due_offsets import PipelineWindows
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.logs import Log, PipelineLogs
 from pipeline.delivery.older_rows import OlderRows
 from pipeline.delivery.ranges import FaultKey
 from pipeline.delivery.table_zones import divide_log
 from pipeline.delivery.tables import find_written_ms
-from pipeline.delivery.windows import PipelineWindows
 from pipeline.inputs.spark_checkpoint import SparkCheckpoint
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition

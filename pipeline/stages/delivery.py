@@ -10,6 +10,7 @@ from operator import attrgetter
 from pyspark.sql import DataFrame
 
 from pipeline.delivery import ranges
+from pipeline.delivery.due_offsets import PipelineWindows
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.logs import PipelineLogs
 from pipeline.delivery.missing_rows import explain_missing_rows
@@ -17,7 +18,6 @@ from pipeline.delivery.obstacles import NotComparable
 from pipeline.delivery.older_rows import OlderRows, check_older_rows
 from pipeline.delivery.rows import FaultCounts, describe_pipeline, list_rows
 from pipeline.delivery.tables import WrongTable
-from pipeline.delivery.windows import PipelineWindows
 from pipeline.model.delivery import Delivery
 from pipeline.records.comparison import compare
 from pipeline.records.request import Fate

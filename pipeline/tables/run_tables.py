@@ -20,9 +20,9 @@ from pipeline.storage.parquet import RUN
 from pipeline.tables import stored
 from pipeline.tables.history import History, TopicPartition, list_excluding_flags, read_progress
 from pipeline.tables.lost_tables import find_lost_tables, read_written_counts
+from pipeline.tables.run_ranges import Division
 from pipeline.tables.scan import Part, Repeats, Scan
 from pipeline.tables.search import Only, Search
-from pipeline.tables.windows import Division
 from schemas import bronze
 from schemas.table import BY_REPLICA, IS_CARRIED, IS_PROVISIONAL, ByLog, Table
 

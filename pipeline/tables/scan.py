@@ -18,8 +18,8 @@ from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import RUN
 from pipeline.storage.workers import Result
 from pipeline.tables.history import Progress
+from pipeline.tables.run_ranges import HIGHEST, Window, Windows
 from pipeline.tables.search import Only, Search
-from pipeline.tables.windows import HIGHEST, Window, Windows
 from schemas.table import IS_PROVISIONAL, Table
 
 SHARE_ROWS = 2_500_000

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from pipeline.delivery import windows
+from pipeline.delivery import due_offsets as windows
 from tests.applications.simulated import Broker
 from tests.delivery.simulated_pipelines import KINDS, MAX_DELAY_MS, Night, Pipeline
 from tests.delivery.simulated_tables import TableJob, audit_tables

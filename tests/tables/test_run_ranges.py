@@ -1,4 +1,4 @@
-"""The example at the top of `pipeline/tables/windows.py`."""
+"""The example at the top of `pipeline/tables/run_ranges.py`."""
 
 import json
 
@@ -6,7 +6,7 @@ import pytest
 
 from pipeline.tables import history
 from pipeline.tables.history import History, Progress
-from pipeline.tables.windows import Division, Window
+from pipeline.tables.run_ranges import Division, Window
 from schemas import bronze
 
 MONDAY = Progress(
