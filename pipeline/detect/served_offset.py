@@ -123,7 +123,7 @@ def _describe_differences(facts: Facts, differences: Sequence[ComparedOffset]) -
         is_race = row in races and not race.has_fix(version)
         yield Finding(
             copy=row.copy,
-            label=_classify(row).name,
+            label=_classify(row),
             title=_write_title(row),
             explanation=f"Broker {coordinator.broker} answered twice that group {row.group_id} has "
             f"{_name_offset(row.served_offset)} for {row.name}. By the record at offset {row.record_offset} of "
@@ -148,10 +148,10 @@ def _describe_differences(facts: Facts, differences: Sequence[ComparedOffset]) -
         )
 
 
-def _classify(row: ComparedOffset) -> FindingClass:
+def _classify(row: ComparedOffset) -> str:
     if row.served_offset == NO_OFFSET:
-        return FORGOTTEN
-    return AHEAD if row.served_offset > row.logged_offset else BEHIND
+        return FORGOTTEN.name
+    return AHEAD.name if row.served_offset > row.logged_offset else BEHIND.name
 
 
 def _name_offset(offset: int) -> str:
@@ -171,7 +171,7 @@ def _write_title(row: ComparedOffset) -> str:
             "the records before it"
         )
     first, end = sorted((row.logged_offset, row.served_offset))
-    verb = "skip" if _classify(row) is AHEAD else "repeat"
+    verb = "skip" if _classify(row) == AHEAD.name else "repeat"
     return (
         f"{subject} serves offset {row.served_offset} instead of {row.logged_offset} for {row.name}, so the next "
         f"member will {verb} {format_offsets([(first, end - 1)])}"

@@ -20,7 +20,7 @@ from pipeline.storage import parquet, store
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN, Function
-from pipeline.tables import run_ranges as windows
+from pipeline.tables import run_ranges
 from pipeline.tables import stored
 from pipeline.tables.scan import Part, Scan, read_sources
 from pipeline.tables.search import Search
@@ -131,14 +131,14 @@ def _read_parts(
 
 
 def _extract_rules(part: Part) -> Part:
-    shared = part.windows and part.windows._replace(by_log={}, default=windows.Window())
+    shared = part.windows and part.windows._replace(by_log={}, default=run_ranges.Window())
     return part._replace(run_id="", files=(), logs={}, windows=shared)
 
 
-def _keep_windows(rows: DataFrame, nights: Sequence[Part], rules: windows.Windows) -> DataFrame:
+def _keep_windows(rows: DataFrame, nights: Sequence[Part], rules: run_ranges.Windows) -> DataFrame:
     """Does what the function of this name in `scan` does."""
     by_run = {part.run_id: part.windows for part in nights if part.windows}
-    fields = windows.Window._fields
+    fields = run_ranges.Window._fields
     position = rules.position
     types = [f"{name} {'string' if name == 'topic' else 'bigint'}" for name in rules.columns]
     bounds = make_local_frame(
@@ -176,7 +176,7 @@ def _keep_windows(rows: DataFrame, nights: Sequence[Part], rules: windows.Window
     return rows.where(
         f"""CASE WHEN {offset} >= 0 THEN {is_inside(offset, "offset")}
             WHEN {time_ms} >= 0 THEN {is_inside(time_ms, "ms")}
-            ELSE {get_bound("end_offset")} = {windows.HIGHEST}L END"""
+            ELSE {get_bound("end_offset")} = {run_ranges.HIGHEST}L END"""
     )
 
 

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from pipeline.delivery import due_offsets as windows
+from pipeline.delivery import due_offsets
 from tests.applications.simulated import Broker
 from tests.delivery.simulated_pipelines import KINDS, MAX_DELAY_MS, Night, Pipeline
 from tests.delivery.simulated_tables import TableJob, audit_tables
@@ -53,7 +53,7 @@ def apply_retention(pipeline, old_ends):
     ],
 )
 def test_each_fault_is_reported_once_and_no_correct_record(spark, tmp_path, monkeypatch, seed):
-    monkeypatch.setattr(windows, "MIN_OVERLAP", 2)
+    monkeypatch.setattr(due_offsets, "MIN_OVERLAP", 2)
     broker = Broker(random.Random(seed))
     # The seed that runs in CI has fewer pipelines.
     faulty_kinds, correct_kinds = (KINDS, KINDS) if seed else (KINDS[:3], KINDS[:1])
