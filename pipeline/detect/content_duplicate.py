@@ -79,6 +79,24 @@ REPEATED = FindingClass(
     ),
 )
 CLASSES = (RESENT, REPEATED)
+_WITHOUT_IDEMPOTENCE = Advice(
+    "Consumers read these records twice. Their batches have no producer id, so the broker cannot recognise a retry.",
+    Step(
+        "Set enable.idempotence=true and acks=all in the producer. Idempotence is off by default in librdkafka, "
+        "and in older Java clients."
+    ),
+    Step(
+        "Check whether the application itself sends records again after an error or a restart. Idempotence covers "
+        "only the client's own retries."
+    ),
+)
+_TWO_PRODUCERS = Advice(
+    "Consumers read these records twice. Only one of the two batches has a producer id, so this was no retry of "
+    "a client.",
+    Step(
+        "Look for a restart with other settings, or for a second application that writes the same records."
+    ),
+)
 
 
 class _Pair(NamedTuple):
@@ -181,6 +199,7 @@ def _describe_batch(
         title = f"{records} of the batch at offset {batch_offset} of {topic}-{partition} {verb} written before"
         when = "with equal CreateTime"
         order = ""
+        advice = _advise_on_resent(earlier, later)
     else:
         # A session that began with these records may have counted, or read its input, from the beginning.
         severity = INFO if is_first else MAJOR
@@ -188,6 +207,7 @@ def _describe_batch(
         title = f"{records} from offset {later.offset} of {topic}-{partition} {verb} written before in the same order"
         when = "at another time" if times else "at times that are not known"
         order = " An application that starts again from the beginning can write the same records without any fault."
+        advice = REPEATED.advice
     return Finding(
         copy=copy,
         label=label,
@@ -199,6 +219,7 @@ def _describe_batch(
         f"{_name_writer(earlier).lower()} wrote. The broker recognises a retry only by its sequence number, and "
         "these numbers restart in each session. Consumers can read all these records, because none belongs to an "
         f"aborted transaction.{order}",
+        advice=advice,
         topic=topic,
         partition=partition,
         producer_id=later.producer_id if later.producer_id >= 0 else None,
@@ -216,6 +237,13 @@ def _describe_batch(
             Place(topic, partition, batch_offset, "batch that repeats them"),
         ),
     )
+
+
+def _advise_on_resent(earlier: Written, later: Written) -> Advice:
+    producer_ids = {earlier.producer_id, later.producer_id}
+    if producer_ids == {NO_PRODUCER_ID}:
+        return _WITHOUT_IDEMPOTENCE
+    return _TWO_PRODUCERS if NO_PRODUCER_ID in producer_ids else RESENT.advice
 
 
 def _name_writer(record: Written) -> str:

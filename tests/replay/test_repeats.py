@@ -114,3 +114,20 @@ def test_one_finding_for_each_batch() -> None:
     assert [place.offset for place in findings[0].places] == [0, 4]
     assert (findings[0].severity, findings[0].certainty) == ("major", "consistent_with")
     assert (findings[0].producer_id, findings[0].producer_epoch) == A_BUMPED[:2]
+
+
+@pytest.mark.parametrize(
+    ("sessions", "settings"),
+    [
+        ((NO_ID, NO_ID), ["enable.idempotence"]),
+        ((A, A_BUMPED), ["delivery.timeout.ms"]),
+        ((NO_ID, A), []),
+    ],
+)
+def test_the_advice_depends_on_whether_the_batches_have_a_producer_id(sessions, settings):
+    records = [Written(offset, offset, *session, 5, 0) for offset, session in enumerate(sessions)]
+    (finding,) = find_in_partition(0, "t", 1, find_repeats(b"a", records), is_first)
+    advice = str(finding.advice)
+    assert [
+        name for name in ("enable.idempotence", "delivery.timeout.ms") if name in advice
+    ] == settings
