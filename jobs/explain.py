@@ -6,7 +6,13 @@ import re
 import textwrap
 
 from pipeline.answers.errors import client_errors, defects
-from pipeline.answers.errors.symptoms import SYMPTOMS, Symptom, find_symptom, list_closest
+from pipeline.answers.errors.symptoms import (
+    SYMPTOMS,
+    Symptom,
+    find_symptom,
+    is_log_line,
+    list_closest,
+)
 from pipeline.answers.paste.events import Paste, read_paste
 from pipeline.answers.texts.mentions import find_mentions
 from pipeline.answers.texts.pasted import describe_pasted
@@ -37,6 +43,8 @@ TERMS = {
     "suspicion": "The finding depends on clocks, or on an assumption about what a client did.",
 }
 """Values that reports and tables print, with their meanings as in the glossary."""
+_MAX_NAME_WORDS = 2
+"""A longer text is no mistyped name."""
 LINK = re.compile(r"\[([^\[\]]+)\]\(\S+?\)")
 _ITEM = re.compile(r"\n(?=\* |\d\. )")
 
@@ -58,6 +66,11 @@ def run(name: str | None) -> int:
     quoted = sanitise(name[:WIDTH])
     if len(name) > WIDTH:
         quoted += "..."
+    if is_log_line(name) or len(name.split()) > _MAX_NAME_WORDS:
+        raise UsageError(
+            f"'{quoted}' is no known error or symptom. That does not mean that it is harmless. If it is from a log, "
+            "add its stack trace and the errors before it. Run explain without a name to see all symptoms"
+        )
     raise UsageError(f"no detector or class '{quoted}'{_suggest_name(word, label)}")
 
 

@@ -106,7 +106,7 @@ STEP_CAUSES = {
     "client_commit": "EndTxn commit",
     "client_abort": "EndTxn abort",
     "timeout": "aborted by the coordinator after the transaction timeout",
-    "fence": "aborted by InitProducerId of another instance",
+    "fence": "aborted by InitProducerId, usually of another instance",
     "empty_abort": "abort of a transaction that wrote nothing (version 2)",
     "complete": "all markers answered",
     "expiry": "tombstone: id idle for transactional.id.expiration.ms",

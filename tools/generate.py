@@ -233,7 +233,7 @@ def render_client_errors_page() -> str:
         "",
         "You can also describe a symptom in your own words, as in `explain consumer keeps rebalancing`. If the text "
         "is no known error and states no single symptom, the command says so and lists the closest symptoms. If none "
-        "is close, it exits with 2.",
+        "is close, or if the text is an unknown line of a log, it exits with 2.",
         "",
     ]
     family = None

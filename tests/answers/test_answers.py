@@ -191,9 +191,11 @@ def test_the_log_of_the_flink_job_is_answered(flink: Path) -> None:
     log = json.loads((recording("64a") / "truth.json").read_text())["B"]["log"]
     text = _read_first_lines(flink, "show", "\n".join(log), count=None)
     total = re.compile(r"Timeouts 2 \D*orders-sink")
-    assert total.match(text)
+    assert text.startswith("ABORTED")
+    assert "UNKNOWN" not in text
+    assert total.search(text)
     assert total.match(_read_first_lines(flink, "show", "orders-sink"))
-    assert text.count("ABORTED") == 2
+    assert total.split(text)[1].count("ABORTED") == 2
     assert list_causes(*answer_text(_open_copies(flink), read_paste("\n".join(log)))) == {
         "proven:timeout"
     }

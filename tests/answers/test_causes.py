@@ -24,6 +24,7 @@ from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, START_MS, make_finding, summary
 
 ABORTED = {"marker_type": 0, "transaction_offset": 0}
+ANY_NEW_EPOCH = {"open:timeout", "open:newer_producer", "open:own_bump"}
 WRITER = "producerId=7, epoch=0, transactionalId=payments-1"
 
 
@@ -130,7 +131,7 @@ def test_the_logs_decide_why_a_producer_id_is_gone(tmp_path, last_epoch, followi
     answers = answer_text(
         _open(tmp_path, rows), read_paste(f"{WRITER}: InvalidPidMappingException")
     )
-    assert [list_causes(each) for each in answers] == [{f"proven:{cause}"}] * 2
+    assert [list_causes(each) for each in answers[1:]] == [{f"proven:{cause}"}] * 2
 
 
 @pytest.mark.parametrize(
@@ -138,8 +139,8 @@ def test_the_logs_decide_why_a_producer_id_is_gone(tmp_path, last_epoch, followi
     [
         (WRITER, {}, {"proven:timeout"}),
         ("transactionalId=payments-1", {}, {"proven:timeout"}),
-        ("transactionalId=payments-1", {"is_complete": False}, {"open:timeout", "open:fence"}),
-        (WRITER.replace("epoch=0", "epoch=5"), {}, {"open:timeout", "open:fence"}),
+        ("transactionalId=payments-1", {"is_complete": False}, ANY_NEW_EPOCH),
+        (WRITER.replace("epoch=0", "epoch=5"), {}, ANY_NEW_EPOCH),
     ],
 )
 def test_an_error_gets_its_cause_only_from_conclusive_logs(tmp_path, text, changes, causes):

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
+import yaml
 
 from jobs import explain
 from pipeline.answers.errors.client_errors import ERRORS, find_errors
@@ -27,6 +30,7 @@ LINES = {
     "a-0's offset was changed from 5 to 3, some data may have been missed": "Spark: log ends before the checkpoint",
     "Cannot fetch offset 4\nCaused by: OffsetOutOfRangeException": "Spark: offsets are not available",
 }
+MESSAGES = yaml.safe_load(Path(__file__).with_name("client_messages.yaml").read_text())
 DESCRIPTIONS = {
     "the group rebalances every minute": "frequent rebalances",
     "offsets aren't being committed": "offsets not committed",
@@ -68,7 +72,7 @@ def test_the_closest_symptoms_are_listed(capsys):
     printed = capsys.readouterr().out
     assert all(f"explain {name}" in printed for name in names)
     with pytest.raises(UsageError, match="consumer stuck"):
-        explain.run("the weather is fine")
+        explain.run("fine weather")
 
 
 def test_entries_refer_to_entries_that_exist():
@@ -76,3 +80,33 @@ def test_entries_refer_to_entries_that_exist():
     assert all(errors.issuperset(error.replaces) for error in ERRORS)
     assert all(symptoms.issuperset(symptom.replaces) for symptom in SYMPTOMS)
     assert not any(map(find_errors, map(read_paste, symptoms)))
+
+
+@pytest.mark.parametrize("client", MESSAGES)
+def test_each_message_of_a_client_gets_its_entries_and_no_other(client):
+    expected = {
+        line: names.split(" + ")
+        for names, lines in MESSAGES[client].items()
+        for line in lines.splitlines()
+    }
+    found = {line: [error.names[0] for error in find_errors(read_paste(line))] for line in expected}
+    assert found == expected
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "WARN Skipping record with a null key",
+        "java.lang.IllegalStateException: duplicate transaction manager",
+        'level=warn msg="dropping a stale connection"',
+        "Transaction synchronization is not active",
+    ],
+)
+def test_an_unknown_line_is_offered_no_symptom(line):
+    with pytest.raises(UsageError) as raised:
+        explain.run(line)
+    assert not any(symptom.name in str(raised.value) for symptom in SYMPTOMS)
+
+
+def test_a_description_with_an_offset_is_still_offered_its_symptom():
+    assert list_closest("our consumer is stuck at offset 1200")[0].name == "consumer stuck"

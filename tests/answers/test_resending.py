@@ -21,6 +21,8 @@ LINES = {
     "NOT_LEADER_OR_FOLLOWER": Written.UNKNOWN,
     "PRODUCER_FENCED": Written.UNKNOWN,
     "DUPLICATE_SEQUENCE_NUMBER": Written.YES,
+    "Transaction commit succeeded on the broker but the transaction had already failed": Written.YES,
+    "No transaction is in process": Written.NO,
     "Failing batch since transaction was aborted": Written.NO,
     "Completed rollback of ongoing transaction for transactionalId a": Written.NO,
     "TimeoutException: Topic a not present in metadata after 5 ms.": Written.NO,

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple
 
-from pipeline.answers.answer import Cause, Explanation, WeighedCause, weigh
+from pipeline.answers.answer import Cause, Explanation, Status, WeighedCause, weigh
 from pipeline.answers.errors.entries import Clues, build_fields, read_catalogue
 from pipeline.answers.errors.resending import Sender, Written, list_resend_steps
-from pipeline.answers.paste.events import Paste
+from pipeline.answers.paste.events import LogEvent, Paste
 from pipeline.model.installation import LAUNCHER
 
 
@@ -38,6 +38,7 @@ class ClientError(NamedTuple):
         fallbacks: Patterns that count only if the text holds no other error.
         codes: Its numbers, for clients that print no name. Those of librdkafka itself are negative.
         replaces: Errors with less exact advice, whose names or words clients print together with this one.
+        is_retried: Clients usually get past it by themselves, so other errors of the same text matter more.
     """
 
     family: Family
@@ -53,10 +54,19 @@ class ClientError(NamedTuple):
     causes: tuple[Cause[Clues], ...] = ()
     codes: tuple[int, ...] = ()
     replaces: tuple[str, ...] = ()
+    is_retried: bool = False
+
+    @property
+    def is_about_write(self) -> bool:
+        return self.written is not Written.NOT_A_WRITE
 
     def explain(self, clues: Clues) -> Explanation:
         """Weighs the causes of this error."""
-        shown = clues.shown & {cause.name for cause in self.causes}
+        text_alone = Clues(clues.text)
+        possible = {
+            cause.name for cause in self.causes if cause.condition(text_alone) is not Status.REFUTED
+        }
+        shown = clues.shown & possible
         return weigh("the error occurred", self.causes, clues._replace(shown=shown))
 
 
@@ -73,6 +83,7 @@ ERRORS = tuple(
     for content in map(read_catalogue, ("producers", "consumers", "clients", "connect", "spark"))
     for entry in content["errors"]
 )
+PRODUCERS = ERRORS[0].family
 _PREFIX = re.compile(r"^(?:(?:RD_KAFKA_RESP_)?ERR_|Err(?=[A-Z])|Local_|KafkaJS)")
 _ORDINARY = (
     "timeout",
@@ -97,17 +108,34 @@ _VARYING = re.compile(r"\d(?:[\da-f-]{6,}\b|\d*)")
 
 def find_errors(paste: Paste) -> list[ClientError]:
     """Returns the errors in a name, a line or a whole stack trace, in the order in which they appear."""
-    text = _join_distinct_events(paste)
+    errors = {error.names[0]: error for _, own in find_errors_by_event(paste) for error in own}
+    return list(errors.values())
+
+
+def find_errors_by_event(paste: Paste) -> list[tuple[LogEvent, list[ClientError]]]:
+    """Returns each event with its errors. Events that differ only in their numbers are searched once."""
+    shapes = [
+        (_VARYING.sub("0", event.text), *_CODE.findall(event.text.lower()))
+        for event in paste.events
+    ]
+    texts: dict[tuple[str, ...], str] = {}
+    for shape, event in zip(shapes, paste.events):
+        texts.setdefault(shape, event.text)
+    errors = dict(zip(texts, _search_lines("\n".join(texts.values()))))
+    return [(event, errors[shape]) for shape, event in zip(shapes, paste.events)]
+
+
+def _search_lines(text: str) -> Iterator[list[ClientError]]:
+    """Yields the errors of each line. A line is a whole event, so no pattern spans two."""
     places = list(_locate_errors(text)) or list(_locate_fallbacks(text))
     breaks = [match.start() for match in re.finditer("\n", text)]
-    # An error replaces another only within one event. In another event, that one is about something else.
-    replaced = {(bisect(breaks, start), name) for start, error in places for name in error.replaces}
-    errors = {
-        error.names[0]: error
-        for start, error in sorted(places, key=itemgetter(0))
-        if (bisect(breaks, start), error.names[0]) not in replaced
-    }
-    return list(errors.values())
+    lines: list[dict[str, ClientError]] = [{} for _ in range(len(breaks) + 1)]
+    for start, error in sorted(places, key=itemgetter(0)):
+        lines[bisect(breaks, start)][error.names[0]] = error
+    for errors in lines:
+        # An error replaces another only within one event. In another event, that one is about something else.
+        replaced = {name for error in errors.values() for name in error.replaces}
+        yield [error for name, error in errors.items() if name not in replaced]
 
 
 def _index_stems(text: str) -> dict[str, list[str]]:
@@ -146,15 +174,6 @@ def _locate_fallbacks(text: str) -> Iterator[tuple[int, ClientError]]:
 def _to_lower(text: str) -> str:
     """Changes only ASCII, so that every character keeps its place."""
     return text.encode().lower().decode()
-
-
-def _join_distinct_events(paste: Paste) -> str:
-    """Leaves out repetitions. Each event is one line, so that no pattern spans two."""
-    texts: dict[tuple[str, ...], str] = {}
-    for event in paste.events:
-        text = event.text
-        texts.setdefault((_VARYING.sub("0", text), *_CODE.findall(text.lower())), text)
-    return "\n".join(texts.values())
 
 
 def _find_starts(patterns: Sequence[str], line: str) -> list[int]:
@@ -201,7 +220,7 @@ def render_page(error: ClientError, text: str = "") -> str:
     paragraphs = (
         f"{error.names[0]}{others}",
         f"What happened: {error.happened}",
-        "" if error.written is Written.NOT_A_WRITE else f"Records written: {error.written.value}",
+        f"Records written: {error.written.value}" if error.is_about_write else "",
         f"Your records: {error.data}",
         f"Kafka's logs: {error.log}",
         render_causes(causes) if causes else "",

@@ -79,8 +79,10 @@ def _build_cause(
     def check(clues: Clues) -> Status:
         if name in clues.proven | clues.refuted:
             return decide(proven=name in clues.proven, refuted=name in clues.refuted)
+        if unless and re.search(unless, clues.text):
+            return Status.REFUTED
         if is_traced and clues.is_conclusive and clues.shown:
             return decide(proven=clues.shown == {name}, refuted=name not in clues.shown)
-        return decide(refuted=unless and re.search(unless, clues.text))
+        return Status.OPEN
 
     return Cause(name, text, remedy, check)

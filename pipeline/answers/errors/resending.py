@@ -45,7 +45,8 @@ ABORT_FAILED_SEND = (
 )
 CHECK_OUTCOME = (
     "Find out how the transaction ended. If it was committed, send nothing again. If it is still open, wait "
-    "until it ends."
+    "until it ends. The last transaction of an id may be another one, because a transaction that never reached a "
+    "broker is not in Kafka's logs. If you cannot tell, look for the records with a read_committed consumer."
 )
 REPEAT_ABORTED = (
     "Repeat the work of an aborted transaction, unless another instance has taken it over. If its input "

@@ -47,10 +47,15 @@ _CATALOGUE = read_catalogue("symptoms")
 SYMPTOMS = tuple(map(_build_symptom, _CATALOGUE["symptoms"]))
 
 
+def is_log_line(text: str) -> bool:
+    """Whether a program has written the text. Its words then describe no symptom."""
+    return bool(re.search(_CATALOGUE["log_line"], text))
+
+
 def find_symptom(text: str) -> Symptom | None:
     """Returns a symptom only if the text states it and no other. The words of a log line do not count."""
     words = _split_words(text)
-    if len(words) > _MAX_WORDS or re.search(_CATALOGUE["log_line"], text):
+    if len(words) > _MAX_WORDS or is_log_line(text) or re.search(_CATALOGUE["details"], text):
         return None
     stated = _list_stated(words)
     return stated[0] if len(stated) == 1 and not _has_phrase(words, _CATALOGUE["doubt"]) else None
@@ -58,6 +63,8 @@ def find_symptom(text: str) -> Symptom | None:
 
 def list_closest(text: str) -> list[Symptom]:
     """Returns the symptoms that a text states or hints at, the closest first. Rare hints count more."""
+    if is_log_line(text):
+        return []
     words = _split_words(text)[: 10 * _MAX_WORDS]
     stated = _list_stated(words)
     hints = [hint for symptom in SYMPTOMS for hint in symptom.words.split()]
@@ -66,8 +73,13 @@ def list_closest(text: str) -> list[Symptom]:
     def rate(symptom: Symptom) -> tuple[bool, float]:
         return symptom in stated, sum(weights.get(hint, 0) for hint in symptom.words.split())
 
-    closest = sorted(SYMPTOMS, key=rate, reverse=True)[:_MAX_CLOSEST]
-    return [symptom for symptom in closest if any(rate(symptom))]
+    strong = weights.keys() - _CATALOGUE["weak_words"].split()
+    related = [
+        symptom
+        for symptom in SYMPTOMS
+        if symptom in stated or strong.intersection(symptom.words.split())
+    ]
+    return sorted(related, key=rate, reverse=True)[:_MAX_CLOSEST]
 
 
 def _split_words(text: str) -> list[str]:

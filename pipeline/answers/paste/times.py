@@ -1,4 +1,4 @@
-"""Reads the time of a log line. A time only orders lines, and is never compared with Kafka's logs."""
+"""Reads the time of a log line. Only a time with a date and a zone can be compared with Kafka's logs."""
 
 from __future__ import annotations
 
@@ -33,6 +33,10 @@ class LogTime(NamedTuple):
 
     clock: str
     seconds: float
+
+    @property
+    def unix_ms(self) -> int | None:
+        return round(self.seconds * 1000) if self.clock == _UTC else None
 
 
 def find_time(text: str) -> LogTime | None:

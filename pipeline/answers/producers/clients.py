@@ -19,7 +19,7 @@ from pipeline.answers.producers.endings import (
     name_outcome,
     summarise_end,
 )
-from pipeline.answers.producers.id_history import describe_id_history
+from pipeline.answers.producers.id_history import describe_id_history, select_writer
 from pipeline.answers.producers.timeouts import total_timeouts
 from pipeline.answers.producers.transactions import (
     advise_on_open,
@@ -158,7 +158,7 @@ def _select_open(copy: CopyTables, named: dict[str, list[Any]]) -> list[Row]:
 
 def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Part]:
     """Answers for the named producer id and epoch alone. Other transactions of the id are only counted."""
-    named = {column: [value] for column, value in writer._asdict().items() if value is not None}
+    named = select_writer(writer)
     column = "producer_id" if writer.transactional_id is None else "transactional_id"
     owner = {column: named[column]}
     open_rows = _select_open(copy, named)
@@ -282,7 +282,7 @@ def _describe_writer(
         return
     lead = "The last ended transaction"
     if open_lines:
-        yield Fact("Last", f"{lead} of {_describe_ended(copy, last[0])}")
+        yield Fact("Last", f"{lead} of {describe_ended(copy, last[0])}")
         yield from explain_decision(last[0], "the last ended transaction, not the open one,")
     else:
         yield from _answer_ended(copy, last[0], name_outcome(last[0], "outcome"), lead)
@@ -306,17 +306,17 @@ def _is_history_cut(copy: CopyTables, only: dict[str, Collection[Any]]) -> bool:
 
 
 def _answer_ended(copy: CopyTables, transaction: Row, label: str, lead: str) -> Iterator[Part]:
-    yield Fact(label, f"{lead} of {_describe_ended(copy, transaction)}")
+    yield Fact(label, f"{lead} of {describe_ended(copy, transaction)}")
     yield from explain_decision(transaction)
 
 
 def _summarise_ended(copy: CopyTables, transaction: Row) -> str:
-    """Works like `_describe_ended` and adds the proven cause, for an entry of a list."""
+    """Works like `describe_ended` and adds the proven cause, for an entry of a list."""
     causes = map(Explanation.summarise, explain_decision(transaction))
-    return " ".join([_describe_ended(copy, transaction), *causes])
+    return " ".join([describe_ended(copy, transaction), *causes])
 
 
-def _describe_ended(copy: CopyTables, transaction: Row) -> str:
+def describe_ended(copy: CopyTables, transaction: Row) -> str:
     """Says how a transaction ended and where its records are; the text begins with its id."""
     partition_txns = copy.read(
         silver.PARTITION_TXN,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pipeline.answers.answer import Cause, Explanation, Fact, Part, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
@@ -48,8 +48,7 @@ _CHANGE_CAUSES: tuple[Cause[_Change], ...] = (
 
 
 def _list_owners(copy: CopyTables, writer: Writer) -> list[Row]:
-    named = {"transactional_id": writer.transactional_id, "producer_id": writer.producer_id}
-    only = {column: [value] for column, value in named.items() if value is not None}
+    only = select_writer(writer._replace(producer_epoch=None))
     return sorted(copy.read(silver.OWNER, None, **only), key=lambda row: -row["producer_id"])
 
 
@@ -109,6 +108,33 @@ def describe_id_history(copy: CopyTables, writer: Writer) -> Iterator[Part]:
         )
 
 
+def select_writer(writer: Writer) -> dict[str, list[Any]]:
+    """Returns the filter for the coordinator's rows of a writer."""
+    return {column: [value] for column, value in writer._asdict().items() if value is not None}
+
+
+class EpochEnd(NamedTuple):
+    """A timeout or a request for a new epoch has ended an epoch. `aborted` is the transaction that was open then."""
+
+    aborted: Row | None
+
+
+def list_epoch_ends(copy: CopyTables, writer: Writer) -> list[EpochEnd]:
+    """Returns each time that the coordinator took an epoch from a writer."""
+    aborts = list(
+        copy.read(silver.TRANSACTION, None, cause=["timeout", "fence"], **select_writer(writer))
+    )
+    ends = list(map(EpochEnd, aborts))
+    # A producer that starts after a timeout fences nobody: the timeout has done that already.
+    ended = {(row["producer_id"], row["prepare_epoch"]) for row in aborts}
+    of_id = select_writer(writer._replace(producer_epoch=None))
+    for row in copy.read(silver.COORDINATOR_STEP, None, cause=["init_again"], **of_id):
+        epoch = row["previous_producer_epoch"]
+        if (row["producer_id"], epoch) not in ended and writer.producer_epoch in (None, epoch):
+            ends.append(EpochEnd(aborted=None))
+    return ends
+
+
 def trace_writer(copy: CopyTables, writer: Writer) -> tuple[set[str], bool]:
     """Returns the names of the causes that ended an epoch or a producer id of a writer.
 
@@ -122,27 +148,16 @@ def trace_writer(copy: CopyTables, writer: Writer) -> tuple[set[str], bool]:
         if explanation.is_proven
         for cause in explanation.causes
     }
-    only = {
-        column: {row[column] for row in owners} for column in ("transactional_id", "producer_id")
-    }
-    epoch = writer.producer_epoch
-    of_epoch = only if epoch is None else only | {"producer_epoch": {epoch}}
-    aborts = list(copy.read(silver.TRANSACTION, None, cause=["timeout", "fence"], **of_epoch))
-    shown.update(row["cause"] for row in aborts)
-    # A producer that starts after a timeout fences nobody: the timeout has done that already.
-    ended = {(row["producer_id"], row["prepare_epoch"]) for row in aborts}
-    if any(
-        (row["producer_id"], row["previous_producer_epoch"]) not in ended
-        and epoch in (None, row["previous_producer_epoch"])
-        for row in copy.read(silver.COORDINATOR_STEP, None, cause=["init_again"], **only)
-    ):
-        shown.add("fence")
+    for end in list_epoch_ends(copy, writer):
+        is_timeout = end.aborted is not None and end.aborted["cause"] == "timeout"
+        # The coordinator does not record who asked for a new epoch.
+        shown.update(["timeout"] if is_timeout else ["newer_producer", "own_bump"])
     # Only a framework like Flink repeats an earlier commit. Without its epoch, that cannot be ruled out.
     may_repeat = any(is_flink(copy, row) for row in owners)
     logs = [(TXN_TOPIC, row["coordinator_partition"]) for row in owners]
-    if epoch is None:
+    if writer.producer_epoch is None:
         return shown, not may_repeat and all(map(copy.has_all_rows, logs))
-    last = copy.read_last(silver.TRANSACTION, ["first_step_offset"], 1, **of_epoch)
+    last = copy.read_last(silver.TRANSACTION, ["first_step_offset"], 1, **select_writer(writer))
     if may_repeat and last and last[0]["outcome"] == ControlType.COMMIT:
         shown.add("already_committed")
     return shown, not any(map(copy.get_kept_offset, logs))

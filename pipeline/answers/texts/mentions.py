@@ -123,6 +123,15 @@ class Writer(NamedTuple):
         parts = zip(("", "producer ", "epoch "), self)
         return " ".join(f"{word}{value}" for word, value in parts if value is not None)
 
+    @property
+    def owner(self) -> Writer:
+        """The transactional id alone, or else the producer id alone."""
+        return (
+            Writer(self.transactional_id)
+            if self.transactional_id
+            else Writer(None, self.producer_id)
+        )
+
 
 def parse_writer(text: str) -> Writer:
     """Reads `ID`, `ID epoch 3`, `producer 7 epoch 3` or `ID producer 7 epoch 3`."""
@@ -279,9 +288,13 @@ def list_possible_ids(paste: Paste) -> set[str]:
     return readings.union(paste.words)
 
 
+def remove_time(line: str) -> str:
+    return _LEADING_TIME.sub("", line)
+
+
 def _list_lines(paste: Paste) -> list[str]:
     """Leaves out the lines that differ from an earlier one only in their time."""
-    lines = dict.fromkeys(_LEADING_TIME.sub("", line) for line in paste.lines)
+    lines = dict.fromkeys(map(remove_time, paste.lines))
     return [*map(_label_cells, paste.rows), *lines]
 
 

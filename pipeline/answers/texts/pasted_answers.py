@@ -14,8 +14,10 @@ from pipeline.answers.errors.entries import Clues
 from pipeline.answers.expired_rows import EXPIRED, describe_expired
 from pipeline.answers.logs.partitions import cite_finding
 from pipeline.answers.paste.events import Paste
+from pipeline.answers.producers.failed_transactions import answer_failures
 from pipeline.answers.producers.id_history import trace_writer
 from pipeline.answers.texts.absent_names import answer_absent
+from pipeline.answers.texts.failures import find_failures
 from pipeline.answers.texts.labelled_names import GROUP, find_names
 from pipeline.answers.texts.mentions import Mentions, find_mentions, parse_place, parse_writer
 from pipeline.answers.texts.pasted import describe_pasted
@@ -60,7 +62,11 @@ def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[Answer]:
     resets = _answer_resets(copies[0], paste, answers)
     refusals = find_refusals(paste)
     refused = _answer_refusals(copies[0], refusals)
-    result = [*filter(None, [job, resets, refused]), *questions.answer_timeouts(copies, subjects)]
+    failed = _answer_failed_writes(copies[0], paste, answers)
+    result = [
+        *filter(None, [job, resets, refused, failed]),
+        *questions.answer_timeouts(copies, subjects),
+    ]
     for answer in chain.from_iterable(sorted(answers.values(), key=_is_ordinary)):
         _drop_repeats(answer, result, answers)
         result.append(answer)
@@ -75,8 +81,8 @@ def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[Answer]:
     if pasted:
         note = "The pasted text may be older or newer than the audit. By itself, it shows the following."
         pasted.facts.insert(0, Fact("Note", note))
-    if any(answer.has_warning for answer in (*result, pasted)):
-        for answer in filter(None, result) if job or refused else result[:1]:
+    if failed or any(answer.has_warning for answer in (*result, pasted)):
+        for answer in filter(None, result) if job or refused or failed else result[:1]:
             answer.withdraw_clear()
     rest = Answer().add(_list_unanswered(copies[0], mentions, subjects, answers))
     return [*result, *filter(None, (pasted, rest))]
@@ -119,6 +125,20 @@ def _drop_repeats(answer: Answer, earlier: Sequence[Answer], subjects: Collectio
         return step not in earlier_steps and not is_answered
 
     answer.steps = list(filter(is_needed, answer.steps))
+
+
+def _answer_failed_writes(
+    copy: CopyTables, paste: Paste, answers: Mapping[str, list[Answer]]
+) -> Answer:
+    """If Kafka knows none of the names, ABSENT already says all that the logs show about the failure."""
+    if all(own and own[0].facts[0].label == "ABSENT" for own in answers.values()):
+        return Answer()
+    writers = [
+        writer
+        for writer in map(parse_writer, answers)
+        if writer.transactional_id in copy.ids or writer.producer_id is not None
+    ]
+    return Answer().add(answer_failures(copy, find_failures(paste, writers)))
 
 
 def _answer_spark_job(copy: CopyTables, paste: Paste) -> Answer:

@@ -14,13 +14,15 @@ errors:
       - 'request exceeded the user-specified time limit'
       - 'request \w+\(key: \d+, version: \d+\) timed out'
       - 'timed out waiting for operation to finish'
+      - 'transactional operation timed out'
     happened: No answer came in time. The error alone does not say which call timed out, or what the broker did.
     written: unknown
     data: A send or a commit that timed out may still have been carried out.
     log: They show whether a transaction was committed, was aborted or is still open, and which offsets were stored.
     steps:
       - Find the call in the stack trace.
-      - If it was initTransactions, a commit or an abort, repeat the same call.
+      - If it was initTransactions, a commit or an abort, repeat the same call. But if librdkafka's error requires an
+        abort (txn_requires_abort), abort the transaction.
       - If it was a consumer's offset commit, the offsets may have been stored. If they were not, records can be
         processed twice.
 
@@ -34,7 +36,7 @@ errors:
       - 'not the correct coordinator'
       - 'coordinator is (still )?loading'
       - 'not coordinated by this broker'
-      - 'failed to find (transaction|group) coordinator'
+      - 'failed to find (transaction|group) coordinator(?!.{0,200}authorization failed)'
       - 'coordinator .{0,200}is either not started or not valid'
       - 'local: waiting for coordinator'
     fallbacks:
@@ -44,8 +46,11 @@ errors:
       - 'findcoordinator request (failed|hit)'
       - 'waiting for coordinator'
       - 'not coordinator'
+      - 'transaction coordinator \d+ is unknown'
+      - 'failed to send coordinator query'
     replaces: [Offset commit failed]
     happened: The client found no working coordinator for its transactional id or group. Clients retry by themselves.
+    is_retried: true
     written: unknown
     sender: transactional_producer
     data: Nothing is lost by this error alone. A commit that got it may still take effect, because a coordinator
@@ -80,6 +85,7 @@ errors:
       - 'broker is not the current leader'
     happened: The client and the broker disagree about the partition's leader, or the leader is not ready. Clients
       retry by themselves.
+    is_retried: true
     written: unknown
     data: This error does not show a loss. A broker can also report it after it has appended a batch, and the new
       leader may have that batch. Without idempotence, the producer's retry then writes it twice.
@@ -159,7 +165,10 @@ errors:
       - 'bootstrap broker .{0,200}disconnected'
       - 'nobrokersavailable'
       - 'node \S+ connection failed'
+      - '(read from|write to) broker errored'
+      - 'no brokers available for (transactions|idempotent)'
     happened: The client could not connect to a broker, or lost its connection.
+    is_retried: true
     written: unknown
     data: A send or a commit that was on its way may have been carried out. If the outage lasts longer than session.timeout.ms,
       a consumer loses its partitions.

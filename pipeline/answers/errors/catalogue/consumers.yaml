@@ -50,6 +50,7 @@ errors:
       - 'member.id .{0,200}(was not recognized|is not valid)'
       - 'generation (id |\d+ )?is not current'
       - 'heartbeat failed .{0,200}is rebalancing'
+      - 'could not be committed; partition\(s\) lost during rebalance'
     fallbacks:
       - 'unknown member\b'
       - 'illegal generation'
@@ -86,6 +87,7 @@ errors:
       - 'static consumer fenced by other consumer'
       - 'group instance id .{0,200}fenced'
       - 'fenced by its group instance id'
+      - '''group\.instance\.id'' has been fenced'
     replaces: [CommitFailedException]
     happened: Another consumer joined the group with the same group.instance.id, and now has this consumer's partitions.
     written: not_a_write
@@ -175,6 +177,10 @@ errors:
       - '(failed to|unable to|could not|error( while| when)?) commit(ting)? (\w+ ){0,2}(offset|partition)'
       - 'non-fatal commit failure'
       - 'timeout waiting for commit response'
+      - 'commit retries exhausted'
+      - 'failed to commit before handling error'
+      - 'fatal commit error after revocation'
+      - 'failed to correct transactional offset'
     happened: An offset commit was not confirmed. The reason is not one that this command recognises.
     written: not_a_write
     data: &read_again The next owner of a partition starts at its committed offset. So it reads again what was

@@ -1,5 +1,6 @@
 # ClientError in ../client_errors.py describes the keys.
-# The messages are those of Java's Errors, TransactionManager and Sender, librdkafka, kafka-python, sarama, franz-go and KafkaJS.
+# The messages are those of Java's Errors, TransactionManager and Sender, librdkafka, kafka-python, sarama, franz-go and KafkaJS,
+# Spring for Apache Kafka, and Flink's Kafka sinks. tests/answers/client_messages.yaml has examples, with their sources.
 family:
   title: Producers and transactions
   advice: ask about the transactional id
@@ -10,8 +11,9 @@ errors:
     codes: [90, -144]
     messages:
       - '(?<!either )there is a newer producer with the same transactionalid'
-      - 'fenced by (a )?newer instance'
+      - 'fenced by (a )?newer (producer )?instance'
       - 'has been fenced by another producer'
+      - 'tried to use an old epoch with the transactionalid'
     fallbacks:
       - '\bproducers? (\w+ ){0,3}fenced\b'
       - '\bfenced producer'
@@ -33,12 +35,21 @@ errors:
         remedy: Check that the records were sent again. Then find out why the producer stopped or was slow. If
           it was only slow, raise transaction.timeout.ms.
         is_traced: true
-      - &fence
-        name: fence
+      - &newer_producer
+        name: newer_producer
         text: A newer producer called initTransactions with the same transactional id.
         remedy: After a restart or a rebalance, the newer producer continues the work. If this repeats, look for
           two deployments with the same transactional.id. In Kafka Streams, that is the application.id.
         is_traced: true
+      - &own_bump
+        name: own_bump
+        text: The producer asked for a new epoch after a failed send, and so fenced itself. librdkafka before 2.0.0
+          can do that (librdkafka-3928). In Kafka's logs, it looks like a newer producer.
+        remedy: Look in the producer's log for "requires epoch bump", followed by "Failed to acquire transactional
+          PID". If both are there and librdkafka is older than 2.0.0, upgrade it.
+        is_traced: true
+        # The text is from a Java client, which aborts before it bumps its epoch.
+        unless: '(?s)\A(?!.*(rdkafka|epoch bump)).*(apache\.kafka\.(clients|streams)|\[producer clientid|springframework|kafkacommitt)'
       - name: already_committed
         text: The transaction was already committed, and a restored job repeated the commit. With transaction
           version 2, each commit bumps the epoch.
@@ -63,7 +74,8 @@ errors:
       reports transactions that a timeout ended.
     causes:
       - *timeout
-      - *fence
+      - *newer_producer
+      - *own_bump
     steps:
       - Abort the transaction. If the error is fatal, as in librdkafka, or if the abort fails, close the producer.
 
@@ -97,6 +109,7 @@ errors:
       - 'invalid sequence number for (new epoch|producer)'
       - 'failed due to (skipped sequence numbers|sequence desynchronization)'
       - 'failed with rewound sequence number'
+      - 'retry sending a batch but the producer id changed'
     fallbacks:
       - 'out of order sequence'
     happened: The leader of the partition refused a batch, because its sequence number does not follow the last
@@ -163,6 +176,7 @@ errors:
       - 'another concurrent operation on the same transaction was ongoing'
     happened: The coordinator is still ending the previous transaction of this id, or is busy with another request
       for it. Clients retry by themselves. For some milliseconds, this is normal.
+    is_retried: true
     written: unknown
     sender: transactional_producer
     data: This error alone loses nothing. read_committed consumers wait in the partitions whose marker is missing.
@@ -236,6 +250,7 @@ errors:
       - '(not enough|insufficient number of) in-sync replicas'
       - 'unable to verify the partition has been added'
     happened: The leader did not acknowledge a batch. Clients retry by themselves.
+    is_retried: true
     written: unknown
     data: The batch is in the leader's log if the error came after the append, or if an earlier attempt wrote it.
       Without idempotence, each retry can write it once more.
@@ -334,18 +349,24 @@ errors:
       - 'transaction state exception'
       - 'transaction manager: transaction is not ready'
       - 'begin a transaction while already in a transaction'
-      - 'transactionally if not in a transaction'
-      - 'to transaction (while in state|before completing a call)'
       - 'send offsets if a transaction is not in progress'
-    happened: The client itself refused a call that does not fit its state, such as a send outside a transaction
+      - 'the producer is not in an active transaction'
+      - 'conflicting \S+ .{0,20}call (is )?already in progress'
+      - 'simultaneous \w+ api calls not allowed'
+      - 'nested calls to .executeintransaction'
+      - 'no transaction in process'
+    happened: The client itself refused a call that does not fit its state, such as a commit outside a transaction
       or a second begin.
     written: unknown
     sender: transactional_producer
-    data: This call sent nothing. The transaction before it may be committed, aborted or still open.
+    data: This call sent nothing. The transaction before it may be committed, aborted or still open. If the call was
+      a send, its record is not part of that transaction.
     log: They show how the last transaction ended.
-    causes:
+    causes: &wrong_state
       - name: earlier_error
         text: An earlier call failed, and the application continued without an abort.
+      - name: unfinished_call
+        text: An earlier call timed out, and the application did not repeat it.
       - name: shared_producer
         text: Several threads share one transactional producer.
       - name: wrong_order
@@ -353,11 +374,29 @@ errors:
     steps:
       - Look for the first error of this producer in the application's log.
 
+  - names: [Send outside a transaction]
+    messages:
+      - 'transactionally if not in a transaction'
+      - 'to transaction (while in state|before completing a call)'
+      - 'cannot call send in state'
+      - 'cannot perform a .send. before completing a call'
+      - 'no transaction is in process'
+    happened: The client itself refused a send, because its producer was in the wrong state. A transactional producer
+      can send only between the begin of a transaction and its commit or abort.
+    written: 'no'
+    data: This record was not sent, even if the transaction before it was committed.
+    log: They show nothing of this record.
+    causes: *wrong_state
+    steps:
+      - Begin a transaction before the send. In Spring, use executeInTransaction, @Transactional, or a listener
+        container with a transaction manager. Such a transaction covers only the sends of its own thread.
+
   - names: [UnknownProducerIdException, UNKNOWN_PRODUCER_ID]
     codes: [59]
     messages:
       - 'could not locate the producer metadata'
       - 'broker: unknown producer id'
+      - 'failed due to unknown producer id'
     fallbacks:
       - 'unknown producer id'
     happened: The leader of the partition has no state for this producer.
@@ -438,7 +477,7 @@ errors:
       - name: left_group
         text: A rebalance gave the tasks to another instance, for example because this one did not poll in time.
         remedy: If this repeats, compare the time between two polls with max.poll.interval.ms.
-      - *fence
+      - *newer_producer
       - name: send_refused
         text: A broker refused the producer's id or a sequence number. Kafka Streams reports that as a fenced
           producer too.
@@ -455,6 +494,9 @@ errors:
       - 'data has been potentially lost'
       - 'because it''s in an invalid state. most likely the transaction has been aborted'
       - '\b(flink|job)\b.{0,200}possible data loss'
+      - 'unable to commit (recovered )?transaction \(.{0,120}(kafkacommittable|commitrequest|kafkatransactionstate)'
+      - 'failed to commit kafkacommittable'
+      - 'bug in the kafka broker \(kafka-9310\)'
     happened: Flink could not commit a transaction that belongs to a finished checkpoint.
     written: unknown
     sender: flink_committer
@@ -473,7 +515,7 @@ errors:
         remedy: Set transaction.timeout.ms higher than the longest time that the job may be down. Raise the brokers'
           transaction.max.timeout.ms with it.
         is_traced: true
-      - name: fence
+      - name: newer_producer
         text: Another producer initialised the same transactional id.
         remedy: Give each job and each sink its own transactional id prefix.
         is_traced: true
@@ -498,7 +540,7 @@ errors:
   - names: [Unexpected error in a commit or abort]
     messages:
       - 'unhandled error in endtxnresponse\W+the server experienced an unexpected error'
-      - 'endtxn.{0,80}(unknown_server_error|unknown broker error)'
+      - '(endtxn|failed to end transaction).{0,80}(unknown_server_error|unknown broker error)'
     fallbacks:
       - 'unhandled error in endtxnresponse'
     happened: The coordinator answered a commit or an abort with an error that the client cannot handle.
@@ -523,6 +565,7 @@ errors:
       - 'producer id has a fatal, unrecoverable error'
       - 'because of previous invalid state transition'
       - 'not valid in state (fatal|abortable)error'
+      - 'previous transactional or idempotent request has failed'
     happened: The producer has failed before, and this line only repeats that.
     written: unknown
     data: That depends on the first exception.
@@ -532,10 +575,10 @@ errors:
 
   - names: [Timeout of a commit or abort]
     messages:
-      - 'while awaiting endtxn'
+      - '(?<!interrupt )while awaiting endtxn'
       - '(commit|abort)transaction\W+timed out'
       - 'request endtxn\([^)]{0,40}\) timed out'
-      - 'failed to flush all outstanding messages within the api timeout'
+      - 'failed to flush all outstanding messages within the (api|transaction) timeout'
     replaces: [TimeoutException]
     happened: The end of the transaction was not confirmed in time. It may still have been carried out.
     written: unknown
@@ -546,10 +589,11 @@ errors:
     steps:
       - Repeat the same call, or close the producer. It is safe to call commitTransaction again. After a commit that
         timed out, the producer cannot abort any more.
+      - If librdkafka says that the event queue must be polled, serve the delivery reports before you repeat the call.
 
   - names: [Timeout of initTransactions]
     messages:
-      - 'while awaiting initproducerid'
+      - '(?<!interrupt )while awaiting initproducerid'
       - 'while initializing transactional state'
       - 'inittransactions\W+timed out'
       - 'failed to initialize producer id: local: timed out'
@@ -580,7 +624,7 @@ errors:
 
   - names: [Timeout of sendOffsetsToTransaction]
     messages:
-      - 'while awaiting (addoffsetstotxn|txnoffsetcommit)'
+      - '(?<!interrupt )while awaiting (addoffsetstotxn|txnoffsetcommit)'
       - 'sendoffsetstotransaction\W+timed out'
       - 'request (addoffsetstotxn|txnoffsetcommit)\([^)]{0,40}\) timed out'
       - 'offsets to transaction.{0,200}timed out'
@@ -591,7 +635,8 @@ errors:
     data: Nothing of this transaction is committed yet.
     log: They show whether the offsets arrived, and how the transaction ended.
     steps:
-      - Repeat the call, or abort the transaction. Do not commit until the call has succeeded.
+      - Abort the transaction. With the Java client, or if librdkafka marks the error as retriable, you can repeat the
+        call instead. Do not commit until the call has succeeded.
       - If the error lasts, check the leaders of `__consumer_offsets`.
 
   - names: [Expired records, _MSG_TIMED_OUT, ErrRecordTimeout, ErrRecordRetries]
@@ -603,11 +648,13 @@ errors:
       - 'message\(s\) (timed out|failed delivery)'
       - 'records have timed out before they were able'
       - 'record failed after being retried too many times'
+      - 'hasn''t received acknowledgment for some previously sent'
     replaces: [TimeoutException]
     happened: The producer gave up on records that were not acknowledged. Usually delivery.timeout.ms has passed,
       which is message.timeout.ms in librdkafka, or the client has used all its retries.
     written: unknown
-    data: The records may or may not be in the log. Their transaction cannot be committed any more.
+    data: The records may or may not be in the log. Their transaction must be aborted. librdkafka 1.6.1 and 1.6.2
+      can report a successful commit although the records never reached the broker.
     log: They show the batches that arrived, and how the transaction ended.
     steps:
       - If librdkafka says "failed delivery", read the delivery reports, because any error can cause that.
@@ -636,3 +683,342 @@ errors:
         unless: 'metadata after'
     steps:
       - Check that the application reads the result of every send.
+
+  - names: [Transaction must be aborted]
+    messages:
+      - 'current transaction (failed|must be aborted)'
+      - 'transactional api operation (\(.{0,60}\) )?timed out'
+      - 'it is safe to abort the transaction and continue'
+      - 'could not add partitions to transaction due to errors'
+      - 'failed to add partition\(s\) to transaction'
+      - 'failed to commit offsets to transaction.{0,200}timed out'
+      - 'transaction ?had already failed (locally )?due to'
+    fallbacks:
+      - 'transiting to abortable error state'
+      - 'could not add partition \S+ due to unexpected error'
+    replaces: [TimeoutException, Timeout of a commit or abort, Timeout of sendOffsetsToTransaction,
+      CoordinatorNotAvailableException, ConcurrentTransactionsException, Timeout of an offset commit,
+      Send or transaction failed]
+    happened: The client has marked its transaction as failed. Until the application aborts it, every send and every
+      commit fails.
+    written: unknown
+    sender: transactional_producer
+    data: After a successful abort, read_committed consumers see no record of the transaction. But if the failed call
+      was a commit, the broker may have carried it out.
+    log: &arrived They show the batches that arrived, and how the transaction ended. A transaction that never reached
+      a broker leaves no trace.
+    steps:
+      - Abort the transaction. Do not repeat the commit.
+      - If the abort fails with a fatal error, close the producer and create a new one.
+
+  - names: [Commit succeeded after a local failure]
+    messages:
+      - 'transaction commit succeeded on the broker but'
+    replaces: [Transaction must be aborted, TimeoutException, Expired records]
+    happened: librdkafka had given up on a commit, and then the broker confirmed it. The client reports that as a
+      fatal error.
+    written: 'yes'
+    sender: transactional_producer
+    data: The transaction is committed, with its records and its offsets.
+    log: They show the commit.
+    steps:
+      - Close this producer, and create a new one.
+
+  - names: [Commit or abort got no answer]
+    messages:
+      - '(read from|write to) broker errored.{0,200}\bendtxn'
+      - 'interrupt while awaiting endtxn'
+      - 'endtxn (commit|abort) failed: local: broker transport failure'
+    happened: The client lost its connection, or its thread was interrupted, before a commit or an abort was confirmed.
+    written: unknown
+    sender: transactional_producer
+    data: The broker may have carried out the request. So after a commit, the transaction may be committed, aborted
+      or still open.
+    log: *arrived
+    steps:
+      - Check what the call finally returned. After a lost connection, clients usually retry by themselves.
+      - If a commit failed, do not assume that the transaction was aborted.
+
+  - names: [Producer cannot continue]
+    messages:
+      - 'can no longer retry them. it isn''t safe to continue'
+      - 'kafkaexception: failed to abort transaction'
+      - 'unexpected error in (addoffsetstotxn|txnoffsetcommit|initproducerid)response'
+      - 'could not find a coordinator with type'
+      - 'group coordinator lookup failed: (invalid response containing|unexpected coordinator type)'
+      - 'unable to satisfy gap-less guarantee'
+      - 'succeeded when expecting failure'
+    fallbacks:
+      - 'fatal transaction error'
+      - 'fatal error raised by idempotent producer'
+      - 'transiting to fatal error state'
+      - 'aborting producer batches due to fatal error'
+      - 'more than one in-flight transactional request'
+      - 'could not execute transactional request for unknown reasons'
+    replaces: [TransactionAbortableException, Expired records, CoordinatorNotAvailableException, TimeoutException,
+      Send or transaction failed, Producer got no producer id]
+    happened: The producer has a fatal error. It can no longer send, commit or abort.
+    written: unknown
+    data: Records that were not acknowledged may or may not be in the log. An open transaction stays open until its
+      timeout, or until the next producer with this transactional id starts.
+    log: *arrived
+    steps:
+      - &read_reason Read the reason at the end of the line, or in the exception below it.
+      - Close this producer, and create a new one.
+
+  - names: [Producer was closed]
+    messages:
+      - 'producer (is )?closed forcefully'
+      - 'producer closed while (send in progress|allocating memory)'
+      - 'cannot perform operation after producer has been closed'
+    fallbacks:
+      - 'aborting incomplete transaction due to shutdown'
+      - 'while aborting transaction when during closing'
+      - 'force close the producer since pending requests'
+    happened: The producer was closed while it may still have had work, or it was used after that.
+    written: unknown
+    data: A send after the close wrote nothing. A send or a commit that was on its way may have been carried out. After
+      a forced close, a transaction can stay open until its timeout.
+    log: *arrived
+    steps:
+      - Find out what closed the producer. Frameworks do that at a shutdown, and after an earlier error.
+
+  - names: [Internal error of a producer]
+    messages:
+      - 'sequence number for .{0,300}is going to become negative'
+      - 'was never set for this partition'
+      - 'can''t track batch for partition'
+      - 're-enqueue(ing)? a batch which'
+      - 'cannot reset producer state for a transactional producer'
+      - 'bug: invalid transaction state transition'
+    fallbacks:
+      - 'uncaught error in kafka producer i/o thread'
+    happened: The client's own code failed in a way that it does not expect.
+    written: unknown
+    data: The line does not show which records were written.
+    log: *arrived
+    steps:
+      - If the producer makes no progress, close it and create a new one.
+      - Search the client's release notes and its tracker for the message.
+
+  - names: [Producer got no producer id]
+    messages:
+      - 'not supported by any of the \d+ connected broker'
+    fallbacks:
+      - 'failed to acquire (\w+ )?pid from broker'
+      - 'failed to initialize producer id'
+      - 'failed to request producerid bump'
+      - 'no pid available \(idempotence'
+      - 'acquired invalid pid'
+      - 'interrupt while awaiting initproducerid'
+      - 'inittransactions\(\) failed'
+    happened: The producer has not got a producer id or a new epoch, and it cannot send without them.
+    written: not_a_write
+    data: A producer that is starting has sent nothing yet. A running one asks for a new epoch after an earlier error,
+      and that error says what became of its records.
+    log: They show each producer id and epoch that a transactional id got.
+    steps:
+      - *read_reason
+      - If the line ends with "retrying", check whether a later attempt succeeded.
+
+  - names: [No permission for idempotent writes]
+    messages:
+      - 'not authorized to do idempotent sends'
+      - '(idempotence pid from broker|abortable authorization error|error state).{0,200}cluster ?authorization'
+    happened: The client's user has no permission to write with idempotence.
+    written: unknown
+    data: The request was refused. If the permission was removed between two attempts of a send, the first one may
+      have been written.
+    log: They show nothing of the refused request.
+    steps:
+      - The user needs Write on its topics. Brokers before 2.8 also require IdempotentWrite on the cluster.
+      - $acl_warning
+      - Create a new producer.
+
+  - names: [Producer is not set up for transactions]
+    messages:
+      - 'transactional method invoked on a non-transactional producer'
+      - 'transactional methods without enabling transactions'
+      - 'the transactional api (requires transactional.id|can only be used on producer)'
+      - 'producer factory does not support transactions'
+      - 'producerfactory. must support transactions'
+      - 'requires a transaction(al)?idprefix to be set'
+    happened: The application asked for transactions, but its client has no transactional id.
+    written: not_a_write
+    data: No transaction began. Whatever this producer has sent is outside any transaction, and no abort hides it.
+    log: They show whether records were written in a transaction.
+    steps:
+      - Set transactional.id in the producer. In Spring, set the transactionIdPrefix of the producer factory, and in
+        Flink the transactionalIdPrefix of the sink.
+      - Use a different value for each instance of the application, and in Flink for each sink.
+
+  - names: [Setting or argument of a producer was refused]
+    messages:
+      - 'must set \S+ to .{0,40}(use|using) the idempotent producer'
+      - 'to use the idempotent producer, \S+ must be set'
+      - 'without also enabling idempotence'
+      - 'cannot set transaction.timeout.ms when'
+      - 'must be set .{0,30}(when\W+enable.idempotence\W+is true|<=\W+transaction.timeout.ms)'
+      - 'transactional.id\W+requires\W+enable.idempotence'
+      - 'consumer group metadata could not be null'
+      - 'has generationid > 0 but'
+      - 'cgmetadata and offsets are required'
+      - 'cannot change transactional capability'
+      - 'transaction propagation behavior must be required'
+      - 'kafkaoperations is required when .commitrecovered'
+      - 'configured prefix is too long and the resulting transactionalid'
+    happened: The client or its framework refused a value before it sent any request with it.
+    written: not_a_write
+    data: The refused call changed nothing.
+    log: They show nothing of it.
+    steps:
+      - Correct the value that the message names. Keep idempotence on, because retries can write duplicates without it.
+      - If the call was to add offsets to a transaction, do not commit until it has succeeded.
+
+  - names: [Idempotence was turned off]
+    messages:
+      - 'idempotence will be disabled because'
+    happened: The Java producer runs without idempotence, because another setting conflicts with it.
+    written: not_a_write
+    data: A retry can write a batch twice. Without acks=all, a change of leader can also lose acknowledged records.
+    log: They show batches without a producer id. With --deep, the detector `content_duplicate` reports repeated records.
+    steps:
+      - Remove the setting that the line names. Set enable.idempotence=true, so that such a conflict becomes an error.
+
+  - names: ['Spring: fenced during a transaction', StopAfterFenceException]
+    messages:
+      - 'group.instance.id. fenced during transaction'
+      - '(stopping container|container stopping) due to fencing'
+    replaces: [ProducerFencedException]
+    happened: The transaction of a listener failed, because its producer or its static group member was fenced.
+    written: unknown
+    sender: transactional_producer
+    data: The listener container drops the rest of the poll, and does not seek back. If it keeps running and keeps its
+      partitions, its next commit skips that input. The committed offsets are then too high to continue from.
+    log: They show whether a timeout or a fence ended the transaction, and which offsets the group committed next.
+    causes:
+      - *timeout
+      - name: newer_producer
+        text: A newer producer called initTransactions with the same transactional id.
+        remedy: If this was no restart or rebalance, look for two instances with the same transactionIdPrefix.
+        is_traced: true
+      - name: same_instance_id
+        text: Another consumer joined the group with the same group.instance.id.
+        remedy: Give each instance its own group.instance.id.
+        unless: '(?s)\A(?!.*fencedinstanceid).*producerfenced'
+    steps:
+      - Check whether each input record of that poll has its output.
+      - To prevent the skip, set the container's stopContainerWhenFenced (from 2.5.8 on), and restart the container
+        when it stops.
+
+  - names: ['Spring: no free producer', NoProducerAvailableException]
+    messages:
+      - 'no available transaction producer'
+    happened: All transactional ids that the producer factory may use were in use.
+    written: not_a_write
+    data: The transaction did not begin, so its work was not done.
+    log: They show nothing of this transaction.
+    steps:
+      - Raise maxCache to at least the number of transactions that run at the same time.
+
+  - names: ['Flink: commit is not finished']
+    messages:
+      - 'encountered retriable exception while committing'
+      - 'committing transaction \(.{0,600}\) was interrupted'
+    replaces: [TimeoutException, Timeout of a commit or abort, Commit or abort got no answer]
+    happened: The commit of a checkpoint's transaction was not confirmed. Flink repeats it later, or when the job is
+      restored from that checkpoint.
+    written: unknown
+    sender: flink_committer
+    data: Nothing is lost if a commit succeeds within transaction.timeout.ms. After that, the coordinator aborts the
+      transaction, and Flink does not write its records again.
+    log: They show whether the transaction was committed, was aborted or is still open.
+    steps:
+      - Do not abort the transaction by hand. If the job is down, restore it before the transaction times out.
+
+  - names: ['Flink: sink failed']
+    messages:
+      - 'failed to send data to kafka'
+      - 'kafka producer send requests have encountered exception'
+      - 'too many ongoing snapshots'
+      - 'pending record count must be zero'
+    fallbacks:
+      - 'kafka request failed, sent records'
+      - 'illegalstateexception: (transaction was not started|already in transaction|another transaction .{0,300}is still open)'
+      - 'already ongoing existing producer'
+      - 'incorrect values for producerid'
+      - 'incompatible kafkaproducer version'
+    happened: Flink's Kafka sink could not continue, so its task fails.
+    written: unknown
+    sender: framework
+    data: A job that is restored repeats its work since the last checkpoint. With EXACTLY_ONCE, it must commit the
+      transactions of that checkpoint within transaction.timeout.ms, or their records are lost.
+    log: *arrived
+    steps:
+      - *read_reason
+      - Check that the job was restored from its last checkpoint, and that it completes new ones.
+
+  - names: ['Flink: transactional ids conflict']
+    messages:
+      - 'found duplicate transactionalidprefix'
+      - 'switch the transaction naming strategy back to incrementing'
+      - 'migrate from flink-connector-kafka 3.x directly'
+    happened: The sink did not start, because its way of naming transactions conflicts with another sink or with its
+      restored state.
+    written: not_a_write
+    data: Open transactions of the last checkpoint are lost unless a job commits them within transaction.timeout.ms.
+    log: They show the open transactions and their deadlines.
+    steps:
+      - For a duplicate prefix, give each sink its own transactionalIdPrefix.
+      - For a naming strategy, restore the job with the one that wrote its state. For a state of version 3, that is
+        INCREMENTING.
+
+  - names: ['Flink: sink looks for old transactions']
+    fallbacks:
+      - 'aborting lingering transactions'
+      - 'found \d+ open transactions for subtask'
+      - 'transactional id prefix from previous execution'
+    happened: A sink is starting. It aborts the open transactions of earlier runs that its restored state does not
+      include. That is normal.
+    written: not_a_write
+    data: If the job was restored from its last checkpoint, it repeats the work of these transactions.
+    log: They show which transactions were aborted, and which are still open.
+    steps:
+      - If consumers still wait after the next checkpoint, run the command blocked.
+
+  - names: ['Flink: checkpointing is off']
+    messages:
+      - 'semantic, but checkpointing is not enabled'
+    happened: The sink writes without transactions and without any guarantee, because the job takes no checkpoints.
+    written: not_a_write
+    data: A failure of the job can lose or duplicate records.
+    log: They show whether records were written in a transaction.
+    steps:
+      - Enable checkpointing.
+
+  - names: [Send or transaction failed]
+    fallbacks:
+      - '(begin|commit)transaction failed: '
+      - 'abort failed: closesafeproducer'
+      - 'producer removed from cache'
+      - 'could not create kafka transaction'
+      - '(listenercontainer|listenerconsumer).{0,200}transaction rolled back|^transaction rolled back$'
+      - 'afterrollbackprocessor threw'
+      - 'send offsets to transaction failed'
+      - 'exception thrown when sending a message'
+      - 'kafkaexception: send failed|kafkaproducerexception'
+      - 'error while sending record to kafka'
+      - 'failed to (add|commit) (offsets|partitions|partition .{0,270}) to transaction'
+      - 'failed to end transaction|endtxn (commit|abort) failed'
+      - 'failed to flush outstanding messages'
+      - 'interrupt while awaiting (addoffsetstotxn|txnoffsetcommit)'
+      - 'got error produce response'
+      - 'part of a batch which had one .{0,10}more invalid records'
+    replaces: [Offset commit failed]
+    happened: A send or a step of a transaction failed. The text has no reason that this command recognises.
+    written: unknown
+    data: That depends on the reason. A commit that failed may still have been carried out, even if Spring logs
+      "Transaction rolled back".
+    log: *arrived
+    steps:
+      - *read_reason

@@ -1,6 +1,11 @@
 # Symptom in ../symptoms.py describes the keys.
 # In a phrase, $name stands for a pattern of the vocabulary, and $$ for the end of the text.
-log_line: '(?:\b(TRACE|DEBUG|INFO|WARN|WARNING|ERROR|FATAL)\b|\w(Exception|Error)[:{(]|\d\d:\d\d:\d\d|\w(Id|_id)=|\{\w+=|thrd:|\b(Local|Broker): |\boffset \d\d|\bpartition \S+-\d)'
+log_line: '\b(TRACE|DEBUG|INFO|WARN|WARNING|ERROR|FATAL)\b|\w(Exception|Error)[:{(]|\d\d:\d\d:\d\d[.,]\d|^\W?[\d/-]{8,10}[T ]\d\d:|\[\w+ \w+Id=|\{\w+=|thrd:|\b(Local|Broker): |\blevel"?[=:]'
+# Both people and programs write these details.
+details: '\d\d:\d\d:\d\d|\w(Id|_id)=|\boffset \d\d|\bpartition \S+-\d'
+# Many messages of clients have these hints. They order the symptoms, but do not bring one up.
+weak_words: transaction abort roll commit offset marker empty idempot retr ack stor sequence order before auto once
+  old count size wait receiv expir session member assign sink checkpoint metric
 doubt: '\b(no|without|avoid\w*|prevent\w*) (\w+ )?($twice|$lost|lag|gaps?)\b|\b(not|nothing is) ($twice|$lost|$stuck|re ?(deliver|consum|process|sen)\w+)\b|^(how (to|do|can)|add|support|allow|feature)\b|\b$no$near from (the )?(beginning|earliest)'
 vocabulary:
   record: '(records?|messages?|msgs?|events?|data|rows?|entries|items?|files?|writes|outputs?|results|batch(es)?)'
