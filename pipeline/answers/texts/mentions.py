@@ -34,7 +34,7 @@ _BRACKETED_PARTITION = re.compile(rf"(?<=\w) ?\[(\d{{1,9}})\](?={_AT_OFFSET}-?\d
 # `[lines|task-1]` or `WorkerSourceTask{id=lines-1}`
 _CONNECT_TASK = re.compile(r"\[([^\[\]|]+)\|task(-\d+)[\]|]|SourceTask\{id=([^{}]+)\}")
 
-# `partition orders-3`, `2 record(s) for orders-3` or `offset 12 in orders-3`
+# `partition orders-3` or `offset 12 in orders-3`
 _NAMED_PARTITION = re.compile(
     rf"(?i:partitions?|record\(s\) for|offset [\d,._]{{1,23}} (?:in|of))[ =:\['\"]{{1,3}}{_PARTITION}",
     re.ASCII,
