@@ -64,6 +64,8 @@ _SETTINGS = {
     "spark.redaction.regex": (
         r"(?i)secret|password|token|(access|account|private|storage)[._]?key|[._]sas[._]|sig=|connection_string"
     ),
+    # On a busy machine, Spark would log the start of a job at INFO, with all settings and their secrets.
+    "spark.scheduler.listenerbus.logSlowEvent": "false",
     "spark.sql.ui.explainMode": "simple",
     "spark.python.sql.dataFrameDebugging.enabled": "false",
     "spark.sql.dataFrameQueryContext.enabled": "false",

@@ -59,6 +59,7 @@ def run_audit(folder: Path, address: str, level: str, *options: str | Path) -> i
         (folder / name).mkdir(parents=True)
     settings = SETTINGS | {
         "spark.log.level": level,
+        "spark.scheduler.listenerbus.logSlowEvent.threshold": "0s",  # As on a busy machine.
         "spark.eventLog.enabled": "true",
         "spark.eventLog.compress": "false",
         "spark.eventLog.rolling.enabled": "false",
