@@ -35,6 +35,8 @@ PYTHON = VENV / "bin" / "python"
 STAMP = VENV / "ready"
 _FOR = "--for="
 _ONLY = " only "
+_JAVA_OPTIONS = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS")
+_TRUST_STORE = "-Djavax.net.ssl.trustStore="
 _NEWER_PIP = "pip<=26.3.1"
 """It resolves many packages faster than the pip of Python 3.11. There is no lower bound, as a mirror may lack pip."""
 
@@ -328,7 +330,29 @@ def build_ivy_command(cache: Path, settings: Path) -> list[str]:
     shipped = Path(str(_find_pyspark().locate_file("pyspark/jars")))
     jars = [*shipped.glob("ivy-*.jar"), *shipped.glob("commons-cli-*.jar")]
     jvm = [java.find(), f"-Daudit.ivy.cache={cache}", "-cp", os.pathsep.join(map(str, jars))]
+    users_flags = "".join(os.environ.get(name, "") for name in _JAVA_OPTIONS)
+    if jvm[0] == java.find_bundled() and _TRUST_STORE not in users_flags:
+        jvm.append(f"{_TRUST_STORE}{_write_trust_store(cache)}")
     return [*jvm, "org.apache.ivy.Main", "-settings", str(settings), "-warn"]
+
+
+def _write_trust_store(folder: Path) -> Path:
+    """Stores the public certificate authorities and those of this machine. The bundled Java knows only the former."""
+    import ssl
+
+    import jks
+    from requests.utils import DEFAULT_CA_BUNDLE_PATH
+
+    context = ssl.create_default_context()
+    context.load_verify_locations(DEFAULT_CA_BUNDLE_PATH)
+    entries = [
+        jks.TrustedCertEntry.new(str(number), certificate)
+        for number, certificate in enumerate(context.get_ca_certs(binary_form=True))
+    ]
+    folder.mkdir(parents=True, exist_ok=True)
+    store = folder / "authorities.jks"
+    store.write_bytes(jks.KeyStore.new("jks", entries).saves(""))
+    return store
 
 
 def _archive_classes(environment: Path, log: Path) -> None:

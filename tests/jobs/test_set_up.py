@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import ssl
 import sys
 import threading
 from pathlib import Path
 from unittest import mock
 
+import jks
 import pytest
 
 from jobs import __main__ as process
@@ -15,6 +17,7 @@ from jobs import cli, set_up
 from jobs.levels import Level
 from pipeline.model.errors import AuditError
 from tests.e2e.processes import write_script
+from tests.lab.secured import write_stores
 from tests.storage import released
 from tests.support.texts import has_parts
 
@@ -251,3 +254,21 @@ def test_the_tests_add_only_what_an_audit_has_not_installed(installs, capsys, ha
     assert "Spark" not in capsys.readouterr().err
     trial_count = installs.with_name("modules").read_text().split().count("jobs")
     assert trial_count == (1 if has_jars else 2)
+
+
+def test_only_the_bundled_java_gets_the_authorities_of_the_machine(tmp_path, monkeypatch):
+    def find_stores(java):
+        monkeypatch.setattr(set_up.java, "find", lambda: java)
+        command = set_up.build_ivy_command(tmp_path / "ivy", tmp_path / "settings.xml")
+        return [word.partition("=")[2] for word in command if "trustStore=" in word]
+
+    write_stores(tmp_path, "proxy", is_authority=True)
+    authority = tmp_path / "proxy-trust.pem"
+    monkeypatch.setenv("SSL_CERT_FILE", str(authority))
+    monkeypatch.delenv("JDK_JAVA_OPTIONS", raising=False)
+    (store,) = find_stores(set_up.java.find_bundled())
+    trusted = {entry.cert for entry in jks.KeyStore.load(store, "").certs.values()}
+    assert trusted > {ssl.PEM_cert_to_DER_cert(authority.read_text())}
+    assert find_stores("/own/java") == []
+    monkeypatch.setenv("JDK_JAVA_OPTIONS", "-Djavax.net.ssl.trustStore=own.jks")
+    assert find_stores(set_up.java.find_bundled()) == []

@@ -50,16 +50,17 @@ _ANY_RULE = (1, None, 1, None, None, 1, 1)
 SESSION_MS = 3000
 
 
-def write_stores(folder: Path, name: str) -> None:
+def write_stores(folder: Path, name: str, *, is_authority: bool = False) -> None:
     """Writes a self-signed identity as NAME.pem, .p12 and .jks, and its certificate as NAME-trust.*."""
     key = rsa.generate_private_key(65537, 2048)
     subject = x509.Name.from_rfc4514_string(f"CN={name}")
     now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
-    certificate = (
-        x509.CertificateBuilder(subject, subject, key.public_key(), 1, now - day, now + day)
-        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address(HOST))]), False)
-        .sign(key, hashes.SHA256())
-    )
+    builder = x509.CertificateBuilder(
+        subject, subject, key.public_key(), 1, now - day, now + day
+    ).add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address(HOST))]), False)
+    if is_authority:
+        builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), True)
+    certificate = builder.sign(key, hashes.SHA256())
     pem, der = certificate.public_bytes(Encoding.PEM), certificate.public_bytes(Encoding.DER)
     lock, key_lock = (BestAvailableEncryption(text.encode()) for text in (PASSWORD, KEY_PASSWORD))
     entry = jks.PrivateKeyEntry.new(
