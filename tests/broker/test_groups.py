@@ -291,7 +291,8 @@ def test_after_a_stop(lab: Lab) -> None:
     add_offsets(producer, "fenced")
     commit_offset(producer, "fenced", lab.ask.fetch_ends(TOPIC, 0).read_uncommitted)
     lab.commit(producer)
-    lab.commit(begin(lab, "unread"))
+    producer.add_and_produce(TOPIC, 0, 50)  # A few deleted offsets could all be markers.
+    lab.commit(producer)
     lab.ask.delete_records(TOPIC, 0)
     lab.expected[TOPIC].add(Fault("application_offsets", "overtaken", TOPIC, None, None))
     lab.check_stopped()
