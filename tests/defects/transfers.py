@@ -98,6 +98,7 @@ class Bank:
     """Brokers behind a proxy, and Java clients of the same release.
 
     The first broker is the controller and the coordinator, and has the credits. The last one has the debits.
+    All brokers load the delays that the run has so far.
     """
 
     def __init__(self, run, *, version=None, nodes=1, settings=None):
@@ -106,7 +107,12 @@ class Bank:
         self._producers = []
         self.proxy = run.start_proxy()
         self.lab = run.start_lab(
-            version, _SETTINGS | (settings or {}), nodes=nodes, controllers=1, proxy=self.proxy
+            version,
+            _SETTINGS | (settings or {}),
+            nodes=nodes,
+            controllers=1,
+            proxy=self.proxy,
+            delays=run.delays,
         )
         self._driver = run.start_driver("Producers", version, self.lab.cluster.bootstrap)
         self.lab.create_placed_topic(CREDITS, [1])

@@ -49,6 +49,7 @@ public class Producers {
             case "commit" -> producer.commitTransaction();
             case "abort" -> producer.abortTransaction();
             case "send" -> sends.put(words[3], producer.send(new ProducerRecord<>(words[2], 0, null, words[3])));
+            case "send-key" -> sends.put(words[3], producer.send(new ProducerRecord<>(words[2], 0, words[3], "value")));
             case "offset" -> producer.sendOffsetsToTransaction(
                 Map.of(new TopicPartition(words[2], 0), new OffsetAndMetadata(Long.parseLong(words[3]))),
                 new ConsumerGroupMetadata(words[0]));

@@ -3,6 +3,7 @@ import java.util.*;
 import java.util.concurrent.*;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.*;
+import org.apache.kafka.streams.kstream.*;
 import org.apache.kafka.streams.processor.PunctuationType;
 import org.apache.kafka.streams.processor.api.*;
 import org.apache.kafka.streams.processor.api.Record;
@@ -14,6 +15,7 @@ import org.rocksdb.Options;
  *
  * <p>Arguments: a mode, and settings as NAME=VALUE. The mode "copy" does nothing else, and "remind" adds a
  * punctuator. With "count", an invoice holds the number of orders of its key so far.
+ * With "repartition", the orders first pass through a repartition topic.
  * Each line of input is a command of main, and is answered when it is done.
  */
 public class StreamsBilling {
@@ -34,10 +36,13 @@ public class StreamsBilling {
         }
         String mode = args[0];
         ProcessorSupplier<String, String, String, String> billing = () -> new Billing(mode);
-        Topology topology = new Topology()
-            .addSource("orders", "orders")
-            .addProcessor("billing", billing, "orders")
-            .addSink("invoices", "invoices", "billing");
+        StreamsBuilder builder = new StreamsBuilder();
+        KStream<String, String> orders = builder.stream("orders");
+        if (mode.equals("repartition")) {
+            orders = orders.repartition(Repartitioned.as("orders"));
+        }
+        orders.process(billing, Named.as("billing")).to("invoices");
+        Topology topology = builder.build();
         if (mode.equals("count")) {
             topology.addStateStore(
                 Stores.keyValueStoreBuilder(Stores.persistentKeyValueStore("counts"), Serdes.String(), Serdes.Long()),

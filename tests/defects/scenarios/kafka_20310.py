@@ -1,0 +1,33 @@
+"""A commit at the last epoch gives the client a new producer id. The coordinator crashes, and forgets that id."""
+
+from tests.defects.scenario import Expected, Scenario
+from tests.defects.transfers import DEBITS, LAST_USABLE_EPOCH, OK, Bank
+from tests.lab.proxy import Api
+
+
+def steps(run):
+    bank = Bank(run)
+    bank.age_id("payer", LAST_USABLE_EPOCH - 3)
+    payer = bank.start_producer("payer")
+    payer.transfer(3)
+    bank.lab.wait_for_state("payer", "CompleteCommit")
+    markers = bank.proxy.hold(Api.WRITE_TXN_MARKERS, DEBITS)
+    payer.transfer()
+    markers.wait()
+    bank.lab.kill()
+    bank.lab.start()
+    bank.lab.wait_for_state("payer", "CompleteCommit")
+    payer.begin(DEBITS)
+    next_commit = payer.end("commit")
+    successor = bank.create_producer("successor", transactional_id="payer")
+    restart = successor.attempt("init")
+    if restart == OK:
+        successor.transfer(3)
+    return bank.finish(next_commit=next_commit, restart=restart)
+
+
+def expect(truth):
+    return [Expected("coordinator_state/epoch_rule", {"transactional_id": "payer"})]
+
+
+SCENARIO = Scenario("4.2.1", "4.3.1", steps, lambda truth: truth["next_commit"] != OK, expect)
