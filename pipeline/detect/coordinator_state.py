@@ -14,6 +14,9 @@ Rule: The audit replays the records of each transactional id, and reports these 
 * `timeout_changed`: The timeout changed without an InitProducerId request.
 * `prepare_with_all_markers`: All markers were written, but the transaction stays in PrepareCommit or PrepareAbort.
 * `double_epoch_bump`: The epoch was raised twice in one step.
+* `forgotten_producer_id`: An id got a new producer id in the middle of a transaction, although it had epochs left. Or a
+  commit of version 2 used up the last epoch, and the id did not get its new producer id. That harms no record, and is
+  minor.
 
 Normal: After a failed append, the coordinator may write the same step again (`repeated_append`). Compaction leaves gaps
 in the history. Under transaction.version 0 and 1, epochs may jump (KAFKA-9666).
@@ -30,12 +33,12 @@ from typing import NamedTuple
 from pipeline.detect.common.detector import Detector, Ending, FindingClass, Need
 from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import MAJOR, PROVEN, Finding, Place
+from pipeline.model.finding import MAJOR, MINOR, PROVEN, Finding, Place
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_span, format_value
 from pipeline.replay.columns import NONE
-from pipeline.replay.coordinator.transaction_state import PREPARE
+from pipeline.replay.coordinator.transaction_state import EMPTY, PREPARE
 from pipeline.replay.coordinator_activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
 from pipeline.replay.known_defects import advise_upgrade, find_fixed_leaders, get_defect, is_fixed
 from pipeline.silver import broker_versions
@@ -106,6 +109,13 @@ DOUBLE_EPOCH_BUMP = FindingClass(
     PROVEN,
     "The epoch was raised twice in one step, as the defect KAFKA-19367 does.",
 )
+FORGOTTEN_PRODUCER_ID = FindingClass(
+    CODE,
+    "forgotten_producer_id",
+    (MAJOR, MINOR),
+    PROVEN,
+    "The coordinator forgot the producer id that it had chosen for a client.",
+)
 CLASSES = (
     ILLEGAL_TRANSITION,
     PARTITION_SET_SHRANK,
@@ -116,6 +126,7 @@ CLASSES = (
     TIMEOUT_CHANGED,
     PREPARE_WITH_ALL_MARKERS,
     DOUBLE_EPOCH_BUMP,
+    FORGOTTEN_PRODUCER_ID,
 )
 
 _MEANINGS = {entry.name: entry.meaning.removesuffix(".") for entry in CLASSES}
@@ -132,6 +143,21 @@ _RELOAD = Advice(
         "Restart the broker that leads the partition, so that the coordinator loads its state again."
     ),
 )
+_END_FORGOTTEN_TRANSACTION = Advice(
+    "The transaction of the old producer id was still in progress, and no coordinator will finish it.",
+    Step("If the old instance of the application is still running, stop it."),
+    Step(
+        "Audit all topics that it wrote to. If its records block consumers, follow the steps of their "
+        "hanging_transaction finding. A restart of the brokers does not end them."
+    ),
+    f"One possible cause is {get_defect(18137).cite()}.",
+)
+_RESTART_PRODUCER = Advice(
+    "The transaction was committed, and no record is harmed. But a producer that was told its new producer id fails "
+    "in its next transaction, with InvalidPidMappingException.",
+    Step("If the application has not created a new producer since, restart it."),
+    f"One possible cause is {get_defect(20310).cite()}.",
+)
 
 
 class _Violation(NamedTuple):
@@ -143,6 +169,7 @@ class _Violation(NamedTuple):
     leader_epoch: int | None
     producer_id: int | None
     producer_epoch: int | None
+    state: int | None
     violation: str
     explanation: str | None
 
@@ -200,13 +227,15 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
             leader in fixed_leaders or is_fixed(_BUMP_ISSUE, version)
         ):
             label = "epoch_rule"  # This coordinator has the fix, so the known defect is not named.
+        severity, advice = _assess_violation(label, step.state)
         yield Finding(
             copy=step.copy,
             label=label,
+            severity=severity,
             title=f"{_MEANINGS.get(label, label)} (transactional id {step.transactional_id})",
             explanation=f"The record at offset {step.offset} of {TXN_TOPIC}-{partition} breaks the coordinator's "
             f"rules: {format_value(step.explanation)}.",
-            advice=Advice(_UPGRADE if label == DOUBLE_EPOCH_BUMP.name else _RELOAD),
+            advice=advice,
             refuted_by="a record of the id between the two that is not in the copy",
             places=[Place(TXN_TOPIC, partition, step.offset, "offending record")],
             topic=TXN_TOPIC,
@@ -219,6 +248,13 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
             first_timestamp_ms=step.append_ms,
             last_timestamp_ms=step.append_ms,
         )
+
+
+def _assess_violation(label: str, state: int | None) -> tuple[str, Advice]:
+    """Returns the severity and the advice."""
+    if label == FORGOTTEN_PRODUCER_ID.name:
+        return (MAJOR, _END_FORGOTTEN_TRANSACTION) if state == EMPTY else (MINOR, _RESTART_PRODUCER)
+    return MAJOR, _UPGRADE if label == DOUBLE_EPOCH_BUMP.name else _RELOAD
 
 
 def _describe_shared(owners: list[_Owner]) -> Finding:

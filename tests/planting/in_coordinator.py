@@ -61,6 +61,17 @@ def _register_id(logs, belongs, **changes):
     return state
 
 
+def forgotten_producer_id(logs):
+    """An id begins a transaction, and then gets another producer id as if it were new (KAFKA-18137)."""
+    with Coordinator(logs) as coordinator:
+        first, *_, last = coordinator.last_txn
+        begun = last.encode(state=ONGOING, partitions=first.partitions, start_ms=last.time_ms)
+        state = replace(last, producer_id=888_888, producer_epoch=0)
+        empty = state.encode(state=EMPTY, partitions=None, start_ms=-1)
+        coordinator.insert_after(last, {0: begun, 1: empty})
+    return _expect(state, "forgotten_producer_id")
+
+
 def wrong_partition(logs):
     """A record is in a partition that its id does not hash to."""
     return _expect(_register_id(logs, belongs=False, producer_id=888_888), "wrong_partition")

@@ -195,6 +195,7 @@ def test_a_violation_is_found_at_its_record_and_not_in_its_twin(pair: Pair) -> N
     assert list_violations(replay(pair.twin, pair.version)) == []
 
 
+LATER_NEW_ID = row(EMPTY, wait_ms=2_000, **NEW_ID)
 AT_LAST_EPOCH = [row(EMPTY, HIGH), row(ONGOING, HIGH), row(PREPARE_COMMIT, LAST)]
 
 
@@ -211,10 +212,22 @@ AT_LAST_EPOCH = [row(EMPTY, HIGH), row(ONGOING, HIGH), row(PREPARE_COMMIT, LAST)
         (2, [*AT_LAST_EPOCH, row(COMPLETE_COMMIT, 0)], "epoch_rule"),
         (2, [*AT_LAST_EPOCH, row(COMPLETE_COMMIT, 1, **NEW_ID)], "epoch_rule"),
         (0, [INIT, row(PREPARE_COMMIT, wait_ms=2_000)], "illegal_transition"),
+        (2, [*AT_LAST_EPOCH, row(COMPLETE_COMMIT, LAST, wait_ms=2_000)], "forgotten_producer_id"),
+        (2, [*AT_LAST_EPOCH, row(COMPLETE_COMMIT, 0, **NEW_ID)], None),
+        (2, [*AT_LAST_EPOCH[:2], row(PREPARE_ABORT, LAST), row(COMPLETE_ABORT, LAST)], None),
+        (0, [INIT, BEGIN, LATER_NEW_ID], "forgotten_producer_id"),
+        (0, [INIT, BEGIN, row(PREPARE_COMMIT), LATER_NEW_ID], "forgotten_producer_id"),
+        (0, [*AT_LAST_EPOCH[:2], LATER_NEW_ID], None),
+        (0, [INIT, BEGIN, row(EMPTY, 1, wait_ms=2_000)], None),
     ],
 )
 def test_the_limits_of_the_rules(version: int, rows: list[Row], rule: str | None) -> None:
     assert list_violations(replay(rows, version)) == ([(len(rows) - 1, rule)] if rule else [])
+
+
+def test_compaction_explains_a_new_producer_id_during_a_transaction() -> None:
+    history = replay([INIT, BEGIN, LATER_NEW_ID], frontier=2, is_complete=False)
+    assert list_violations(history) == []
 
 
 SHRUNK = [INIT, row(ONGOING, 0, partitions="a+b"), row(ONGOING, 0, partitions="a")]

@@ -58,6 +58,7 @@ _OLD = (
     in_health.epoch_burn, in_health.id_reuse_race, in_health.unbounded_ids, in_health.idle_expired,
     in_health.timeout_above_max, in_health.interleaved_producers,
     *in_gaps.CAUSES,
+    in_coordinator.forgotten_producer_id,
     in_contents.resent, in_contents.resent_without_id, in_contents.repeated,
     in_formats.transaction_version, in_formats.broker_version, in_formats.group_coordinator,
 )  # fmt: skip

@@ -28,6 +28,7 @@ from pipeline.replay.coordinator.transition_rules import (
     could_have_failed,
     explain_impossible_record,
     find_violation,
+    has_forgotten_producer_id,
     infer_cause,
     is_of_later_transaction,
     is_repeat,
@@ -152,7 +153,9 @@ class IdReplay:
                 return self._repeat(last, record, version)
         elif is_repeat(last, record, violation[0]):
             return self._repeat(last, record, version)
-        elif could_have_failed(last, record):
+        elif could_have_failed(last, record) and not (
+            is_adjacent and has_forgotten_producer_id(last, record)
+        ):
             before = self.before_last
             if before is None and not self.log.is_complete:
                 # The record may follow from an earlier one that the log no longer holds.

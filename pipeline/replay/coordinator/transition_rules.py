@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from pipeline.replay.coordinator.transaction_state import (
     COMPLETE,
+    COMPLETE_COMMIT,
     EMPTY,
     IN_PROGRESS,
     LEGAL_PREVIOUS,
@@ -44,6 +45,8 @@ def find_violation(last: TxnRecord, record: TxnRecord, version: int) -> tuple[st
                 f"the id was removed while it was in state {get_state_name(last.state)}",
             )
         return None
+    if has_forgotten_producer_id(last, record):
+        return "forgotten_producer_id", _describe_epoch_step(last, record)
     if last.state not in LEGAL_PREVIOUS[state]:
         return "illegal_transition", f"{get_state_name(last.state)} -> {get_state_name(state)}"
     if state == PREPARE_ABORT and last.state != ONGOING and version < 2:
@@ -72,6 +75,23 @@ def find_violation(last: TxnRecord, record: TxnRecord, version: int) -> tuple[st
         )
         return "timeout_changed", detail
     return None
+
+
+def has_forgotten_producer_id(last: TxnRecord, record: TxnRecord) -> bool:
+    """Whether the coordinator did not know the id's producer id. No failed append explains that.
+
+    InitProducerId takes a new producer id only for an unknown transactional id, or when the epochs are used up. A
+    commit of version 2 that takes the last epoch always chooses a new one. An abort by the coordinator may keep it.
+    """
+    is_same_id = record.producer_id == last.producer_id
+    if record.state == EMPTY:
+        return not is_same_id and last.state in IN_PROGRESS and last.producer_epoch < MAX_EPOCH - 1
+    return (
+        is_same_id
+        and last.producer_epoch == record.producer_epoch == MAX_EPOCH
+        and (last.state, record.state) == (PREPARE_COMMIT, COMPLETE_COMMIT)
+        and last.client_transaction_version == 2
+    )
 
 
 def _find_epoch_violation(

@@ -22,6 +22,7 @@ from pipeline.replay.coordinator.transaction_state import (
     COMPLETE_ABORT,
     COMPLETE_COMMIT,
     LIST_SEPARATOR,
+    MAX_EPOCH,
     ONGOING,
     PREPARE_ABORT,
     PREPARE_COMMIT,
@@ -100,6 +101,7 @@ class PlainTransactions:
             | ((state == COMPLETE_ABORT) & (previous_state == PREPARE_ABORT))
         )
         is_plain &= bump == (is_prepare & (self._version == 2))
+        is_plain &= now["producer_epoch"] < MAX_EPOCH
         for name in ("producer_id", "txn_timeout_ms"):
             is_plain &= now[name] == self._get_previous(name)
         return is_plain

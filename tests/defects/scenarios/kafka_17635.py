@@ -49,9 +49,9 @@ def run_steps(run):
 
 
 def expect(truth):
-    purged = [(REPARTITION, 0, offset) for offset in truth["purged"]]
-    columns = {"group_id": GROUP}
-    return [Expected("application_offsets/skipped_deleted_input", columns, purged, Effect.LOST)]
+    lost = list_lost_orders(truth)
+    columns = {"group_id": GROUP, "record_count": len(truth["purged"])}
+    return [Expected("delivery/lost", columns, lost, Effect.LOST)]
 
 
 SCENARIO = Scenario(

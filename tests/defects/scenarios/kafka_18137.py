@@ -44,7 +44,15 @@ def steps(run):
 
 def expect(truth):
     return [
-        Expected("hanging_transaction/orphan_producer", locate_block(truth, DEBITS)),
+        Expected(
+            "coordinator_state/forgotten_producer_id",
+            {"transactional_id": "payer"},
+            advice="KAFKA-18137",
+        ),
+        Expected(
+            "hanging_transaction/epoch_mismatch",
+            locate_block(truth, DEBITS) | {"record_outcome": "not_committed"},
+        ),
         expect_pinned(truth),
     ]
 

@@ -65,8 +65,8 @@ def run_steps(run):
         write(producer, INVOICES, order)
         bill(billing, consumer, producer, 4)
     truth = {"result": result, **billing.read_truth()}
-    time.sleep(10)  # The records become due: see max_delay in audit.yaml.
-    run.copy_running(lab)
+    driver.kill()
+    run.copy_stopped(lab)
     return truth
 
 

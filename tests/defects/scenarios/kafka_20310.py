@@ -27,7 +27,8 @@ def steps(run):
 
 
 def expect(truth):
-    return [Expected("coordinator_state/epoch_rule", {"transactional_id": "payer"})]
+    columns = {"transactional_id": "payer", "severity": "minor"}
+    return [Expected("coordinator_state/forgotten_producer_id", columns, advice="KAFKA-20310")]
 
 
 SCENARIO = Scenario("4.2.1", "4.3.1", steps, lambda truth: truth["next_commit"] != OK, expect)
