@@ -44,10 +44,11 @@ The same holds for a move to `transaction.version` 2. {version_2}
 
 * **Reproduced** names the unmodified release on which the defect was made to happen. Its recording is in
   `tests/defects`. For the other defects, "should find it" is only deduced from the audit's rules.
+* **With a delay** means that Byteman held a thread to make a race happen. It changed no value. The entry says where.
 * **With a declaration** means that you must [declare the application](../guides/declared-applications.md), because
   only its output shows the harm.
 * **First try** is what release 1.3.0 of the audit reported, before any rule was changed for the recording. That release
-  already had rules for some of these defects.
+  already had rules for some of these defects. The column is empty if that release was not tried.
 
 The audit reports an effect, such as a hang or a lost record. A finding does not prove which defect caused it.
 "Found" does not mean that the run fails. Several of these findings are unproven, minor or `info`.
@@ -90,18 +91,28 @@ def _count_results() -> str:
     counts = Counter(defect.audit for defect in _list_reproduced())
     return (
         f"{counts[Detection.FINDS]} found, {counts[Detection.FINDS_WITH_DECLARATION]} found with a declaration, and "
-        f"{counts[Detection.CANNOT_SEE]} not visible. At the first try, {_count_first_tries()}"
+        f"{counts[Detection.CANNOT_SEE]} not visible. {_count_first_tries()}"
     )
 
 
 def _count_first_tries() -> str:
     counts = Counter(
-        defect.reproduced.first_try for defect in _list_reproduced() if defect.reproduced
+        defect.reproduced.first_try
+        for defect in _list_reproduced()
+        if defect.reproduced and defect.reproduced.first_try
     )
     return (
+        f"At the first try of {counts.total()} of them, "
         f"{counts[FirstTry.FOUND]} found, {counts[FirstTry.FOUND_WITH_DECLARATION]} found with a declaration, "
         f"{counts[FirstTry.PARTLY_FOUND]} found in part, and {counts[FirstTry.MISSED]} missed"
     )
+
+
+def _describe_release(defect: Defect) -> str:
+    recording = defect.reproduced
+    if recording is None:
+        return "tried without success" if defect.not_reproduced else "no"
+    return f"{recording.affected}, with a delay" if recording.delay else recording.affected
 
 
 def _render_row(defect: Defect) -> str:
@@ -111,8 +122,8 @@ def _render_row(defect: Defect) -> str:
         defect.title,
         defect.component,
         f"{defect.fixed_in} (partly)" if defect.remains else defect.fixed_in or "none known",
-        recording.affected if recording else "no",
+        _describe_release(defect),
         describe_detection(defect),
-        FIRST_TRIES[recording.first_try] if recording else "",
+        FIRST_TRIES[recording.first_try] if recording and recording.first_try else "",
     )
     return f"| {' | '.join(cells)} |"

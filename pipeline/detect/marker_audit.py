@@ -217,7 +217,8 @@ _COMPARE = Advice(
     ),
     Step(
         "Find out who wrote the marker. It may come from kafka-transactions.sh abort, from a delayed "
-        "WriteTxnMarkers request, or from a coordinator that crashed."
+        "WriteTxnMarkers request, or from a coordinator whose decision was lost at a leader change, which is "
+        f"{get_defect(21349).cite()}."
     ),
 )
 _CHECK_FOR_LOSS = Step(

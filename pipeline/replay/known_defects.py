@@ -69,14 +69,17 @@ class Reproduction(NamedTuple):
 
     Attributes:
         affected: The release on which the defect happened.
+        first_try: None if release 1.3.0 was not tried on it.
         fixed: The release on which the same steps did no harm, if one was recorded.
         note: What happened, and what the first try lacked.
+        delay: Where Byteman held a thread, if it did. This completes "Byteman delayed".
     """
 
     affected: str
-    first_try: FirstTry
+    first_try: FirstTry | None = None
     fixed: str = ""
     note: str = ""
+    delay: str = ""
 
 
 class Defect(NamedTuple):
@@ -218,7 +221,8 @@ def _build_defect(entry: dict[str, Any]) -> Defect:
     entry["component"] = Component(entry["component"])
     entry["audit"] = Detection(entry["audit"])
     if reproduced := entry.get("reproduced"):
-        reproduced["first_try"] = FirstTry(reproduced["first_try"])
+        if "first_try" in reproduced:
+            reproduced["first_try"] = FirstTry(reproduced["first_try"])
         entry["reproduced"] = Reproduction(**reproduced)
     return Defect(**entry)
 

@@ -187,6 +187,7 @@ WITH_OWNER = {
     },
     "epoch_mismatch": {
         "marker missing": MISSING | FENCED,
+        "forgotten while Ongoing (KAFKA-18137)": LISTED | with_owner(is_current=False),
         "the marker may have been cut away": MARKER_CUT | FENCED,
         "its transaction may have been cleaned away": CLEANED | FENCED,
     },
@@ -327,6 +328,17 @@ def test_open_records_of_a_producer_without_an_owner(facts, expected):
 @pytest.mark.parametrize(("facts", "expected"), list_cases(WITH_OWNER) + list_cases(CLOSED))
 def test_records_of_a_producer_with_an_owner(facts, expected):
     assert judge(facts) == expected
+
+
+@pytest.mark.parametrize("state", [builders.EMPTY, builders.ONGOING])
+@pytest.mark.parametrize(("forgotten", "may_abort"), [(ONGOING, True), (PREPARED, False)])
+def test_a_forgotten_transaction_may_be_aborted_unless_its_commit_was_decided(
+    state, forgotten, may_abort
+):
+    facts = with_transaction(forgotten) | with_owner(is_current=False, state=state)
+    result = OPEN_TXN._replace(**facts).judge()
+    assert (result.judgement, result.zombie) == ("epoch_mismatch", None)
+    assert (result.outcome_basis.outcome == "not_committed") == may_abort
 
 
 LAST_EPOCH = {"min_epoch": 32767, "max_epoch": 32767} | with_transaction(

@@ -104,9 +104,14 @@ def _describe_reproduction(defect: Defect) -> str:
     recording = defect.reproduced
     if recording is None:
         return f"No. {defect.not_reproduced}".rstrip()
-    control = f" The same steps were also recorded on {recording.fixed}." if recording.fixed else ""
-    first_try = f"At the first try, the audit {FIRST_TRIES[recording.first_try]}."
-    return f"Yes, on {recording.affected}.{control} {first_try} {recording.note}".rstrip()
+    sentences = [f"Yes, on {recording.affected}."]
+    if recording.fixed:
+        sentences.append(f"The same steps were also recorded on {recording.fixed}.")
+    if recording.delay:
+        sentences.append(f"Byteman delayed {recording.delay}.")
+    if recording.first_try:
+        sentences.append(f"At the first try, the audit {FIRST_TRIES[recording.first_try]}.")
+    return " ".join([*sentences, recording.note]).rstrip()
 
 
 def render_page(defect: Defect) -> str:

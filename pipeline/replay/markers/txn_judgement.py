@@ -53,6 +53,11 @@ class OwnerState(NamedTuple):
     transaction_version: int
     append_ms: int | None
 
+    @property
+    def is_replaced(self) -> bool:
+        """Whether the transactional id has another producer id now."""
+        return self.state is not None and not self.is_current
+
     def is_past(self, producer_epoch: int) -> bool:
         """Whether the id is past an epoch by any bump, so that no transaction of that epoch can begin any more."""
         return self.state is not None and (
@@ -181,7 +186,9 @@ class PartitionTransaction(NamedTuple):
     def _is_listed_later(self) -> bool:
         """Whether the marker of a transaction that is still in progress will end the records."""
         last = self.transactions[-1] if self.transactions else None
-        is_active = self.owner is not None and self.owner.state in IN_PROGRESS
+        is_active = (
+            self.owner is not None and self.owner.is_current and self.owner.state in IN_PROGRESS
+        )
         return is_active and last is not None and last.state in IN_PROGRESS and not last.has_marker
 
     def _keep_proven_accusations(self, result: Judgement) -> Judgement:
@@ -331,7 +338,8 @@ class PartitionTransaction(NamedTuple):
         if expected.has_marker or not expected.may_have_epoch(self.max_epoch, self.max_epoch):
             return False
         if expected.complete_ms is None:
-            return True
+            # No coordinator goes on with the transaction of a replaced producer id.
+            return not (self.owner and self.owner.is_replaced)
         if self._begins_after(expected.complete_ms):
             return False
         # Once its marker is due, either it has that marker and does not own these records, or none will come for them.
@@ -448,6 +456,8 @@ class PartitionTransaction(NamedTuple):
             "no known state" if owner.state is None else STATE_NAMES.get(owner.state, owner.state)
         )
         reason = f"the transactional id is in state {state} with epoch {owner.producer_epoch}"
+        if owner.is_replaced:
+            reason += " of another producer id"
         if owner.has_fenced(self.max_epoch):
             return Judgement("epoch_mismatch", reason, zombie="after_fence")
         return Judgement("not_in_transaction", reason, self._classify_outside(owner.state))

@@ -11,6 +11,7 @@ from tests.defects.leaders import PATIENT_REPLICAS, move_leader
 from tests.defects.plain_billing import commit, receive_orders, start_instance
 from tests.defects.scenario import Expected, Scenario
 from tests.defects.transfers import Producer
+from tests.lab.lab import wait_until
 
 LETTERS = "letters"
 SCANS = "scans"
@@ -21,7 +22,7 @@ def write(producer, topic, key):
     producer.call("send-key", topic, key)
     result = producer.attempt("await", key)
     assert result.isdigit(), result
-    time.sleep(0.3)  # The buffer returns to the pool, which so never needs a second one.
+    time.sleep(0.3)  # The buffer returns to the pool, so there is never a second one.
 
 
 def write_letter(producer, order):
@@ -62,6 +63,8 @@ def run_steps(run):
         time.sleep(0.5)  # The producer frees a buffer after it has reported the error.
         write_letter(producer, order)
         lab.cluster.brokers[1].resume()
+        # Another record must not overwrite the buffer before it is sent.
+        wait_until(lambda: billing.fetch_end() == len(billing.order_keys), [driver])
         write(producer, INVOICES, order)
         bill(billing, consumer, producer, 4)
     truth = {"result": result, **billing.read_truth()}

@@ -50,7 +50,9 @@ def expect(truth):
         for record in list_unconfirmed(truth)
         if record["times_received"]
     ]
-    return [Expected("marker_audit/torn", {"transactional_id": "payer"}, exposed)]
+    return [
+        Expected("marker_audit/torn", {"transactional_id": "payer"}, exposed, advice="KAFKA-21349")
+    ]
 
 
 SCENARIO = Scenario("4.3.1", None, steps, is_torn, expect)

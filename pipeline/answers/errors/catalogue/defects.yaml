@@ -127,9 +127,13 @@
   component: broker
   effect: A broker leads a partition of `__transaction_state` for a moment, and sends COMMIT markers for a decision that
     only it has stored. The next leader lacks that decision, and aborts the rest of the transaction.
-  fix_note: The defect and its fix are known only from a report, and are not verified here.
+  fix_note: The ticket and its fix are known only from a report, and the fix is not verified here.
   classes: [marker_audit/torn, marker_audit/wrong_outcome]
   audit: finds
+  reproduced:
+    affected: 4.3.1
+    note: A proxy held one follower's Fetch requests, one marker and the client's retry during two clean elections. The
+      commit timed out, and the consumer got the debit without the credit. No fixed release was available as a control.
 
 - id: KAFKA-20090
   title: A transaction at producer epoch 32767 never ends
@@ -162,9 +166,15 @@
   needs_version_2: true
   introduced: 4.0.0
   fixed: [4.3.0]
-  classes: [hanging_transaction/prepare_stuck, coordinator_state/prepare_with_all_markers, coordinator_state/epoch_rule]
+  classes: [coordinator_state/forgotten_producer_id]
   audit: finds
-  audit_note: If the producer is only fenced, no record is harmed and there is no finding.
+  audit_note: No record is harmed, so the finding is minor. It needs a commit, because a correct abort can look the
+    same.
+  reproduced:
+    affected: 4.2.1
+    fixed: 4.3.1
+    note: The coordinator was killed while a proxy held the markers of a commit at epoch 32766. The producer's next
+      transaction failed with InvalidPidMappingException. A new producer could continue.
 
 - id: KAFKA-19367
   title: Fencing a producer uses two epochs
@@ -214,6 +224,13 @@
     - offset_race/early_completion
   is_in_advice: true
   audit: finds
+  log_lines: ["WriteTxnMarkerResponse does not contain expected error map for producer id"]
+  reproduced:
+    affected: 3.9.1
+    fixed: 4.0.0
+    delay: the sender of markers, so that two transactions shared a request, and then the handler of that request
+    note: The second transaction got its markers, but stayed in PrepareCommit. A new producer with its id could not
+      start.
 
 - id: KAFKA-18137
   title: A coordinator works with outdated transactions
@@ -221,8 +238,14 @@
   effect: If a coordinator resigns while it is loading its partition, it can keep an outdated state. A transactional id
     can then get a new producer id while the records of the old one stay open.
   fixed: [4.0.0]
-  classes: [hanging_transaction/orphan_producer]
+  classes: [coordinator_state/forgotten_producer_id, hanging_transaction/epoch_mismatch,
+    hanging_transaction/orphan_producer]
   audit: finds
+  reproduced:
+    affected: 3.9.1
+    fixed: 4.0.0
+    delay: a coordinator's load until it had resigned, and then its reaction to the next election
+    note: A new instance got a new producer id, and the open record of the old one blocked the consumer.
 
 - id: KAFKA-20322
   title: Older brokers get no markers during a rolling upgrade
@@ -379,7 +402,14 @@
     - "Execution of HighWatermarkUpdate failed"
   classes: [declared_application/extra_output, delivery/repeated]
   audit: finds_with_declaration
-  audit_note: The lost commit is in no log. Only the repeated output shows it.
+  audit_note: The lost commit is in no log, and the new coordinator agrees with its log. Only the repeated output shows
+    it.
+  reproduced:
+    affected: 4.2.1
+    fixed: 4.3.1
+    delay: the resignation of the former coordinator
+    note: A proxy kept the commit from the follower that was then elected. The commit of offset 15 was confirmed, but
+      the next consumer began at 10, and repeated 5 records.
 
 # Compaction and replication
 
@@ -455,9 +485,10 @@
   only_with: tiered storage
   introduced: 3.6.0
   fixed: [3.9.1, 4.0.0]
-  classes: [delivery/aborted]
+  classes: [visibility/aborted_exposed, delivery/aborted]
   audit: finds_with_declaration
-  audit_note: The logs are correct. Only the output of the consumer shows the aborted records.
+  audit_note: The logs are correct. An audit of the running cluster with --tiered-storage finds it if one of its own
+    Fetch responses is affected. Otherwise only the output of the consumer shows the aborted records.
 
 - id: KAFKA-17076
   title: A new replica of a compacted log ends too early
@@ -523,9 +554,17 @@
     valid records that were meant for another partition.
   introduced: 2.8.0
   fixed: [3.9.2, 4.0.2, 4.1.2, 4.2.0]
-  classes: [sequence_gap/lost]
-  audit: finds
-  audit_note: Only the batches of an idempotent producer have the sequence numbers that show it.
+  classes: [delivery/unexpected, sequence_gap/lost]
+  audit: finds_with_declaration
+  audit_note: The declaration needs `by`. Without one, the batch shows only if it is an idempotent producer's first in
+    the partition, and its sequence number is not 0. In a copy of running brokers, a record among the newest output is
+    left to the next run.
+  reproduced:
+    affected: 4.1.0
+    fixed: 4.2.0
+    delay: the producer's network thread until a batch had expired
+    note: The broker was paused while that batch was being sent. It then stored a record of another topic in its place,
+      with a fitting sequence number.
 
 - id: KAFKA-19479
   title: flush() returns before a split batch is written
@@ -536,6 +575,11 @@
   classes: [delivery/lost]
   audit: finds_with_declaration
   audit_note: Without a declaration, the missing records look like the work of a filter.
+  reproduced:
+    affected: 4.1.0
+    fixed: 4.2.0
+    note: Kafka Streams committed the input of a batch above the topic's max.message.bytes, and was then killed. The
+      output of 6 records was lost.
 
 - id: KAFKA-9279
   title: A transaction commits without a record that was refused
@@ -657,7 +701,14 @@
     - application_offsets/skipped_deleted_input
     - declared_application/missing_output
     - delivery/lost
-  audit: finds
+  audit: finds_with_declaration
+  audit_note: Until the task commits again, `overtaken` shows the gap without a declaration, as an unproven finding.
+    After that, the declaration needs `by`, because no log says when the records were deleted.
+  reproduced:
+    affected: 3.9.0
+    fixed: 3.9.1
+    note: A proxy prolonged a rebalance, during which Streams purges but cannot commit. After a crash, 5 records were
+      lost.
 
 - id: KAFKA-16017
   title: A partly restored store counts as complete
