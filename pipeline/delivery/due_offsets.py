@@ -51,6 +51,7 @@ from pipeline.model.keys import Partition
 from pipeline.model.text import suggest_nearest
 from pipeline.records.extent import SEVERAL_COPIES
 from pipeline.records.request import LogWindow, Request
+from pipeline.replay.application import has_repartition_name
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.settings.applications import DeclaredApplication, Location
 from pipeline.settings.patterns import fits
@@ -374,7 +375,7 @@ class PipelineWindows:
         return list(unlisted)
 
     def _is_own_topic(self, topic: str) -> bool:
-        is_repartition = topic.startswith(f"{self.entry.name}-") and topic.endswith("-repartition")
+        is_repartition = has_repartition_name(self.entry.name, topic)
         return is_repartition or topic in self.entry.output_topics
 
     def _list_outputs(self) -> list[Log]:

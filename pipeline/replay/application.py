@@ -204,3 +204,8 @@ def locate_application(transactional_id: str, pattern: str | None) -> tuple[int,
     """Returns the span of the application in an id, if any, and whether the configured pattern matched."""
     span = _match_rules(transactional_id, pattern)
     return None if span is None else (span[0], span[1], span[2] is None)
+
+
+def has_repartition_name(application_id: str, topic: str) -> bool:
+    """Whether Kafka Streams would give this name to a repartition topic of the application."""
+    return topic.startswith(f"{application_id}-") and topic.endswith("-repartition")

@@ -5,6 +5,8 @@ import pytest
 from tests.defects.checking import audit_recording, list_mismatches
 from tests.defects.record import RECORDINGS, read_truth
 from tests.defects.scenario import list_cases, load_scenario
+from tests.support import harness
+from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = pytest.mark.slow
@@ -22,3 +24,18 @@ def test_the_findings_agree_with_the_truth(findings, name, side):
     assert truth["release"] == scenario.releases[side]
     mismatches = list_mismatches(scenario, side, truth, findings)
     assert not mismatches, "\n".join(mismatches)
+
+
+@shared_fixture
+def findings_before_restart(root, side):
+    unpack_archive(RECORDINGS / "kafka-17635" / f"{side}.tar.gz", root)
+    return harness.find(root / "before-restart")
+
+
+@pytest.mark.parametrize("side", ["affected", "fixed"])
+def test_the_purge_of_17635_shows_without_a_declaration_before_the_restart(
+    findings_before_restart, side
+):
+    overtaken = [row for row in findings_before_restart if row["class"] == "overtaken"]
+    assert len(overtaken) == (side == "affected")
+    assert all(row["severity"] != "info" and "KAFKA-17635" in row["advice"] for row in overtaken)

@@ -5,6 +5,7 @@ import time
 from schemas.gold import Effect
 from tests.defects.billing import BROKER, GROUP, Billing, list_lost_orders
 from tests.defects.scenario import Expected, Scenario
+from tests.lab.copying import copy
 from tests.lab.lab import wait_until
 from tests.lab.proxy import Api
 
@@ -39,6 +40,9 @@ def run_steps(run):
     purged = list(
         range(first_offset, min(first_offset + 5, lab.ask.fetch_starts(REPARTITION, 0).log))
     )
+    lab.stop()
+    copy(lab.cluster, run.kept / "before-restart")
+    lab.start()
     second = billing.start_streams("repartition", SETTINGS)
     for size in (2, 4, 3):
         billing.stream(second, size)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from pipeline.model.advice import Advice, Step
-from pipeline.replay.known_defects import Component, read_defects
+from pipeline.replay.known_defects import Component, get_defect, read_defects
 from pipeline.settings.applications import DeclaredApplication
 from schemas.delivery import MissingCause
 
@@ -23,6 +23,10 @@ APPLY_ERASURES = (
 _FILE_SINK = (
     "If the table is a folder with _spark_metadata, Spark reads only the files that are listed there, and ignores "
     "appended ones. Write the rows to another folder, and declare and read both."
+)
+_LOST_COMMIT = (
+    "If the group's coordinator moved at that time, a broker may have lost a commit that it had confirmed, which is "
+    f"{get_defect(20634).cite()}."
 )
 _FORMER_TOPIC = (
     "The present topic has other records at these offsets, so do not read them from Kafka. If you need the records, "
@@ -74,6 +78,7 @@ def advise(
         *map(Step, steps),
         _FILE_SINK if lacks_rows and entry.checkpoint and not has_history else "",
         "" if entry.checkpoint else _name_client_defects(label),
+        _LOST_COMMIT if label == "repeated" and not entry.checkpoint else "",
     )
 
 

@@ -24,6 +24,8 @@ from pipeline.model.finding import INFO, MAJOR, MINOR, PROVEN, Finding
 from pipeline.model.keys import GroupKey, TopicKey
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
+from pipeline.replay.application import has_repartition_name
+from pipeline.replay.known_defects import get_defect
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.topic_graph import Detour
 from schemas.codes import OFFSETS_TOPIC
@@ -44,6 +46,17 @@ _RESEND = Advice(
     Step(
         "To make the application stop instead of skipping records, set auto.offset.reset=none (in librdkafka: error). "
         "It then also stops at each partition without a committed offset, including new ones."
+    ),
+)
+_REPAIR_PURGE = Advice(
+    "The name suggests a repartition topic, from which Kafka Streams deletes records itself. One possible cause is "
+    f"{get_defect(17635).cite()}.",
+    Step(
+        "Find out which input records lack their output. To let the audit do that, declare the application with "
+        "`by` (see docs/guides/declared-applications.md)."
+    ),
+    Step(
+        "Check the release of Kafka Streams, and that the topic still has retention.ms=-1 and retention.bytes=-1."
     ),
 )
 
@@ -469,7 +482,7 @@ def _describe_overtaken(overtaken: _Overtaken) -> Finding:
                 f"Check whether the group still reads {topic}. If it does not, skip the other steps:"
             ),
             profile.tool.describe_offsets(),
-            _RESEND,
+            _advise_repair(profile, topic),
         ),
         assumes=overtaken.assumes,
         places=[
@@ -482,6 +495,11 @@ def _describe_overtaken(overtaken: _Overtaken) -> Finding:
     )
     # The state lasts until the copy was taken, so a selection by time must not hide it.
     return replace(finding, topic=topic, first_timestamp_ms=None, last_timestamp_ms=None)
+
+
+def _advise_repair(profile: Profile, topic: str) -> Advice:
+    is_purged = profile.is_streams and has_repartition_name(profile.group_id, topic)
+    return _REPAIR_PURGE if is_purged else _RESEND
 
 
 def _cover_lost(
@@ -531,7 +549,7 @@ def _describe_skipped(skipped: _Skipped) -> Finding:
         f"{format_count(jump.retained_count, 'remaining record')}, but wrote only "
         f"{format_count(jump.output_count, 'record')} with that commit. {basis} So "
         f"{'' if offsets.are_records else 'up to '}{format_count(count, 'record')} got no output.",
-        advice=Advice(_RESEND),
+        advice=_advise_repair(profile, jump.topic),
         assumes=skipped.assumes,
         places=[profile.cite(jump.record_offset, "commit past the deleted offsets")],
         ranges=[
