@@ -57,4 +57,4 @@ def expect(truth):
     ]
 
 
-SCENARIO = Scenario("3.9.1", "4.0.0", steps, has_withheld, expect)
+SCENARIO = Scenario("3.9.1", "4.0.1", steps, has_withheld, expect)

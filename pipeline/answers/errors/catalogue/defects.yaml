@@ -243,7 +243,7 @@
   audit: finds
   reproduced:
     affected: 3.9.1
-    fixed: 4.0.0
+    fixed: 4.0.1
     delay: a coordinator's load until it had resigned, and then its reaction to the next election
     note: A new instance got a new producer id, and the open record of the old one blocked the consumer.
 
