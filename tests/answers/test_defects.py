@@ -16,6 +16,8 @@ from tests.report.rendered import render_page, render_screen
 from tests.support import stored_output
 
 DEFECT_LINES = {
+    "librdkafka-3928": "Producer fenced by newer instance: Failed to acquire transactional PID from broker b/1",
+    "librdkafka-empty-commit": "TXNCOMMIT|rdkafka#producer-1| No partitions registered: not sending EndTxn",
     "KAFKA-17507": "Trying to complete a transactional offset commit for producerId 12 and groupId billing even "
     "though the offset commit record itself hasn't been appended to the log.",
     "KAFKA-20322": "Received request for api with key 27 (WriteTxnMarkers) and unsupported version 2",

@@ -638,6 +638,30 @@
   audit: finds
   audit_note: The audit needs `--deep` to compare the records.
 
+- id: librdkafka-empty-commit
+  other_ids: [confluent-kafka-dotnet-1568]
+  title: A commit succeeds although its records never reached the broker
+  component: librdkafka
+  effect: If the records of a transaction time out before any partition or offset was added to it, the client takes
+    the transaction for empty. It reports a successful commit, and only the delivery reports show the loss.
+  introduced: 1.6.1
+  fixed: [1.7.0]
+  log_lines: ['TXNCOMMIT...No partitions registered: not sending EndTxn']
+  audit: cannot_see
+  audit_note: The transaction is not in Kafka's logs. The client logs its line only with debug=eos, and also for a
+    transaction that really is empty.
+
+- id: librdkafka-3928
+  title: A producer fences itself after a failed send
+  component: librdkafka
+  effect: After a record has timed out, the producer asks for a new epoch while its transaction is still open. The
+    coordinator aborts the transaction, and refuses the repeated request. The client reports a newer instance,
+    although there is none.
+  fixed: [2.0.0]
+  log_lines: ['Producer fenced by newer instance: Failed to acquire...PID']
+  audit: cannot_see
+  audit_note: The logs show the fence and the aborted records, but not who asked for the new epoch.
+
 # Kafka Streams
 
 - id: KAFKA-20685
