@@ -108,8 +108,8 @@ def follower_lacks_hanging_write(root):
     _write_follower(root, logs, 3, leads_one=True)
 
 
-def abort_missing_behind_open_transaction(root):
-    serve("b a a-", index=[], stable=0).fetch_into(root)
+def abort_served_without_list(root):
+    serve("a a-", index=None).fetch_into(root)
 
 
 def index_lost_after_first_fetch(root):
@@ -130,7 +130,7 @@ FAULTS = {
     Limit.LATE_WRITES: (late_write_in_next_transaction, 1),
     Limit.SEQUENCE_RESTARTS: (first_batch_twice_with_append_time, 1),
     Limit.TRANSACTION_INDEXES: (abort_missing_from_index_of_follower, 1),
-    Limit.SERVED_ABORTS: (abort_missing_behind_open_transaction, 1),
+    Limit.SERVED_ABORTS: (abort_served_without_list, 1),
     Limit.EARLIER_SERVED_ABORTS: (index_lost_after_first_fetch, 1),
 }
 
