@@ -165,6 +165,13 @@ FINDING = Table(
             "The [assumptions](assumptions.md) that keep the finding from being proven. Null if there are none.",
             True,
         ),
+        Column(
+            "leader_change_offset",
+            "long",
+            "If the damage lies at a change of the partition's leader: the offset at which the new leader continued. "
+            "Findings of one partition with the same value form one [problem](report.md#problems).",
+            True,
+        ),
     ),
     ("run_id", "finding_id"),
     since=(1, 0),

@@ -47,6 +47,7 @@ def summarise_fetch(plan: Plan) -> FetchCoverage:
     ends_ms = (disk.manifest.finished_ms or 0 for disk in plan.log_dirs if disk.manifest)
     return {
         "fetched": list(describe_fetch(notes)),
+        "fetch_warnings": list(describe_fetch(notes, with_routine=False)),
         "fetched_ms": max(ends_ms),
         "fetch_limits": list_limits(notes, (disk.visit for disk in plan.log_dirs if disk.visit)),
     }
@@ -83,14 +84,15 @@ def list_failures(notes: Sequence[FetchNotes], topics: str | None = None) -> Ite
         yield Doubt(DoubtKind.FETCH_FAILED, message, flatten_partitions(partitions))
 
 
-def describe_fetch(notes: Sequence[FetchNotes]) -> Iterator[str]:
+def describe_fetch(notes: Sequence[FetchNotes], *, with_routine: bool = True) -> Iterator[str]:
     """Yields what was left out on purpose, and what had happened since the last fetch."""
     if not (topics := find_partition_counts(notes)):
         return
     count = len(topics.keys() - INTERNAL_TOPICS)
     patterns = ",".join(sorted({note.topics for note in notes if note.topics}))
     fitting = f" and that {plural(count, 'matches', 'match')} {patterns}" if patterns else ""
-    yield f"{format_count(count, 'topic')} that the Kafka user has permission to describe{fitting}"
+    if with_routine or patterns:
+        yield f"{format_count(count, 'topic')} that the Kafka user has permission to describe{fitting}"
     logs = sorted(_list_logs(notes), key=lambda entry: entry[:2])
     for cut, words in (
         ("since", "because of --since"),
@@ -103,6 +105,8 @@ def describe_fetch(notes: Sequence[FetchNotes]) -> Iterator[str]:
         ]:
             yield f"left out {words}: {_join(names)}"
     for change, words in _CHANGES.items():
+        if not with_routine and change != "truncated":
+            continue
         if names := [f"{topic}-{number}" for topic, number, log in logs if log.change == change]:
             yield f"{_join(names)}: {words}. Each of these partitions was fetched again"
 

@@ -12,7 +12,7 @@ first marker in each partition.
   send records again. The log must be whole and not compacted from the producer's previous marker on, or else from
   offset 0, and have no batch of the transaction's epoch there. Otherwise the class is `missing`, as it is in
   `__consumer_offsets`, and if the log shows that the partition kept its leader. The findings of one partition form one
-  problem.
+  problem for each change of its leader.
 * `unexpected`: A COMMIT marker belongs to no transaction.
 * `wrong_outcome`: The marker says COMMIT and the decision says ABORT, or the other way round. A broker crash can cause
   this without any fault of the client. A coordinator loads its log beyond the high watermark

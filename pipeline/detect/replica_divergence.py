@@ -45,8 +45,10 @@ from pipeline.detect.common.detector import Detector
 from pipeline.detect.replicas.classes import (
     CLASSES,
     CODE,
+    LOST_TAIL,
     MISSED_MARKER,
     RECORDS_ON_ONE_REPLICA,
+    SAME_OFFSET_OTHER_BYTES,
     UNCLEAN_ELECTION,
     UNCOMMITTED_TAIL,
 )
@@ -422,6 +424,8 @@ def _describe_difference(
             "this difference."
         )
         places.append(cause.place)
+    is_loss = label in (LOST_TAIL.name, SAME_OFFSET_OTHER_BYTES.name)
+    has_new_leader = cause is not None or replayed.max_leader_epoch != other.max_leader_epoch
     return Finding(
         copy=replayed.copy,
         label=label,
@@ -448,6 +452,7 @@ def _describe_difference(
         partition=replayed.partition,
         first_offset=offset,
         last_offset=difference.last_offset,
+        leader_change_offset=offset if is_loss and has_new_leader else None,
     )
 
 
@@ -483,6 +488,7 @@ def _describe_election(copy: int, election: UncleanElection) -> Finding:
         topic=state.topic,
         partition=state.partition,
         first_offset=offset,
+        leader_change_offset=offset,
         first_timestamp_ms=state.timestamp_ms,
         last_timestamp_ms=state.timestamp_ms,
     )

@@ -57,7 +57,7 @@ TIMED_OUT = FindingClass(
     "timed_out",
     (MINOR,),
     PROVEN,
-    "The coordinator aborted transactions at their timeout, so their records are permanently hidden.",
+    "The coordinator aborted transactions at their timeout. Their records are lost unless they are sent again.",
 )
 LONG_RUNNING = FindingClass(
     CODE,
@@ -400,7 +400,10 @@ def _describe_timed_out(
         if len(hidden) > len(named):
             ranges += f"; and {len(hidden) - len(named)} more partitions"
         where = ranges if len(hidden) == 1 else f"{len(hidden)} partitions"
-        title += f", which permanently hides {format_count(count, 'record')} ({where})"
+        # An application that commits its position in the transaction reads the aborted input again.
+        reads_again = application.sends_offsets or application.framework is Framework.CONNECT_SOURCE
+        effect = "with" if reads_again else "which permanently hides"
+        title += f", {effect} {format_count(count, 'record')} ({where})"
         fault += f"read_committed consumers will never see {format_count(count, 'record')} of {them}: {ranges}."
         if application.framework is Framework.FLINK:
             fault += " If a Flink job was restored later from a checkpoint that includes them, they are lost."

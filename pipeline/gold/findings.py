@@ -23,6 +23,7 @@ from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Ending
 from pipeline.detect.replicas.elections import Elections, find_unclean_elections
 from pipeline.gold.affected_ranges import complete_ranges
+from pipeline.gold.leader_changes import add_leader_changes
 from pipeline.model.advice import Advice
 from pipeline.model.affected_range import join_ranges
 from pipeline.model.finding import Coordinates, Evidence, Finding, Place
@@ -140,7 +141,8 @@ def complete_findings(
             ),
         )
         by_id[finding.finding_id].append(finding)
-    return sort_by_severity([reduce(_merge, same) for same in by_id.values()])
+    merged = [reduce(_merge, same) for same in by_id.values()]
+    return sort_by_severity(add_leader_changes(facts, merged))
 
 
 def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:

@@ -132,6 +132,7 @@ class Finding:
     extent: int | None = None
     end_reason: str | None = None
     proven_by: str | None = None
+    leader_change_offset: int | None = None
     evidence: tuple[Evidence, ...] = ()
     copy: int = 0
     places: Sequence[Place] = ()

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Literal, NotRequired, Required, TypedDict
 
 from pipeline.model.detector_state import DetectorState, Extent
@@ -21,8 +22,23 @@ if TYPE_CHECKING:
 Outcome = Literal["passed", "failed", "unknown", "not_asked"]
 
 
+class WaitingKind(StrEnum):
+    """What `overview.waiting` is about. It is stored as `overview.waiting_kind`."""
+
+    NOBODY = "nobody"
+    ORDINARY = "ordinary"
+    EXTERNAL = "external"
+    """Nothing hangs, but a transaction waits for another system: a Flink checkpoint, or a two-phase commit."""
+    BLOCKED = "blocked"
+    """A transaction hangs, may hang, or has been open for long."""
+    UNKNOWN = "unknown"
+
+
 class FetchCoverage(TypedDict, total=False):
+    """`fetch_warnings` are those lines of `fetched` that name records which the copy lacks."""
+
     fetched: list[str]
+    fetch_warnings: list[str]
     fetched_ms: int
     fetch_limits: list[str]
 

@@ -9,20 +9,14 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Any
 
-from pipeline.detect import get_class, get_detector
-from pipeline.detect.marker_audit import VANISHED
+from pipeline.detect import get_class, get_detector, hanging_transaction
+from pipeline.detect.marker_audit import MISSING
 from pipeline.detect.replicas.classes import (
-    LOST_TAIL,
-    SAME_OFFSET_OTHER_BYTES,
     TRUNCATED_LOG,
-    UNCLEAN_ELECTION,
 )
 from pipeline.detect.served_offset import POSSIBLY_USED, STILL_SERVED
 from pipeline.model.finding import MAJOR, Finding
 from schemas.gold import CURRENT, SEVERITIES
-
-_OF_ONE_LOSS = (UNCLEAN_ELECTION, LOST_TAIL, SAME_OFFSET_OTHER_BYTES, TRUNCATED_LOG, VANISHED)
-"""One truncation can show in the metadata, between two replicas, between two runs, and in a coordinator's log."""
 
 
 def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
@@ -30,12 +24,18 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
     first_by_key: dict[Hashable, Finding] = {}
     root_by_effect: dict[str, str] = {}
     damage_by_group: dict[str | None, Finding] = {}
+    truncations: set[Hashable] = set()
     for finding, cause in _pair_with_causes(findings):
         if get_detector(finding.code).is_about_applications and finding.severity == MAJOR:
             damage_by_group.setdefault(finding.group_id, finding)
         elif finding.is_of(POSSIBLY_USED):  # Its `cause_rank` puts it after these.
             cause = damage_by_group.get(finding.group_id)
-        if key := get_cause_key(finding):
+        key = get_cause_key(finding)
+        if finding.is_of(TRUNCATED_LOG):
+            if key in truncations:  # Another leader has truncated the log to the same offset.
+                continue
+            truncations.add(key)
+        if key:
             cause = cause or first_by_key.get(key)
             first_by_key.setdefault(key, finding)
         if cause is not None:
@@ -49,8 +49,8 @@ def get_cause_key(finding: Finding) -> Hashable | None:
     detector = get_detector(finding.code)
     if get_class(finding).shows_unread_input:
         return "unread input", finding.group_id
-    if finding.is_of(*_OF_ONE_LOSS):
-        return "lost records", finding.partition_name
+    if finding.leader_change_offset is not None:
+        return "leader change", finding.partition_name, finding.leader_change_offset
     if key := detector.get_cause_key(finding):
         return finding.code, key
     if detector.is_about_applications and finding.group_id is not None:
@@ -58,6 +58,16 @@ def get_cause_key(finding: Finding) -> Hashable | None:
     if detector.is_about_health and finding.application:
         return finding.code, finding.label, finding.application
     return None
+
+
+def is_other_damage(finding: Finding, first: Finding) -> bool:
+    """Whether it is another kind of damage at the same change of leader, and so needs its own repair."""
+    if finding.leader_change_offset is None or get_cause_key(finding) != get_cause_key(first):
+        return False
+    if first.code == hanging_transaction.CODE:
+        is_its_marker = finding.is_of(MISSING) and finding.producer_id == first.producer_id
+        return finding.code != first.code and not is_its_marker
+    return (finding.code, finding.label) != (first.code, first.label)
 
 
 def find_consequences(findings: Iterable[Finding]) -> dict[str, str]:
@@ -100,5 +110,12 @@ def _is_about_its_place(finding: Finding) -> bool:
     return not get_class(finding).has_coordinator_offset and not finding.is_of(*STILL_SERVED)
 
 
-def _rank(finding: Finding) -> tuple[int, int]:
-    return get_detector(finding.code).cause_rank, SEVERITIES.index(finding.severity)
+def _rank(finding: Finding) -> tuple[int, int, int]:
+    """Of the damage at one change of leader, the oldest hang leads, because consumers wait for it."""
+    rank = get_detector(finding.code).cause_rank
+    severity = SEVERITIES.index(finding.severity)
+    if finding.leader_change_offset is None:
+        return rank, severity, 0
+    if finding.code != hanging_transaction.CODE:
+        rank = max(rank, hanging_transaction.DETECTOR.cause_rank + 1)
+    return rank, severity, finding.first_offset or 0

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-
 from pipeline.model.summary import BrokerDefect, Summary
 from pipeline.model.text import format_count
 from pipeline.replay.known_defects import Upgrade, plan_upgrade
@@ -31,16 +29,6 @@ def list_defects(summary: Summary) -> list[str]:
         if upgrade:
             upgrades[upgrade.release] = upgrade
     return texts + [upgrades[release].describe_gains() for release in sorted(upgrades)]
-
-
-def summarise_fixes(summary: Summary) -> str:
-    """Names the defects by the release that fixes them. A release that adds defects is left to the details."""
-    ids = defaultdict(list)
-    for defect in summary.get("known_defects", ()):
-        upgrade = _plan_upgrade(summary, defect)
-        heading = "See --details" if upgrade and upgrade.gained else _name_fix(defect, upgrade)
-        ids[heading].append(defect["id"])
-    return " ".join(f"{heading}: {', '.join(ids[heading])}." for heading in sorted(ids))
 
 
 def _plan_upgrade(summary: Summary, defect: BrokerDefect) -> Upgrade | None:

@@ -6,13 +6,14 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pipeline.detect import get_detector, get_offset_topic, lso_pinned, streams_state
+from pipeline.detect import get_detector, get_offset_topic, streams_state
 from pipeline.detect.applications.classes import WITHOUT_PLUS_ONE
 from pipeline.detect.marker_audit import FIRST_ENDED
 from pipeline.model.finding import INFO, PROVEN, Evidence, Finding
 from pipeline.model.text import format_count
 from pipeline.replay.application import application_name
-from pipeline.report.causes import find_effects
+from pipeline.report.causes import find_effects, is_other_damage
+from pipeline.report.urgency import Urgency, rate_urgency
 from pipeline.report.words import Row
 from schemas.gold import CURRENT, SEVERITIES
 
@@ -41,14 +42,14 @@ def pick_examples(findings: Iterable[Finding], limit: int) -> Examples:
 def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
     """Puts new and open findings first, then sorts by severity, then puts causes before their effects.
 
-    Among equals, what blocks consumers now comes first.
+    Among equals, what is urgent comes first.
     """
     unordered = list(findings)
     effects = find_effects(unordered)
-    blocking_ids = {
+    urgent_ids = {
         effects.get(finding.finding_id, finding.finding_id)
         for finding in unordered
-        if finding.code == lso_pinned.CODE and finding.status in CURRENT
+        if rate_urgency(finding) is not Urgency.NONE and finding.status in CURRENT
     }
 
     def rank(finding: Finding) -> tuple[bool, int, bool, bool]:
@@ -56,7 +57,7 @@ def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
             finding.status not in CURRENT,
             SEVERITIES.index(finding.severity),
             finding.finding_id in effects,
-            finding.finding_id not in blocking_ids,
+            finding.finding_id not in urgent_ids,
         )
 
     return sorted(unordered, key=rank)
@@ -65,15 +66,21 @@ def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
 def group_by_cause(findings: list[Finding]) -> list[tuple[Finding, list[Finding]]]:
     """Returns each cause with its consequences, in the given order.
 
-    A consequence that is more severe than its cause is an entry of its own, so that it is not overlooked.
+    A consequence that is more severe than its cause is an entry of its own, so that it is not overlooked. So is other
+    damage at the same change of leader, which has its own advice.
     """
     cause_ids = find_effects(findings)
     rank = {finding.finding_id: SEVERITIES.index(finding.severity) for finding in findings}
+    by_id = {finding.finding_id: finding for finding in findings}
     causes = []
     consequences = defaultdict(list)
     for finding in findings:
         cause_id = cause_ids.get(finding.finding_id)
-        if cause_id is None or rank[cause_id] > rank[finding.finding_id]:
+        if (
+            cause_id is None
+            or rank[cause_id] > rank[finding.finding_id]
+            or is_other_damage(finding, by_id[cause_id])
+        ):
             causes.append(finding)
         else:
             consequences[cause_id].append(finding)
@@ -152,6 +159,7 @@ def list_fields(finding: Finding, pattern: str | None) -> Row:
             "group_id",
             "first_offset",
             "last_offset",
+            "leader_change_offset",
             "record_outcome",
             "record_count",
             "extent",

@@ -12,6 +12,7 @@ from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import plural
 from pipeline.report.advice import EARLIER_ADVICE, format_show_command, lay_out_advice
+from pipeline.report.causes import is_other_damage
 from pipeline.report.examples import (
     format_evidence,
     format_location,
@@ -24,7 +25,14 @@ from pipeline.report.problems import format_records
 from pipeline.report.range_text import list_first_ranges
 from pipeline.report.screen import print_labelled, print_line, print_step, print_whole
 from pipeline.report.timeline.build import Timeline
-from pipeline.report.words import format_instant, format_utc, join_some, mention_rest, spell_out
+from pipeline.report.words import (
+    format_instant,
+    format_utc,
+    join_some,
+    mention_rest,
+    shorten,
+    spell_out,
+)
 from pipeline.settings.suppressions import format_entry, format_entry_for_skips
 from schemas.gold import CURRENT, ENDED
 
@@ -78,13 +86,20 @@ def print_details(
         print_line(
             target,
             f"This finding belongs to the same problem as {format_reference(cause)}:"
-            if cause.code == finding.code
+            if cause.code == finding.code or is_other_damage(finding, cause)
             else f"This finding follows from {format_reference(cause)}. Start there:",
             prefix="  ",
         )
         print_whole(
             target, f"         {format_show_command(cause, output, get_launcher(), run_id)}"
         )
+    if others := [row for row in effects if is_other_damage(row, finding)]:
+        print_line(
+            target, "other damage at the same change of leader, with its own advice:", prefix="  "
+        )
+        names = [f"{row.finding_id[:12]}  {row.code}/{row.label}" for row in others]
+        for line in shorten(names, MAX_LISTED):
+            print_line(target, line, prefix="    ")
     _print_affected_records(target, finding, effects)
     _print_fields(target, finding, pattern)
     if finding.evidence:

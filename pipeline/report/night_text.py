@@ -9,6 +9,7 @@ from pipeline.model.summary import NightFacts
 from pipeline.model.text import format_count
 from pipeline.report.words import join_some
 
+_UNUSUAL = (FullRead.OTHER_KEY, FullRead.TABLES_LOST, FullRead.SHORTER)
 _GAP_REASONS = {
     True: "That is normal: Kafka Streams purges a repartition topic after it has consumed the records.",
     False: "The setting accept_gaps allows this.",
@@ -23,12 +24,7 @@ def describe_night(night: NightFacts) -> Iterator[str]:
             f"{format_count(night['continued_partitions'], 'partition')}. It read "
             f"{_count_batches(night)}, and skipped those that earlier runs had read."
         )
-    for reason, reads in night["full_reads"].items():
-        is_everything = not previous_id and len(night["full_reads"]) == 1
-        names = (
-            "every partition" if is_everything else join_some(reads["named"], total=reads["count"])
-        )
-        yield f"The audit read {names} in full. Reason: {EXPLANATIONS[FullRead(reason)]}."
+    yield from (_describe_full_read(night, reason) for reason in night["full_reads"])
     for is_purged, reason in _GAP_REASONS.items():
         if places := [
             f"offsets {gap['first_offset']} to {gap['last_offset']} of {gap['topic']}-{gap['partition']}"
@@ -36,6 +32,24 @@ def describe_night(night: NightFacts) -> Iterator[str]:
             if (gap["purged_by"] is not None) == is_purged
         ]:
             yield f"No run has read {join_some(places)}. {reason}"
+
+
+def list_night_warnings(night: NightFacts) -> Iterator[str]:
+    """Yields the full reads that point to a fault, and counts the gaps."""
+    yield from (
+        _describe_full_read(night, reason) for reason in night["full_reads"] if reason in _UNUSUAL
+    )
+    if gaps := night.get("accepted_gaps"):
+        are_purged = all(gap["purged_by"] is not None for gap in gaps)
+        reason = "that Kafka Streams purged" if are_purged else "(accepted gaps)"
+        yield f"No run has read {format_count(len(gaps), 'range')} of offsets {reason}."
+
+
+def _describe_full_read(night: NightFacts, reason: str) -> str:
+    reads = night["full_reads"][reason]
+    is_everything = not night["continued_from"] and len(night["full_reads"]) == 1
+    names = "every partition" if is_everything else join_some(reads["named"], total=reads["count"])
+    return f"The audit read {names} in full. Reason: {EXPLANATIONS[FullRead(reason)]}."
 
 
 def summarise_night(night: NightFacts) -> str:

@@ -9,22 +9,24 @@ from typing import NamedTuple
 
 from pipeline.coverage.doubts import read_doubts
 from pipeline.detect import declared_application, delivery, get_class, get_detector, streams_state
+from pipeline.detect.marker_audit import VANISHED
 from pipeline.gate.policy import is_failing
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.affected_range import AffectedRange, join_ranges
-from pipeline.model.finding import INFO, PROVEN, Finding
+from pipeline.model.finding import INFO, MINOR, PROVEN, Finding
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_count, plural
 from pipeline.report import run_text
-from pipeline.report.causes import find_effects, get_cause_key
+from pipeline.report.causes import find_effects, get_cause_key, is_other_damage
 from pipeline.report.examples import format_location, list_affected, sort_findings
+from pipeline.report.urgency import Urgency, rate_urgency
 from pipeline.report.words import Line, join_some, spell_out
 from pipeline.settings.sections import Gate
 from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
-from schemas.gold import CURRENT, SEVERITIES, EndReason
+from schemas.gold import CURRENT, SEVERITIES, Effect, EndReason
 
 MAX_ROWS = 200
 NOT_COUNTED = "not counted"
@@ -57,6 +59,16 @@ class Problem(NamedTuple):
         return min((finding.severity for finding in self.findings), key=SEVERITIES.index)
 
     @property
+    def urgency(self) -> Urgency:
+        return min(map(rate_urgency, self.findings))
+
+    @property
+    def is_remark(self) -> bool:
+        """Whether it is only a minor remark on how transactions are used, as a healthy cluster has them too."""
+        is_about_health = get_detector(self.first.code).is_about_health
+        return is_about_health and self.severity == MINOR and not self.is_failing
+
+    @property
     def is_new(self) -> bool:
         return self.change is Change.NEW
 
@@ -74,7 +86,8 @@ class Problem(NamedTuple):
     def is_folded(self) -> bool:
         """Whether it shares one line with the other unproven problems that have not changed."""
         is_proven = any(finding.certainty == PROVEN for finding in self.findings)
-        return self.change is Change.UNCHANGED and not is_proven and not self.is_failing
+        can_wait = self.urgency is Urgency.NONE and not self.is_failing
+        return self.change is Change.UNCHANGED and not is_proven and can_wait
 
     @property
     def topics(self) -> set[str]:
@@ -167,14 +180,16 @@ def _compare(
 
 def _rank(problem: Problem, doubted_groups: Collection[str]) -> tuple[int, ...]:
     """Problems of equal rank keep the order of `sort_findings`."""
-    is_urgent = problem.is_failing and (problem.is_new or problem.is_exact_damage)
+    is_leading = problem.is_failing and (problem.is_new or problem.is_exact_damage)
     return (
+        problem.urgency,
         not problem.is_failing,
-        not is_urgent,
+        not is_leading,
         problem.is_folded,
         SEVERITIES.index(problem.severity),
         not problem.is_exact_damage,
         problem.is_failing or problem.first.group_id not in doubted_groups,
+        problem.is_remark,
         not problem.is_new,
     )
 
@@ -223,7 +238,17 @@ def describe_rest(problems: Sequence[Problem]) -> str:
     """Sums up the problems for which a table has no room."""
     failing = sum(problem.is_failing for problem in problems)
     result = format_count(failing, "fails", "fail") if failing else "none fails"
-    return f"{format_count(len(problems), 'more problem')} ({_count_severities(problems)}; {result} the run)"
+    parts = [_count_severities(problems), f"{result} the run"]
+    if blocking := sum(problem.urgency is Urgency.BLOCKS_CONSUMERS for problem in problems):
+        parts.append(f"{format_count(blocking, 'blocks', 'block')} consumers")
+    return f"{format_count(len(problems), 'more problem')} ({'; '.join(parts)})"
+
+
+def describe_remarks(problems: Sequence[Problem]) -> str:
+    """Counts minor remarks by their class."""
+    counts = Counter(problem.first.label for problem in problems)
+    classes = join_some([f"{count:,} {label}" for label, count in counts.most_common()])
+    return f"{format_count(len(problems), 'problem')}: {classes}."
 
 
 def describe_folded(problems: Sequence[Problem]) -> str:
@@ -253,7 +278,12 @@ def build_rows(
     rows = []
     for problem in problems:
         first = problem.first
-        similar = [finding for finding in problem.findings if finding.code == first.code]
+        others = [row for row in problem.findings if is_other_damage(row, first)]
+        similar = [
+            row
+            for row in problem.findings
+            if row.code == first.code and not is_other_damage(row, first)
+        ]
         more = f" (and {len(similar) - 1:,} more like it)" if similar[1:] else ""
         is_new = summary["previous_run"] and problem.is_new
         certainty = "" if first.certainty == PROVEN else " (unproven)"
@@ -263,7 +293,7 @@ def build_rows(
         rows.append(
             ProblemRow(
                 problem=problem,
-                title=f"{'New: ' if is_new else ''}{first.title.rstrip('.')}{more}.",
+                title=f"{'New: ' if is_new else ''}{first.title.rstrip('.')}{more}.{_describe_other_damage(others)}",
                 where=_format_places(similar),
                 records=format_records([by_id[row.finding_id] for row in problem.findings]),
                 fails=("yes" if problem.is_failing else "no") + certainty,
@@ -271,6 +301,15 @@ def build_rows(
             )
         )
     return rows
+
+
+def _describe_other_damage(findings: Sequence[Finding]) -> str:
+    """Names the worst of the other damage, so that a hang does not hide a loss."""
+    if not findings:
+        return ""
+    worst = min(findings, key=lambda row: SEVERITIES.index(row.severity))
+    more = f" (and {format_count(len(findings) - 1, 'more finding')})" if findings[1:] else ""
+    return f" At the same change of leader: {worst.title.rstrip('.')}{more}."
 
 
 def _format_places(findings: Sequence[Finding]) -> str:
@@ -304,7 +343,8 @@ def format_records(findings: Sequence[Finding]) -> str:
 def _format_effects(findings: Sequence[Finding]) -> str:
     first = findings[0]
     ranges = [span for finding in findings for span in finding.ranges]
-    effects = list(dict.fromkeys(span.effect for span in first.ranges or ranges))
+    others = [span for row in findings if is_other_damage(row, first) for span in row.ranges]
+    effects = list(dict.fromkeys(span.effect for span in (*(first.ranges or ranges), *others)))
     needs_joined_ranges = len(findings) > 1 and ranges
     if any(row.record_count for row in findings) and not needs_joined_ranges:
         return _format_largest_count(findings, effects)
@@ -312,7 +352,11 @@ def _format_effects(findings: Sequence[Finding]) -> str:
         return "none so far"
     is_whole = all(row.ranges for row in findings if row.code == first.code)
     by_effect = group_rows(ranges, lambda span: span.effect)
-    counts = [_count(by_effect[effect], is_whole=is_whole) for effect in effects]
+    uncounted = {Effect.LOST for row in findings if row.is_of(VANISHED)}
+    counts = [
+        _count(by_effect[effect], is_whole=is_whole and effect not in uncounted)
+        for effect in effects
+    ]
     counted = [
         row
         for row in findings

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Literal
 
 from pipeline.coverage.doubts import (
@@ -21,7 +21,7 @@ from pipeline.model.finding import INFO, PROVEN
 from pipeline.model.summary import Check, PartialSummary, Summary, read_detector_states
 from pipeline.model.text import format_count, plural
 from pipeline.model.verdict import BROKEN_TABLES
-from pipeline.report.night_text import describe_night
+from pipeline.report.night_text import describe_night, list_night_warnings
 from pipeline.report.words import (
     MAX_NAMED,
     Line,
@@ -180,10 +180,12 @@ def list_warnings(summary: Summary) -> Iterator[Line]:
     yield from (Line("Note", text) for text in _list_limits(summary))
 
 
-def list_overview(summary: Summary, *, with_timeouts: bool = True) -> Iterator[Line]:
+def list_overview(
+    summary: Summary, *, with_timeouts: bool = True, with_waiting: bool = True
+) -> Iterator[Line]:
     """Yields which transactions timed out, and which consumers wait."""
-    for name in ("timeouts", "waiting") if with_timeouts else ("waiting",):
-        if text := summary.get("overview", {}).get(name):
+    for name, is_wanted in (("timeouts", with_timeouts), ("waiting", with_waiting)):
+        if is_wanted and (text := summary.get("overview", {}).get(name)):
             yield Line(name.title(), text)
 
 
@@ -317,10 +319,28 @@ def list_partly_checked(summary: Summary, *, with_noun: bool = False) -> list[st
     return _list_detectors(summary, Extent.PART, Extent.WITH_EXCEPTIONS, with_noun=with_noun)
 
 
-def _list_detectors(summary: Summary, *extents: Extent, with_noun: bool = False) -> list[str]:
+def summarise_partly_checked(summary: Summary, explained: Collection[str]) -> list[str]:
+    """A detector that left out only what the kind of copy cannot show is just named, unless it is in `explained`."""
+    extents = summary["detector_extents"]
+    codes = sorted(
+        code
+        for code in extents
+        if extents[code] == Extent.WITH_EXCEPTIONS and code not in explained
+    )
+    texts = _list_detectors(
+        summary, Extent.PART, Extent.WITH_EXCEPTIONS, with_noun=True, without=codes
+    )
+    if codes:
+        texts.append(f"{plural(len(codes), 'Detector')} {', '.join(codes)} checked only a part.")
+    return texts
+
+
+def _list_detectors(
+    summary: Summary, *extents: Extent, with_noun: bool = False, without: Collection[str] = ()
+) -> list[str]:
     by_reason = defaultdict(list)
     for code, state in read_detector_states(summary).items():
-        if state.extent in extents:
+        if state.extent in extents and code not in without:
             by_reason[summary["unmet_needs"].get(code, state.text)].append(code)
     return [
         (f"{plural(len(codes), 'Detector')} " if with_noun else "")
@@ -363,6 +383,26 @@ def describe_coverage(summary: Summary, *, with_sizes: bool = True) -> Iterator[
             format_count(coverage["bytes"], "byte"),
         )
         yield Line("Size", ", ".join(sizes))
+    yield from _list_omissions(summary, coverage.get("fetched", ()))
+
+
+def describe_coverage_briefly(summary: Summary, *, with_count: bool) -> Iterator[Line]:
+    """Like `describe_coverage`, but without what is routine."""
+    coverage = summary["coverage"]
+    text = f"The audit read {format_count(coverage['partitions'], 'partition')}"
+    if (copies := coverage.get("copies", 1)) > 1:
+        text += f" in {copies} copies"
+    if coverage["last_broker_ms"] is not None:
+        text += f", up to {format_utc(coverage['last_broker_ms'])}"
+    if with_count:
+        yield Line("Read", f"{text}.")
+    if "night" in summary:
+        yield from (Line("Night", text) for text in list_night_warnings(summary["night"]))
+    yield from _list_omissions(summary, coverage.get("fetch_warnings", coverage.get("fetched", ())))
+
+
+def _list_omissions(summary: Summary, fetched: Iterable[str]) -> Iterator[Line]:
+    coverage = summary["coverage"]
     if count := coverage.get("missing_partitions"):
         names = join_some(coverage["missing_partitions_named"], total=count)
         yield Line("Not read", f"__cluster_metadata lists partitions that the copy lacks: {names}")
@@ -372,7 +412,7 @@ def describe_coverage(summary: Summary, *, with_sizes: bool = True) -> Iterator[
     if count := coverage.get("short_logs"):
         names = join_some(coverage["short_logs_named"], total=count)
         yield Line("Not read", f"Records were written or deleted while the copy was taken: {names}")
-    yield from (Line("Fetched", text) for text in coverage.get("fetched", ()))
+    yield from (Line("Fetched", text) for text in fetched)
     if "redaction" in summary:
         yield Line("Names", summary["redaction"]["text"])
 

@@ -2,34 +2,33 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import textwrap
 from collections.abc import Iterable, Iterator
 from itertools import zip_longest
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from rich.cells import cell_len, chop_cells, set_cell_size
 from rich.console import Console
 
 from pipeline.coverage.doubts import DoubtKind, read_doubts
-from pipeline.detect import application_offsets, get_detector, lso_pinned
+from pipeline.detect import get_detector, lso_pinned
 from pipeline.model.advice import ANY_CLUSTER, Step
-from pipeline.model.assumptions import Assumption
-from pipeline.model.detector_state import Extent
 from pipeline.model.escaping import quote_words
-from pipeline.model.finding import PROVEN, Finding
+from pipeline.model.finding import CRITICAL, MAJOR, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import Summary
-from pipeline.model.text import format_count, sanitise
-from pipeline.report import defect_text, limit_text, run_text
+from pipeline.model.text import sanitise
+from pipeline.report import run_text
 from pipeline.report.advice import format_question, format_run_options, format_show_command
 from pipeline.report.applications.deliveries import (
     describe_uncounted,
     sum_deliveries,
     warn_of_wrong_reads,
 )
-from pipeline.report.examples import format_reference, group_by_cause
+from pipeline.report.examples import group_by_cause
 from pipeline.report.finding_text import MAX_LISTED, print_list_entry
 from pipeline.report.problems import (
     MAX_ROWS,
@@ -37,11 +36,11 @@ from pipeline.report.problems import (
     ProblemRow,
     build_rows,
     describe_folded,
+    describe_remarks,
     describe_rest,
     describe_result,
     find_problems,
     is_first_step,
-    list_changes,
 )
 from pipeline.report.screen import (
     COLOURS,
@@ -51,22 +50,22 @@ from pipeline.report.screen import (
     print_step,
     print_whole,
 )
-from pipeline.report.words import COMMAND, Line, join_some, shorten
+from pipeline.report.screen_lines import Brevity, is_flink_timeout, list_lines, shows_waiting
+from pipeline.report.words import COMMAND, Line, shorten
 from pipeline.storage import store
 from pipeline.tables.run_tables import RunTables
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
-from schemas.gold import CURRENT, END_REASONS
+from schemas.gold import CURRENT
 
 MAX_SHOWN = 5
 """How many things that could not be checked the screen shows."""
+HEALTHY_LINES = 20
+"""The height of the screen if no problem is serious. Only what must not give way can make it longer."""
+INCIDENT_LINES = 40
 MAX_TABLE_LINES = 19
 """Without `--details`, no further row begins after so many lines, so that the verdict stays on the screen."""
 _MAX_CELL_LINES = 6
 _HEADINGS = ("PROBLEM", "SEVERITY", "WHERE", "RECORDS", "FAILS THE RUN")
-_HOW_TO_PROVE = (
-    "To prove that an application loses or repeats records, declare it as "
-    "docs/guides/declared-applications.md shows."
-)
 
 
 class Result(Protocol):
@@ -78,6 +77,17 @@ class Result(Protocol):
     def findings(self) -> list[Finding]: ...
     @property
     def output_dir(self) -> str: ...
+
+
+class _Content(NamedTuple):
+    """What is read once, however often the screen is laid out. Only the first problems have `rows`."""
+
+    result: Result
+    output: str
+    run_id: str | None
+    problems: list[Problem]
+    rows: list[ProblemRow]
+    pipelines: str
 
 
 def show(
@@ -100,79 +110,110 @@ def render(
         run_id: The run that the user named. The printed commands then name it too.
     """
     summary = result.summary
-    verdict = summary["verdict"].upper()
-    style = f"bold {COLOURS[summary['verdict']]}"
     if run_text.has_no_log(summary):
         reason, *others = summary["could_not_judge"]
-        print_line(target, f"{verdict}: {reason}", style)
+        _print_verdict(target, summary, reason)
         print_labelled(target, _list_unchecked(others))
         _print_steps(target, _list_steps_for_text(summary))
         return
     problems = find_problems(summary, result.findings)
     output = store.parent(store.parent(result.output_dir))
     tables = RunTables(output, summary["run_id"])
-    headline = describe_result(summary, problems)
+    listed = problems[: MAX_ROWS if with_details else MAX_TABLE_LINES // 2 + 1]
+    content = _Content(
+        result=result,
+        output=output,
+        run_id=run_id,
+        problems=problems,
+        rows=build_rows(tables, summary, listed),
+        pipelines=_describe_pipelines(tables, result),
+    )
+    brevity = Brevity.DETAILS if with_details else _choose_brevity(content, target.width)
+    _print_screen(target, content, brevity)
+
+
+def _describe_pipelines(tables: RunTables, result: Result) -> str:
+    if not (delivered := sum_deliveries(tables, result.summary)):
+        return ""
+    text = delivered.describe() + describe_uncounted(delivered, result.findings)
+    return ". ".join([text, *warn_of_wrong_reads(result.findings, delivered.topics)])
+
+
+def _choose_brevity(content: _Content, width: int) -> Brevity:
+    """Returns the fullest form that fits, or else the shortest."""
+    is_incident = content.result.summary["verdict"] == "failed" or any(
+        problem.severity in (CRITICAL, MAJOR) for problem in content.problems
+    )
+    for brevity in (Brevity.USUAL, Brevity.NO_ROUTINE, Brevity.SHORT, Brevity.NO_REMARKS):
+        draft = make_console(text := io.StringIO())
+        draft.width = width
+        _print_screen(draft, content, brevity)
+        if text.getvalue().count("\n") <= (INCIDENT_LINES if is_incident else HEALTHY_LINES):
+            return brevity
+    return Brevity.BARE
+
+
+def _print_screen(target: Console, content: _Content, brevity: Brevity) -> None:
+    result = content.result
+    summary = result.summary
+    headline = describe_result(summary, content.problems)
     if selection := run_text.describe_selection(summary):
         headline += f" The verdict covers only {selection}."
-    print_line(target, f"{verdict}: {headline}", style)
+    _print_verdict(target, summary, headline)
     print_labelled(target, run_text.list_rule_lines(summary))
-    if delivered := sum_deliveries(tables, summary):
-        text = delivered.describe() + describe_uncounted(delivered, result.findings)
-        text = ". ".join([text, *warn_of_wrong_reads(result.findings, delivered.topics)])
-        print_labelled(target, [Line("Pipelines", text)])
+    if content.pipelines:
+        print_labelled(target, [Line("Pipelines", content.pipelines)])
     print_labelled(target, run_text.list_warnings(summary))
     print_labelled(target, _list_open_checks(summary))
-    is_crowded = _print_problems(target, tables, summary, problems, with_details=with_details)
-    print_whole(target, "")
-    print_labelled(target, _list_results(result, problems, is_crowded=is_crowded))
-    print_labelled(target, _list_limits(summary, with_details=with_details, is_crowded=is_crowded))
-    print_labelled(target, _list_defects(summary, with_details=with_details, is_crowded=is_crowded))
-    if with_details:
-        print_labelled(target, _list_details(summary))
+    remarks = _select_remarks(content) if brevity >= Brevity.NO_REMARKS else []
+    remark_ids = {problem.first.finding_id for problem in remarks}
+    problems = [row for row in content.problems if row.first.finding_id not in remark_ids]
+    _print_problems(target, problems, content.rows, with_details=brevity is Brevity.DETAILS)
+    if problems or brevity < Brevity.BARE:
+        print_whole(target, "")
+    if remarks:
+        print_labelled(target, [Line("Minor", describe_remarks(remarks))])
+    print_labelled(target, list_lines(summary, result.findings, content.problems, brevity))
     print_whole(target, f"Report    {result.output_dir}/report.html")
     if summary.get("data_docs"):
         print_whole(target, f"Data Docs {result.output_dir}/{summary['data_docs']}")
     steps = [
-        *_list_steps(result, problems, output, run_id),
+        *_list_steps(content, problems, brevity),
         *_list_steps_for_text(summary),
+        *_list_steps_for_more(content, brevity),
     ]
-    if delivered and not is_crowded:
-        command = format_question("applications", output, run_id)
-        steps.append(Step("To see the counts of each pipeline:", command))
-    if not with_details:
-        command = f"{get_launcher()} report --details {format_run_options(output, run_id)}"
-        subject = "all problems with their advice," if problems else "counts, timings"
-        steps.append(Step(f"To see {subject} and what did not run:", command))
     _print_steps(target, steps)
 
 
+def _print_verdict(target: Console, summary: Summary, reason: str) -> None:
+    verdict = summary["verdict"]
+    print_line(target, f"{verdict.upper()}: {reason}", f"bold {COLOURS[verdict]}")
+
+
+def _select_remarks(content: _Content) -> list[Problem]:
+    return [
+        problem
+        for problem in content.problems
+        if problem.is_remark and not is_flink_timeout(content.result.summary, problem.first)
+    ]
+
+
 def _print_problems(
-    target: Console,
-    tables: RunTables,
-    summary: Summary,
-    problems: list[Problem],
-    *,
-    with_details: bool,
-) -> bool:
-    """Returns whether the table has filled the screen."""
+    target: Console, problems: list[Problem], rows: list[ProblemRow], *, with_details: bool
+) -> None:
     single = [problem for problem in problems if with_details or not problem.is_folded]
     folded = problems[len(single) :]
-    listed = single[: MAX_ROWS if with_details else MAX_TABLE_LINES // 2 + 1]
-    row_count = 0
+    listed = [row for row in rows if row.problem in single[: len(rows)]]
     if problems:
         print_whole(target, "")
-    if listed:
-        row_count = _print_table(
-            target, build_rows(tables, summary, listed), with_details=with_details
-        )
+    row_count = _print_table(target, listed, with_details=with_details) if listed else 0
     if rest := single[row_count:]:
         source = "findings.jsonl" if with_details else "--details"
         print_line(target, f"... and {describe_rest(rest)}. See {source}.")
     if folded:
         print_line(target, f"{describe_folded(folded)}.")
     if with_details:
-        _print_advice(target, listed)
-    return bool(rest) and not with_details
+        _print_advice(target, [row.problem for row in listed])
 
 
 def _print_table(target: Console, rows: list[ProblemRow], *, with_details: bool) -> int:
@@ -243,87 +284,13 @@ def _list_open_checks(summary: Summary) -> Iterator[Line]:
     yield from _list_unchecked(run_text.list_other_doubts(summary))
 
 
-def _list_results(result: Result, problems: list[Problem], *, is_crowded: bool) -> Iterator[Line]:
-    """Yields what the run found besides the problems above."""
-    summary = result.summary
-    yield from run_text.list_overview(summary, with_timeouts=not is_crowded)
-    yield from list_changes(summary, problems)
-    resolved = [finding for finding in result.findings if finding.status == "resolved"]
-    if any(finding.severity != "info" for finding in resolved):
-        yield Line("Resolved", join_some(list(map(format_reference, resolved)), "; "))
-    ended = [
-        finding
-        for finding in result.findings
-        if finding.status == "ended" and finding.severity != "info"
-    ]
-    for reason, sentence in END_REASONS.items():
-        if names := [
-            format_reference(finding) for finding in ended if finding.end_reason == reason
-        ]:
-            yield Line("Ended", f"{join_some(names, '; ')}. {sentence}")
-    yield from run_text.list_suppressed(summary)
-    yield from (Line("Suppress", text) for text in run_text.list_idle_suppressions(summary))
-    declared = {entry.get("group") for entry in summary.get("declared_applications", ())}
-    if any(
-        (
-            row.code == application_offsets.DETECTOR.code
-            or Assumption.COMMITS_ARE_POSITION in row.assumes
-        )
-        and row.certainty != PROVEN
-        and row.group_id not in declared
-        for row in (problem.first for problem in problems)
-    ):
-        yield Line("Unproven", _HOW_TO_PROVE)
-
-
-def _list_limits(summary: Summary, *, with_details: bool, is_crowded: bool) -> Iterator[Line]:
-    """Yields what the run left out, and what it read. None of this may depend on a request."""
-    extents = list(summary["detector_extents"].values())
-    if not is_crowded:
-        yield from (
-            Line("Partial", text) for text in run_text.list_partly_checked(summary, with_noun=True)
-        )
-    elif count := extents.count(Extent.PART) + extents.count(Extent.WITH_EXCEPTIONS):
-        yield Line(
-            "Partial", f"{format_count(count, 'detector')} checked only a part of the input."
-        )
-    if with_details:
-        yield from (Line("Not run", text) for text in run_text.list_not_attempted(summary))
-    elif count := extents.count(Extent.NOT_ATTEMPTED):
-        detectors = f"{count} of {format_count(len(extents), 'detector')}"
-        yield Line("Not run", f"{detectors} did not run with this input and these settings.")
-    if with_details:
-        yield from (Line("Limits", text) for text in limit_text.list_not_checked(summary))
-    elif not is_crowded and (text := limit_text.summarise_not_checked(summary)):
-        yield Line("Limits", text)
-    yield from run_text.describe_coverage(summary, with_sizes=with_details)
-
-
-def _list_defects(summary: Summary, *, with_details: bool, is_crowded: bool) -> Iterator[Line]:
-    if not (release := defect_text.describe_release(summary)):
-        return
-    yield Line("Defects", release)
-    if with_details:
-        yield from (Line("", text) for text in defect_text.list_defects(summary))
-    elif not is_crowded:
-        yield Line("", defect_text.summarise_fixes(summary))
-
-
 def _list_unchecked(reasons: list[str]) -> list[Line]:
     return [Line("Unchecked", text) for text in shorten(reasons, MAX_SHOWN, "summary.json")]
 
 
-def _list_details(summary: Summary) -> Iterator[Line]:
-    yield Line("Threshold", run_text.describe_threshold(summary))
-    yield Line("Findings", run_text.describe_counts(summary))
-    yield Line("Run", f"{summary['run_id']} took {run_text.describe_timing(summary)}")
-    yield Line("Version", f"{summary['version']}, configuration {summary['configuration'][:12]}")
-
-
-def _list_steps(
-    result: Result, problems: list[Problem], output: str, run_id: str | None
-) -> Iterator[Step]:
+def _list_steps(content: _Content, problems: list[Problem], brevity: Brevity) -> Iterator[Step]:
     """Yields the commands that tell more about the first rule, finding and application that need attention."""
+    result, output, run_id = content.result, content.output, content.run_id
     summary = result.summary
     launcher = get_launcher()
     if summary["verdict"] != "passed":
@@ -333,12 +300,12 @@ def _list_steps(
             )
     findings = [problem.first for problem in problems]
     purpose = "To see the first problem:"
-    if not problems:
+    if not problems and shows_waiting(summary, brevity):
         findings = [
             row for row in result.findings if row.code == lso_pinned.CODE and row.status in CURRENT
         ]
         purpose = "To see the open transaction:"
-    elif is_first_step(summary, problems[0]):
+    elif problems and is_first_step(summary, problems[0]):
         purpose = "Start with the first problem. To see what to do, and the evidence:"
     for finding in findings[:1]:
         yield Step(purpose, format_show_command(finding, output, launcher, run_id))
@@ -350,6 +317,19 @@ def _list_steps(
     if run_text.list_possible_hangs(summary) and not summary["coverage"].get("fetched"):
         command = f"{launcher} blocked {ANY_CLUSTER}"
         yield Step("To ask the running cluster whether a transaction hangs:", command)
+
+
+def _list_steps_for_more(content: _Content, brevity: Brevity) -> Iterator[Step]:
+    if content.pipelines and brevity < Brevity.NO_ROUTINE:
+        command = format_question("applications", content.output, content.run_id)
+        yield Step("To see the counts of each pipeline:", command)
+    if brevity is not Brevity.DETAILS:
+        options = format_run_options(content.output, content.run_id)
+        subject = "all problems with their advice," if content.problems else "counts, timings"
+        yield Step(
+            f"To see {subject} and what did not run:",
+            f"{get_launcher()} report --details {options}",
+        )
 
 
 def _can_show_application(finding: Finding) -> bool:

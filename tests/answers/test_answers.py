@@ -155,7 +155,8 @@ def test_every_report_names_the_timeouts(flink: Path) -> None:
     overview = json.loads(summary.read_text())["overview"]
     sentence = overview["timeouts"]
     assert all(has_facts(sentence, fact) for fact in (2, "orders-sink", 75, "fl-out-0"))
-    assert screen.index(sentence) < screen.index(overview["waiting"])
+    assert sentence in screen
+    assert "timeouts_brief" not in overview
     for name in ("summary.json", "summary.md", "junit.xml", "report.html"):
         assert sentence in summary.with_name(name).read_text()
     page = summary.with_name("report.html").read_text()

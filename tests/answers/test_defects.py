@@ -1,5 +1,7 @@
 """`explain`, `show` and the reports answer from the list of known defects."""
 
+import re
+
 import pytest
 
 from jobs import explain
@@ -94,7 +96,6 @@ def test_all_reports_list_the_defects_only_if_the_release_is_given(tmp_path):
     with_release = plain | {"kafka_version": "3.9.0", "known_defects": list_broker_defects("3.9.0")}
     for run in (plain, with_release):
         for text in (
-            render_screen(run),
             render_screen(run, with_details=True),
             render_markdown(run, [], 10, output),
             render_page(run, [], output),
@@ -113,8 +114,7 @@ def test_no_report_names_a_release_without_the_defects_that_it_adds(tmp_path):
     ):
         assert all(word in text for word in ("4.2.2", "4.3.1", "KAFKA-20734"))
         assert not any(release in text for release in ("4.2.0", "4.3.0"))
-    assert "KAFKA-20090" in render_screen(run)
-    assert "4.3." not in render_screen(run)
+    assert re.findall(r"\d\.\d\.\d", render_screen(run)) == ["4.1.0"]
 
 
 @pytest.mark.parametrize(

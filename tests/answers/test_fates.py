@@ -136,10 +136,32 @@ def test_neither_a_doubt_nor_a_selection_makes_a_copy_look_unblocked(tmp_path: P
     overview = build_overview(
         RunTables(_write(tmp_path / "a", {}), doubtful["run_id"]), doubtful, [], lambda row: True
     )
-    assert overview["waiting"] == NONE_OPEN_IN_READ_PART
+    assert overview == {"waiting": NONE_OPEN_IN_READ_PART, "waiting_kind": "unknown"}
     blocked = _write(tmp_path / "b", {"partition_txn": OPEN})
     overview = build_overview(RunTables(blocked, RUN_ID), summary(), [], lambda row: False)
-    assert overview == {"waiting": NamesNumbers("1")}
+    assert overview["waiting"] == NamesNumbers("1")
+
+
+@pytest.mark.parametrize("is_selected", [True, False])
+@pytest.mark.parametrize(
+    ("judgement", "name", "kind"),
+    [
+        ("open", "payments-1", "ordinary"),
+        ("in_flight", "payments-1", "ordinary"),
+        ("open", "sink-0-7", "external"),
+        ("context", "payments-1", "unknown"),
+        ("unaccounted", "payments-1", "blocked"),
+        ("not_in_transaction", "payments-1", "blocked"),
+    ],
+)
+def test_the_overview_says_whether_a_wait_is_ordinary(
+    tmp_path: Path, judgement: str, name: str, kind: str, is_selected: bool
+) -> None:
+    output = _write(
+        tmp_path, {"partition_txn": OPEN | {"judgement": judgement, "transactional_id": name}}
+    )
+    overview = build_overview(RunTables(output, RUN_ID), summary(), [], lambda row: is_selected)
+    assert overview["waiting_kind"] == kind
 
 
 def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypatch):

@@ -100,6 +100,10 @@ def test_records_are_called_lost_only_if_a_whole_log_lacks_them(marker_findings,
     causes = set(map(get_cause_key, vanished))
     assert None not in causes
     assert len(causes) <= 1
+    history = CASES[name][1]
+    has_new_leader = history.get("goes_on", True) and history.get("leader_epoch", 1)
+    offset = 6 + history.get("kept", 0) if has_new_leader else None
+    assert all(row["leader_change_offset"] == offset for row in marker_findings)
 
 
 @shared_fixture

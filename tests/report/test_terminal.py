@@ -162,7 +162,10 @@ def test_many_problems_fit_into_80_columns_and_40_lines(topic: str) -> None:
     many = [make_finding(title="long " * 30, topic=topic, first_offset=n) for n in range(100)]
     text = render_screen(FAILED, many)
     rest = 100 - text.count("  critical  ")
-    assert f"{rest} more problems ({rest} critical; {rest} fail the run)" in text
+    assert (
+        f"{rest} more problems ({rest} critical; {rest} fail the run; {rest} block consumers)"
+        in text
+    )
     assert max(map(len, text.splitlines())) <= 80
     assert text.count("\n") <= 40
 

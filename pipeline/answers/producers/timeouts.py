@@ -70,8 +70,24 @@ def total_timeouts(copy: CopyTables, writers: Collection[Writer]) -> Iterator[Fa
 
 
 def describe_timeouts(copy: CopyTables, is_selected: IsSelected) -> str:
-    """Begins with the application that is most at risk: a Flink job does not send aborted records again."""
+    return _describe_totals(_count_timeouts(copy, is_selected))
+
+
+def summarise_timeouts(copy: CopyTables, is_selected: IsSelected) -> dict[str, str]:
+    """Returns the entries of `overview`. The timeouts of a Flink job get no brief form, which would omit the loss."""
     totals = _count_timeouts(copy, is_selected)
+    counts = totals.transactions
+    texts = {"timeouts": _describe_totals(totals)}
+    if counts and not any(application.framework is Framework.FLINK for application in counts):
+        texts["timeouts_brief"] = (
+            f"{format_count(counts.total(), 'transaction')} ended by timeout, with "
+            f"{format_count(totals.records.total(), 'record')} in what was read."
+        )
+    return texts
+
+
+def _describe_totals(totals: _Totals) -> str:
+    """Begins with the application that is most at risk: a Flink job does not send aborted records again."""
     counts = totals.transactions
     records = totals.records
     if not counts:

@@ -108,6 +108,7 @@ def _describe(facts: Facts, row: Truncation, election: UncleanElection | None) -
         partition=log.partition,
         first_offset=first_offset,
         last_offset=last_offset,
+        leader_change_offset=row.first_offset,
         record_count=count if is_counted else None,
     )
 

@@ -1,0 +1,33 @@
+"""Which findings cannot wait, because their harm goes on until somebody acts."""
+
+from __future__ import annotations
+
+from enum import IntEnum, auto
+
+from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
+from pipeline.detect.replicas.classes import MISSED_MARKER
+from pipeline.detect.served_offset import STILL_SERVED
+from pipeline.model.finding import INFO, PROVEN, Finding
+
+
+class Urgency(IntEnum):
+    """The most urgent comes first."""
+
+    BLOCKS_CONSUMERS = auto()
+    SERVED_WRONGLY = auto()
+    """A coordinator or a replica has a wrong state, which the next rebalance or election passes on to consumers."""
+    NONE = auto()
+
+
+def rate_urgency(finding: Finding) -> Urgency:
+    """Rates a finding that has not ended. An ordinary open transaction is `info`, and so is not urgent."""
+    if finding.severity == INFO:
+        return Urgency.NONE
+    is_hang = finding.code in (hanging_transaction.CODE, lso_pinned.CODE)
+    if is_hang or finding.is_of(committed_offset.BLOCKED, committed_offset.UNSTABLE):
+        return Urgency.BLOCKS_CONSUMERS
+    if finding.is_of(*STILL_SERVED) or (
+        finding.is_of(MISSED_MARKER) and finding.certainty == PROVEN
+    ):
+        return Urgency.SERVED_WRONGLY
+    return Urgency.NONE
