@@ -209,7 +209,7 @@ def test_an_output_of_the_released_version_is_answered(spark: SparkSession, tmp_
     assert "ABORTED h-topic-1@6" in _read_first_lines(output, "show", "h-topic-1@6")
     (by_operator,) = (cause for cause in endings._ABORT_CAUSES if cause.name == "operator")
     assert by_operator.text in _read_first_lines(output, "show", "h-topic-1@6", count=None)
-    assert "2026-11-28 00:03:23Z" in _read_first_lines(output, "report", count=None)
+    assert "2026-11-28 00:03:23Z" in _read_first_lines(output, "report", "--details", count=None)
 
 
 @pytest.mark.full
