@@ -18,8 +18,9 @@ A later run ends the finding as repaired if the wrong offset is gone, and no mem
 election, or if the group is gone. If other findings report damage of the group, they are one problem.
 
 Normal: An offset is not compared if a commit, marker or tombstone for it is pending, or came while the coordinator was
-asked. Neither is it compared if the coordinator moves or loads, or if an ACL hides the group. The run counts these
-under "Not checked". Offsets of topics that are deleted, hidden or not selected are left out.
+asked. Neither is it compared if the coordinator moves or loads, if an ACL hides the group, or if the cleaner may have
+removed its commit during the fetch. The run counts these under "Not checked".
+Offsets of topics that are deleted, hidden or not selected are left out.
 
 Refuted by: A later answer of the same coordinator that has the logged offset, without a new commit or a reload.
 """
@@ -222,18 +223,11 @@ def _list_assumptions(
 
 
 def _is_last_record(facts: Facts, row: ComparedOffset, coordinator: Coordinator) -> bool:
-    """Whether the cleaner cannot have hidden a later commit or tombstone from the copy."""
-    if row.record_offset >= coordinator.copied.complete_from:
+    """Whether the cleaner cannot have removed a tombstone since the commit was read."""
+    if row.served_offset != NO_OFFSET or row.record_offset >= coordinator.copied.complete_from:
         return True
-    if row.served_offset == NO_OFFSET:
-        night_start = facts.get_night_log(coordinator.log.replica_id).start_offset
-        if not coordinator.answers.is_log_read_anew or row.record_offset < night_start:
-            return False
-    # The cleaner removes a commit only for a later one, which changes the last answer.
-    # But an idle consumer repeats its plain commit.
-    last_offset = coordinator.get_answers(row.group_id, row.topic, row.partition).last
-    may_repeat = not row.is_transactional and last_offset != NO_OFFSET
-    return not coordinator.has_grown or (last_offset == row.served_offset and not may_repeat)
+    night_start = facts.get_night_log(coordinator.log.replica_id).start_offset
+    return coordinator.answers.is_log_read_anew and row.record_offset >= night_start
 
 
 def _list_corrections(facts: Facts, findings: Iterable[Finding]) -> list[Correction]:

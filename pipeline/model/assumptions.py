@@ -116,7 +116,7 @@ class Assumption(Enum):
     )
     LEADER_HOLDS_COMMIT = Terms(
         "The leader's log still holds this commit as the group's last one.",
-        "a later commit or tombstone that the cleaner removed before it was fetched",
+        "a tombstone that the cleaner removed before it was fetched",
         "Fetch into an empty folder, and audit that copy without `--incremental`.",
     )
     MEMBER_USED_OFFSET = Terms(

@@ -202,6 +202,19 @@ def topic_hidden(cluster):
     cluster.hidden_topics = {ORDERS.topic}
 
 
+def cleaned_during_fetch(cluster):
+    """The fetch has read the commit of 75. The cleaner has removed that of 80, because the group went on."""
+    cluster.transact(80)
+    cluster.clean(cluster.log.end - 2)
+    cluster.before_fetch = lambda *_: cluster.transact(85)
+
+
+def repeated_and_cleaned_during_fetch(cluster):
+    cluster.commit(80)
+    cluster.clean(cluster.log.end - 1)
+    cluster.before_fetch = lambda *_: cluster.commit(80)
+
+
 def group_denied(cluster):
     cluster.deny_group()
 
@@ -231,6 +244,8 @@ def test_a_correct_coordinator_is_quiet(outcome):
         loading,
         not_loading_yet,
         topic_created_again,
+        cleaned_during_fetch,
+        repeated_and_cleaned_during_fetch,
         group_denied,
         group_hidden,
     ],
@@ -243,23 +258,13 @@ def replication_timed_out(cluster):
     cluster.write_commit(80)
 
 
-def cleaned_during_fetch(cluster):
-    """The fetch has read the commit of 75. The cleaner has removed that of 80, because the group went on."""
-    cluster.transact(80)
-    cluster.clean(cluster.log.end - 2)
-    cluster.before_fetch = lambda *_: cluster.transact(85)
-
-
-@pytest.mark.parametrize(
-    ("story", "assumption"),
-    [
-        (replication_timed_out, Assumption.COMMIT_WAS_CONFIRMED),
-        (cleaned_during_fetch, Assumption.LEADER_HOLDS_COMMIT),
-    ],
-)
-def test_a_correct_coordinator_that_breaks_an_assumption_gets_no_proof(outcome, assumption):
+@pytest.mark.parametrize("story", [replication_timed_out])
+def test_a_plain_commit_that_may_have_timed_out_gives_no_proof(outcome):
     (finding,), _ = outcome
-    assert (finding.assumes, finding.certainty) == ((assumption,), "consistent_with")
+    assert (finding.assumes, finding.certainty) == (
+        (Assumption.COMMIT_WAS_CONFIRMED,),
+        "consistent_with",
+    )
 
 
 @shared_fixture

@@ -24,9 +24,10 @@ from pipeline.silver.facts import Facts
 KEY = "copy, offsets_partition, group_id, topic, partition"
 KEY_TYPES = "copy int, offsets_partition int, group_id string, topic string, partition int"
 _INPUTS = {
-    "coordinators": "copy int, offsets_partition int, end_before bigint, has_all_groups boolean",
+    "coordinators": "copy int, offsets_partition int, end_before bigint, has_all_groups boolean, "
+    "complete_from bigint, has_grown boolean",
     "listed_groups": "copy int, group_id string, answering_partition int",
-    "served": f"{KEY_TYPES}, lasting_offset bigint, is_served boolean",
+    "served": f"{KEY_TYPES}, lasting_offset bigint, last_offset bigint, is_served boolean",
     "fetched": "copy int, topic string, partition int, end_offset bigint",
 }
 
@@ -74,7 +75,8 @@ _LOGGED = f"""
         max(greatest(record_offset, marker_offset)) AS changed_offset,
         bool_or(outcome IN ('pending', 'undecided', 'no_group')) AS is_unsettled,
         bool_or(outcome = 'aborted' AND committed_offset <=> lasting_offset) AS serves_aborted,
-        first(if(is_served, lasting_offset, {NO_OFFSET})) AS served_offset
+        first(if(is_served, lasting_offset, {NO_OFFSET})) AS served_offset,
+        first(if(is_served, last_offset, {NO_OFFSET})) AS last_served_offset
     FROM {{committed_offset}} LEFT JOIN {{served}} USING ({KEY})
     GROUP BY {KEY}"""
 """Where each group stands by its log and by the answers. A night repeats the newest commits of the earlier nights."""
@@ -82,18 +84,27 @@ _LOGGED = f"""
 _IS_ANSWERED = """served_offset IS NOT NULL
     AND if(is_listed, answering_partition <=> offsets_partition, has_all_groups)"""
 _MAY_BE_OF_FORMER_TOPIC = f"served_offset = {NO_OFFSET} AND newest.logged_offset > end_offset"
+_MAY_REPEAT_COMMIT = """served_offset > newest.logged_offset AND NOT serves_aborted
+    AND (has_members IS TRUE OR NOT newest.is_transactional)"""
+"""An idle consumer repeats its plain commit, which changes no answer."""
+_MAY_LACK_COMMIT = f"""served_offset <> newest.logged_offset AND newest.record_offset < complete_from AND has_grown
+    AND (last_served_offset IS DISTINCT FROM served_offset OR ({_MAY_REPEAT_COMMIT}))"""
+"""While the log was read, the cleaner may have removed the served commit in favour of one beyond the copy."""
+RUNNING_GROUPS = """SELECT DISTINCT copy, offsets_partition, group_id, true AS has_members
+    FROM {group_period} WHERE end_ms IS NULL"""
 
 _COMPARED = Query(
     ComparedOffset,
     f"""SELECT {KEY}, newest.*, served_offset,
         ({_IS_ANSWERED}) AND changed_offset < end_before AND NOT is_unsettled AND NOT ({_MAY_BE_OF_FORMER_TOPIC})
-            AS is_compared
+            AND NOT ({_MAY_LACK_COMMIT}) AS is_compared
     FROM {{logged}}
         JOIN {{coordinators}} USING (copy, offsets_partition)
         JOIN {{fetched}} USING (copy, topic, partition)
         LEFT JOIN (SELECT *, true AS is_listed FROM {{listed_groups}}) USING (copy, group_id)
+        LEFT JOIN {{running}} USING (copy, offsets_partition, group_id)
     WHERE newest.logged_offset <> {NO_OFFSET} OR serves_aborted""",
-    views={"logged": _LOGGED},
+    views={"logged": _LOGGED, "running": RUNNING_GROUPS},
     needs=("coordinators", "committed_offset"),
     inputs=_INPUTS,
 )
@@ -180,11 +191,20 @@ def _list_inputs(facts: Facts) -> dict[str, list[tuple[Any, ...]]]:
     inputs: dict[str, list[tuple[Any, ...]]] = {name: [] for name in _INPUTS}
     for (copy, number), coordinator in find_coordinators(facts).items():
         answers = coordinator.answers
-        inputs["coordinators"].append((copy, number, answers.end_before, answers.has_all_groups))
+        inputs["coordinators"].append(
+            (
+                copy,
+                number,
+                answers.end_before,
+                answers.has_all_groups,
+                coordinator.copied.complete_from,
+                coordinator.has_grown,
+            )
+        )
         inputs["listed_groups"] += [(copy, group, number) for group in answers.groups]
         inputs["listed_groups"] += [(copy, group, None) for group in answers.unanswered_groups]
         inputs["served"] += [
-            (copy, number, group, topic, partition, offsets.lasting, True)
+            (copy, number, group, topic, partition, offsets.lasting, offsets.last, True)
             for group, topics in answers.groups.items()
             for topic, partitions in topics.items()
             for partition, offsets in partitions.items()

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
-from pipeline.detect.served_offsets.comparison import KEY, KEY_TYPES
+from pipeline.detect.served_offsets.comparison import KEY, KEY_TYPES, RUNNING_GROUPS
 from pipeline.detect.served_offsets.coordinators import (
     Coordinator,
     count_unasked_logs,
@@ -113,9 +113,7 @@ _SEQUELS = Query(
             WHERE base_offset > cited_offset
                 AND (member_count > 0 OR (member_id IS NOT NULL AND value_version IS NOT NULL))
             GROUP BY copy, offsets_partition, group_id, cited_offset""",
-        "running": """
-            SELECT DISTINCT copy, offsets_partition, group_id, true AS has_members
-            FROM {group_period} WHERE end_ms IS NULL""",
+        "running": RUNNING_GROUPS,
     },
     needs=("wrong_offsets",),
     inputs={"wrong_offsets": f"{KEY_TYPES}, cited_offset bigint"},
