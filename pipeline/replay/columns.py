@@ -11,6 +11,11 @@ Mask = np.ndarray[Any, np.dtype[np.bool_]]
 NONE = -1
 """Stands for null."""
 
+LOW = np.iinfo(np.int64).min
+"""Stands for null where the highest counts."""
+HIGH = np.iinfo(np.int64).max
+"""Stands for null where the lowest counts."""
+
 
 def group_row_numbers(*keys: Longs) -> list[Longs]:
     """Returns the row numbers of each different key, in the order of the keys."""

@@ -1,25 +1,43 @@
 """Builds the partition transactions of one replica from arrays of batches, keeping little between steps.
 
 A partition transaction is the data of one producer between two of its control batches, with the one that ends them.
-It differs from the broker's view in two places. A batch that the cleaner emptied opens none. A control batch whose
-record the cleaner removed ends one with a marker of unknown type: the cleaner removes a marker only after its data.
+Its `run_number` is the number of control batches that the producer had before. For example, this log
 
-Irregular steps are only counted and located here, so that `pipeline.silver.producers.sequence_windows` has to look at
-few batches.
+    offsets   producer   batch              run_number
+    0 to 1    7          sequences 0 to 1   0
+    2         8          sequence 0         0
+    3 to 4    7          sequences 0 to 1   0
+    5         7          COMMIT             0
+    6         7          sequence 2         1
+
+has three partition transactions, of which the last two are open:
+
+    producer_id   run_number   txn_first_offset   record_count   irregular_count   marker_offset
+    7             0            0                  4              1                 5
+    7             1            6                  1              0                 null
+    8             0            2                  1              0                 null
+
+The batch at offset 3 is *irregular*, because it repeats sequence numbers (`sequences.py`). Such batches are only
+counted and located here, so that `pipeline.silver.producers.sequence_windows` has to look at few producers.
+
+The batches arrive in steps. If a step ends after offset 2, the first row is built from two *pieces*, one of each step.
+
+The result differs from the broker's view in two places. A batch that the cleaner emptied opens no transaction. A
+control batch whose record the cleaner removed ends one with a marker of unknown type: the cleaner removes a marker only
+after its data.
 """
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 import numpy as np
 
-from pipeline.replay.columns import Longs, Mask
-from pipeline.replay.combined import rank_values, sort_rows
-from schemas.codes import MAX_SEQUENCE
-
-LOW = np.iinfo(np.int64).min
-"""Stands for null where the highest counts."""
-HIGH = np.iinfo(np.int64).max
-"""Stands for null where the lowest counts."""
+from pipeline.replay.columns import HIGH, LOW, Longs, Mask
+from pipeline.replay.combined import sort_rows
+from pipeline.replay.producer.look_back import LookBack, ProducerStates
+from pipeline.replay.producer.sequences import find_irregular_sequences
+from pipeline.wire.batch import LOG_APPEND_TIME
 
 INPUT = (
     "base_offset",
@@ -69,259 +87,100 @@ AGGREGATES: dict[str, np.ufunc] = {
 }
 """The columns of a partition transaction, and how the values of its pieces are combined."""
 _KEYS = ("producer_id", "run_number")
-_WRAP = MAX_SEQUENCE + 1
-_SEQUENCE_BITS = 47
-_SEQUENCE_ZERO = 1 << (_SEQUENCE_BITS - 1)
-"""An epoch and an unwrapped sequence share one number. A step back over the wrap can make the sequence negative."""
 
 
-class _ProducerStates:
-    """The values that are carried from one step to the next, in arrays with one row for each producer."""
+class _Before(NamedTuple):
+    """For each batch, what its producer had written before: how many control batches, and which highest epochs."""
 
-    def __init__(self) -> None:
-        self._row_of: dict[int, int] = {}
-        self._columns: dict[str, Longs] = {}
-
-    def assign_rows(self, producer_ids: Longs) -> Longs:
-        """Returns the rows of some producers. A new producer gets the next row."""
-        row_of = self._row_of
-        return np.array(
-            [row_of.setdefault(producer, len(row_of)) for producer in producer_ids.tolist()]
-        )
-
-    def select(self, producer_ids: Longs) -> dict[str, Longs]:
-        """Returns the values of those of some producers that it has, and their ids."""
-        saved_ids = [producer for producer in producer_ids.tolist() if producer in self._row_of]
-        rows = np.array([self._row_of[producer] for producer in saved_ids], np.int64)
-        columns = {name: column[rows] for name, column in self._columns.items()}
-        return {"producer_id": np.array(saved_ids, np.int64), **columns}
-
-    def get_column(self, name: str, default: int) -> Longs:
-        """Returns an array to be changed in place. New producers have the default value."""
-        column = self._columns.get(name, np.empty(0, np.int64))
-        if missing := len(self._row_of) - len(column):
-            column = self._columns[name] = np.concatenate((column, np.full(missing, default)))
-        return column
+    control_count: Longs
+    epoch: Longs
+    coordinator_epoch: Longs
 
 
 class PartitionTransactionBuilder:
     """Takes the batches of one replica in steps.
 
     Args:
-        history_start_offset: History was cut below this offset, so no step there is irregular.
+        history_start_offset: History was cut below this offset, so no batch there is irregular.
         is_offsets: The partition belongs to `__consumer_offsets`, whose batches carry no sequence.
     """
 
     def __init__(self, history_start_offset: int, is_offsets: bool) -> None:
-        self.history_start_offset = history_start_offset
-        self.is_offsets = is_offsets
-        self.states = _ProducerStates()
-        self.pieces: list[dict[str, Longs]] = []
+        self._history_start_offset = history_start_offset
+        self._is_offsets = is_offsets
+        self._states = ProducerStates()
+        self._pieces: list[dict[str, Longs]] = []
 
     def add(self, batches: dict[str, Longs]) -> None:
         """Takes the `INPUT` columns of the next batches, in offset order; null is `LOW`."""
         if not len(batches["producer_id"]):
             return
-        order = sort_rows(batches["producer_id"])
-        step = _SortedBatches(
-            {name: values[order] for name, values in batches.items()}, self.states
-        )
-        irregular = step.find_irregular(self.history_start_offset, self.is_offsets)
-        self.pieces.append(step.build_txns(irregular, self.is_offsets))
+        batches = _sort_by_producer(batches)
+        is_data = batches["is_control"] <= 0
+        look_back = LookBack(batches["producer_id"], is_data, self._states)
+        before = _describe_before(batches, is_data, look_back)
+        is_irregular = self._find_irregular(batches, is_data, before, look_back)
+        self._pieces.append(self._build_pieces(batches, is_data, before, is_irregular))
+
+    def finish(self) -> dict[str, Longs]:
+        """Returns `AGGREGATES` and their keys, by producer and number; null is `LOW` or `HIGH`. Call it only once."""
+        if not self._pieces:
+            return {name: np.empty(0, np.int64) for name in (*_KEYS, *AGGREGATES)}
+        if len(self._pieces) == 1:
+            return self._pieces.pop()
+        return _combine_pieces(self._pieces)
 
     def save(self, producer_ids: Longs) -> dict[str, Longs]:
-        """Returns the epochs, sequences and counts of some producers, as `_SortedBatches` names them."""
-        return self.states.select(producer_ids)
+        """Returns the epochs, sequences and counts of some producers."""
+        return self._states.save(producer_ids)
 
     def restore(self, producers: dict[str, Longs], txns: dict[str, Longs]) -> None:
         """Takes the result of `save` and some rows of `finish`, before the first batches.
 
-        The rows have to include the last one of each of these producers.
+        The rows have to include the last one of each of these producers. They become the first pieces, so new batches
+        continue a transaction that was open.
         """
         if producers:
-            self.states.assign_rows(producers["producer_id"])
-        for name in producers.keys() - {"producer_id"}:
-            self.states.get_column(name, 0)[:] = producers[name]
-        self.pieces = [txns]
+            self._states.restore(producers)
+        self._pieces = [txns]
 
-    def finish(self) -> dict[str, Longs]:
-        """Returns `AGGREGATES` and their keys, by producer and number; null is `LOW` or `HIGH`. It takes them away."""
-        if not self.pieces:
-            return {name: np.empty(0, np.int64) for name in (*_KEYS, *AGGREGATES)}
-        if len(self.pieces) == 1:
-            return self.pieces.pop()
-        # Each column frees its pieces, because a busy partition has millions of partition transactions.
-        ids, numbers = (self._take_column(name) for name in _KEYS)
-        order = sort_rows(ids)  # The pieces are in the order of their offsets.
-        is_first = _flag_first_rows(ids[order], numbers[order])
-        first = order[is_first]
-        later = order[~is_first]
-        groups = np.cumsum(is_first)[~is_first] - 1
-        txns = {"producer_id": ids[first], "run_number": numbers[first]}
-        for name, function in AGGREGATES.items():
-            values = self._take_column(name)
-            txns[name] = values[first]
-            function.at(txns[name], groups, values[later])  # `reduceat` is slow on short groups.
-        return txns
+    def _find_irregular(
+        self, batches: dict[str, Longs], is_data: Mask, before: _Before, look_back: LookBack
+    ) -> Mask:
+        """Flags the data batches that do not simply continue the epoch and the sequence of their producer."""
+        start = self._history_start_offset
+        has_old_epoch = is_data & (batches["producer_epoch"] < before.epoch)
+        has_wrong_sequence = find_irregular_sequences(batches, is_data, look_back, start)
+        is_irregular = has_old_epoch if self._is_offsets else has_old_epoch | has_wrong_sequence
+        return is_irregular & (batches["base_offset"] >= start)
 
-    def _take_column(self, name: str) -> Longs:
-        return np.concatenate([piece.pop(name) for piece in self.pieces])
-
-
-class _SortedBatches:
-    """Batches sorted by producer and offset, each with what came before it. Making them updates the states."""
-
-    def __init__(self, batches: dict[str, Longs], states: _ProducerStates) -> None:
-        self.batches = batches
-        self.states = states
-        producer = batches["producer_id"]
-        self.is_first = np.append(True, producer[1:] != producer[:-1])
-        self.starts = np.flatnonzero(self.is_first)
-        self.state_rows = states.assign_rows(producer[self.starts])
-        self.ends = np.append(self.starts[1:], len(producer)) - 1
-        self.is_control: Mask = batches["is_control"] > 0
-        self.is_data = ~self.is_control
-        self.first_sequence = np.where(self.is_data, batches["base_sequence"], LOW)
-        length = batches["last_offset"] - batches["base_offset"]
-        has_end = batches["last_offset"] != LOW
-        is_numbered = self.is_data & has_end & (batches["base_sequence"] >= 0)
-        last = (batches["base_sequence"] + length) & MAX_SEQUENCE
-        self.last_sequence = np.where(is_numbered, last, LOW)
-        self.controls = self._add_up(self.is_control, "controls") - self.is_control
-        self.last_data = np.maximum.accumulate(np.where(self.is_data, np.arange(len(last)), -1))
-        self.previous_offset = self._find_previous(batches["last_offset"], "previous")
-        self.previous_end = self._find_previous(self._pack(self.last_sequence), "end")
-        self.unwrapped_first, unwrapped_last = self._unwrap()
-        self.epoch_before = self._find_highest(batches["producer_epoch"], "epoch")
-        coordinator = np.where(self.is_control, batches["coordinator_epoch"], LOW)
-        self.coordinator_epoch_before = self._find_highest(coordinator, "coordinator_epoch")
-        self.reached = self._find_highest(self._pack(unwrapped_last), "reached")
-
-    def _spread(self, of_producers: Longs) -> Longs:
-        """Repeats the value of each producer for its batches."""
-        return np.repeat(of_producers, self.ends - self.starts + 1)
-
-    def _pack(self, sequences: Longs) -> Longs:
-        """Packs epoch and sequence of data into one number that grows with both; a null sequence is the lowest."""
-        low_bits = np.where(sequences == LOW, 0, sequences + _SEQUENCE_ZERO)
-        packed = (self.batches["producer_epoch"] << _SEQUENCE_BITS) + low_bits
-        return np.where(self.is_data, packed, LOW)
-
-    def _unpack(self, packed: Longs) -> tuple[Mask, Longs]:
-        """Returns whether each packed number has a sequence and the epoch of its batch, and that sequence."""
-        low_bits = packed & (2 * _SEQUENCE_ZERO - 1)
-        is_same_epoch = packed >> _SEQUENCE_BITS == self.batches["producer_epoch"]
-        return is_same_epoch & (low_bits > 0), low_bits - _SEQUENCE_ZERO
-
-    def _unwrap(self) -> tuple[Longs, Longs]:
-        """Returns first and last sequences that go on growing where Kafka's begin at 0 again."""
-        first = self.first_sequence
-        last = self.last_sequence
-        follows, previous_end = self._unpack(self.previous_end)
-        follows &= first >= 0
-        inside = (last != LOW) & (last < first)
-        forward = follows & np.where(
-            first == 0, previous_end == MAX_SEQUENCE, previous_end - first > _WRAP // 2
-        )
-        steps_forward = inside.astype(np.int64) + forward
-        wraps_forward = self._add_up(steps_forward, "wraps_forward")
-        back = follows & (first - previous_end > _WRAP // 2) & (wraps_forward > steps_forward)
-        wraps = self._add_up(steps_forward - back, "wraps")
-        unwrapped_last = np.where(last == LOW, LOW, last + wraps * _WRAP)
-        return first + (wraps - inside) * _WRAP, unwrapped_last
-
-    def _add_up(self, values: Longs | Mask, name: str) -> Longs:
-        """Returns the producer's sum up to and including each batch."""
-        state = self.states.get_column(name, 0)
-        if not values.any():  # Sequences hardly ever wrap.
-            return self._spread(state[self.state_rows])
-        sums = np.cumsum(values, dtype=np.int64)
-        sums += self._spread(state[self.state_rows] - sums[self.starts] + values[self.starts])
-        state[self.state_rows] = sums[self.ends]
-        return sums
-
-    def _find_highest(self, values: Longs, name: str) -> Longs:
-        """Returns the producer's highest value before each batch, or `LOW`."""
-        state = self.states.get_column(name, LOW)
-        is_kept = (values != LOW) | self.is_first
-        highest = values[np.maximum.accumulate(np.arange(len(values)) * is_kept)]
-        # So far that is the newest value. It is the highest too, unless some value went back.
-        if ((highest[1:] < highest[:-1]) & ~self.is_first[1:]).any():
-            distinct, ranks = rank_values(values)
-            # Each producer's ranks lie above those of the producer before, so one running maximum serves all.
-            floor = np.cumsum(self.is_first) * len(distinct)
-            highest = distinct[np.maximum.accumulate(ranks + floor) - floor]
-        return self._shift(np.maximum(highest, self._spread(state[self.state_rows])), state)
-
-    def _find_previous(self, values: Longs, name: str) -> Longs:
-        """Returns the value of the producer's last data batch before each batch, or `LOW`."""
-        state = self.states.get_column(name, LOW)
-        is_in_step = self.last_data >= self._spread(self.starts)
-        newest = np.where(is_in_step, values[self.last_data], self._spread(state[self.state_rows]))
-        return self._shift(newest, state)
-
-    def _shift(self, values: Longs, state: Longs) -> Longs:
-        """Moves each value to the producer's next batch. The first comes from the state, and the last goes there."""
-        shifted = np.concatenate((values[:1], values[:-1]))
-        shifted[self.starts] = state[self.state_rows]
-        state[self.state_rows] = values[self.ends]
-        return shifted
-
-    def find_irregular(self, history_start_offset: int, is_offsets: bool) -> Mask:
-        """Flags the batches that are not the plain next step."""
-        epoch = self.batches["producer_epoch"]
-        first = self.first_sequence
-        reached = self.reached
-        has_reached = reached != LOW
-        is_in_history = self.batches["base_offset"] >= history_start_offset
-        is_regressed = self.is_data & (epoch < self.epoch_before)
-        has_sequence = self.is_data & (first >= 0) & (not is_offsets)
-        is_whole = self.previous_offset >= history_start_offset
-        is_same_epoch, reached_sequence = self._unpack(reached)
-        is_back = is_same_epoch & (self.unwrapped_first <= reached_sequence)
-        is_gap = is_same_epoch & (self.unwrapped_first > reached_sequence + 1) & is_whole
-        is_bump = has_reached & (epoch > reached >> _SEQUENCE_BITS) & (first > 0) & is_whole
-        is_first = ~has_reached & (first > 0)
-        result: Mask = is_in_history & (
-            is_regressed | (has_sequence & (is_first | is_back | is_gap | is_bump))
-        )
-        return result
-
-    def build_txns(self, irregular: Mask, is_offsets: bool) -> dict[str, Longs]:
-        """Sums up the partition transactions. Each column looks only at the batches that count for it."""
-        batches = self.batches
+    def _build_pieces(
+        self, batches: dict[str, Longs], is_data: Mask, before: _Before, is_irregular: Mask
+    ) -> dict[str, Longs]:
+        """Sums up the partition transactions of one step. Each column looks only at the batches that count for it."""
         offsets = batches["base_offset"]
         epochs = batches["producer_epoch"]
-        has_records = self.is_data & (batches["records_count"] > 0)
-        is_stamped = is_offsets | (batches["timestamp_type"] == 1)
-        is_first = _flag_first_rows(batches["producer_id"], self.controls)
-        starts = np.flatnonzero(is_first)
-        txn_of_batch = np.cumsum(is_first) - 1
-        ends = np.append(starts[1:], len(is_first)) - 1
-        txns = {
-            "producer_id": batches["producer_id"][starts],
-            "run_number": self.controls[starts],
+        has_records = is_data & (batches["records_count"] > 0)
+        has_broker_time = self._is_offsets | (batches["timestamp_type"] == LOG_APPEND_TIME)
+
+        txns = _GroupedBatches(batches["producer_id"], before.control_count)
+        filled = txns.select(has_records)
+        transactional = txns.select(has_records & (batches["is_transactional"] > 0))
+        stamped = txns.select(has_records & has_broker_time)
+        irregular = txns.select(is_irregular)
+        markers = txns.select(~is_data)
+        columns = {
+            "producer_id": batches["producer_id"][txns.first_rows],
+            "run_number": before.control_count[txns.first_rows],
             # These two never decrease, so the first batch has the lowest value and the last one the highest.
-            "max_epoch_before": np.maximum(self.epoch_before[starts], -1),
-            "coordinator_epoch_before": self.coordinator_epoch_before[ends],
+            "max_epoch_before": np.maximum(before.epoch[txns.first_rows], -1),
+            "coordinator_epoch_before": before.coordinator_epoch[txns.last_rows],
+            "batch_count": filled.count(),
+            "is_transactional": np.sign(transactional.count()),
+            "irregular_count": irregular.count(),
+            "has_marker": markers.count(),
         }
-
-        def aggregate(condition: Mask, count_as: str | None = None, **columns: Longs) -> None:
-            rows = np.flatnonzero(condition)
-            groups = txn_of_batch[rows]
-            if count_as:
-                txns[count_as] = np.bincount(groups, minlength=len(starts))
-            for name, column in columns.items():
-                function = AGGREGATES[name]
-                values = column[rows]
-                if function is _MIN:
-                    values[values == LOW] = HIGH
-                txns[name] = np.full(len(starts), _OF_NO_ROWS[function])
-                function.at(txns[name], groups, values)
-
-        aggregate(
-            has_records,
-            count_as="batch_count",
+        columns |= filled.aggregate(
             data_first_offset=offsets,
             last_offset=batches["last_offset"],
             record_count=batches["records_count"],
@@ -329,15 +188,11 @@ class _SortedBatches:
             min_epoch=epochs,
             max_epoch=epochs,
         )
-        is_txn = has_records & (batches["is_transactional"] > 0)
-        aggregate(is_txn, count_as="is_transactional", txn_first_offset=offsets)
-        txns["is_transactional"] = np.sign(txns["is_transactional"])
-        aggregate(has_records & is_stamped, first_append_ms=batches["max_timestamp_ms"])
-        aggregate(self.is_data, first_sequence=self.first_sequence)
-        aggregate(irregular, count_as="irregular_count", last_irregular_offset=offsets)
-        aggregate(
-            self.is_control,
-            count_as="has_marker",
+        columns |= transactional.aggregate(txn_first_offset=offsets)
+        columns |= stamped.aggregate(first_append_ms=batches["max_timestamp_ms"])
+        columns |= txns.select(is_data).aggregate(first_sequence=batches["base_sequence"])
+        columns |= irregular.aggregate(last_irregular_offset=offsets)
+        columns |= markers.aggregate(
             marker_offset=offsets,
             marker_type=batches["control_type"],
             marker_epoch=epochs,
@@ -345,7 +200,85 @@ class _SortedBatches:
             marker_leader_epoch=batches["partition_leader_epoch"],
             marker_ms=batches["max_timestamp_ms"],
         )
-        return {name: txns[name] for name in (*_KEYS, *AGGREGATES)}
+        return {name: columns[name] for name in (*_KEYS, *AGGREGATES)}
+
+
+def _sort_by_producer(batches: dict[str, Longs]) -> dict[str, Longs]:
+    """The batches of each producer keep their order."""
+    order = sort_rows(batches["producer_id"])
+    return {name: values[order] for name, values in batches.items()}
+
+
+def _describe_before(batches: dict[str, Longs], is_data: Mask, look_back: LookBack) -> _Before:
+    is_control = ~is_data
+    coordinator_epochs = np.where(is_control, batches["coordinator_epoch"], LOW)
+    return _Before(
+        control_count=look_back.add_up(is_control, "controls") - is_control,
+        epoch=look_back.find_highest_before(batches["producer_epoch"], "epoch"),
+        coordinator_epoch=look_back.find_highest_before(coordinator_epochs, "coordinator_epoch"),
+    )
+
+
+class _GroupedBatches:
+    """Sorted batches, grouped by partition transaction."""
+
+    def __init__(self, producer_ids: Longs, run_numbers: Longs) -> None:
+        is_first = _flag_first_rows(producer_ids, run_numbers)
+        self.first_rows = np.flatnonzero(is_first)
+        self.last_rows = np.append(self.first_rows[1:], len(is_first)) - 1
+        self._txn_of_batch = np.cumsum(is_first) - 1
+
+    def select(self, is_selected: Mask) -> _SelectedBatches:
+        rows = np.flatnonzero(is_selected)
+        return _SelectedBatches(rows, self._txn_of_batch[rows], len(self.first_rows))
+
+
+class _SelectedBatches:
+    """The batches that count for some columns. Each result has one value for every partition transaction."""
+
+    def __init__(self, rows: Longs, txn_of_row: Longs, txn_count: int) -> None:
+        self._rows = rows
+        self._txn_of_row = txn_of_row
+        self._txn_count = txn_count
+
+    def count(self) -> Longs:
+        return np.bincount(self._txn_of_row, minlength=self._txn_count)
+
+    def aggregate(self, **columns: Longs) -> dict[str, Longs]:
+        """Applies to each column the function that `AGGREGATES` has for its name."""
+        results = {}
+        for name, column in columns.items():
+            function = AGGREGATES[name]
+            values = column[self._rows]
+            if function is _MIN:
+                values[values == LOW] = HIGH
+            results[name] = np.full(self._txn_count, _OF_NO_ROWS[function])
+            function.at(results[name], self._txn_of_row, values)
+        return results
+
+
+def _combine_pieces(steps: list[dict[str, Longs]]) -> dict[str, Longs]:
+    """Makes one row of the pieces of each partition transaction. The steps are in the order of their offsets."""
+
+    def take_column(name: str) -> Longs:
+        """Frees the column in the steps, because a busy partition has millions of partition transactions."""
+        return np.concatenate([step.pop(name) for step in steps])
+
+    producer_ids = take_column("producer_id")
+    run_numbers = take_column("run_number")
+    order = sort_rows(producer_ids)
+    is_first = _flag_first_rows(producer_ids[order], run_numbers[order])
+    first_pieces = order[is_first]
+    later_pieces = order[~is_first]
+    txn_of_later_piece = np.cumsum(is_first)[~is_first] - 1
+
+    txns = {"producer_id": producer_ids[first_pieces], "run_number": run_numbers[first_pieces]}
+    for name, function in AGGREGATES.items():
+        values = take_column(name)
+        txns[name] = values[first_pieces]
+        # `reduceat` is slow on short groups.
+        function.at(txns[name], txn_of_later_piece, values[later_pieces])
+    return txns
 
 
 def _flag_first_rows(ids: Longs, numbers: Longs) -> Mask:

@@ -15,8 +15,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.replay.columns import Longs, Mask
-from pipeline.replay.producer.arrays import LOW
+from pipeline.replay.columns import LOW, Longs, Mask
 from pipeline.storage.arrow_arrays import to_longs
 from schemas.applications import LedgerOutcome, Link
 from schemas.codes import ControlType

@@ -11,10 +11,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.replay.columns import Longs, Mask
+from pipeline.replay.columns import HIGH, LOW, Longs, Mask
 from pipeline.replay.combined import rank_values
 from pipeline.replay.markers.partition import Key
-from pipeline.replay.producer.arrays import HIGH, LOW
 from pipeline.silver.ledger.links import (
     IS_OF_THIS_NIGHT,
     LINK_COLUMNS,

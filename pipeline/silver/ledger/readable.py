@@ -10,9 +10,8 @@ from typing import NamedTuple
 import numpy as np
 import pyarrow as pa
 
-from pipeline.replay.columns import Longs, Mask
+from pipeline.replay.columns import LOW, Longs, Mask
 from pipeline.replay.combined import sort_rows
-from pipeline.replay.producer.arrays import LOW
 from pipeline.storage.arrow_arrays import to_longs
 from schemas.codes import ControlType
 

@@ -13,10 +13,9 @@ from typing import NamedTuple
 import numpy as np
 
 from pipeline.model.query import Query
-from pipeline.replay.columns import Longs
+from pipeline.replay.columns import LOW, Longs
 from pipeline.replay.log_coverage import ProducerState
 from pipeline.replay.markers.partition import Key
-from pipeline.replay.producer.arrays import LOW
 from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 

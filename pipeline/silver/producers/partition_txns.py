@@ -7,9 +7,9 @@ from collections.abc import Iterable
 import numpy as np
 import pyarrow as pa
 
-from pipeline.replay.columns import Longs
+from pipeline.replay.columns import HIGH, LOW, Longs
 from pipeline.replay.log_coverage import NOT_COPIED, PartitionCoverage
-from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
+from pipeline.replay.producer.arrays import INPUT, PartitionTransactionBuilder
 from pipeline.silver.producers.open_at_snapshot import restore_open
 from pipeline.storage.arrow_arrays import to_longs, to_nullable
 
