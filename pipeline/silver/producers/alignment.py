@@ -66,6 +66,13 @@ class Judged(NamedTuple):
     matches: Longs
     partition: Partition | None = None
 
+    def take_from_match(self, of_expected: Mask, *, otherwise: Mask | bool) -> Mask:
+        """Gives each partition transaction the flag of its expected marker, or `otherwise` if it has none."""
+        is_matched = self.matches >= 0
+        flags = np.full(len(self.matches), otherwise)
+        flags[is_matched] = of_expected[self.matches[is_matched]]
+        return flags
+
 
 def judge(
     key: Key,

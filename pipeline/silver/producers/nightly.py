@@ -1,9 +1,38 @@
-"""Continues the replay of one data partition from night to night."""
+"""Continues the replay of one data partition from night to night.
+
+A night restores the rows that the previous one has saved, and adds those of the new batches. It judges them all as a
+full audit does. Then it answers four questions about each row:
+
+* *Due*: does this night write the row? It does if the row is new, or was provisional.
+* *Provisional*: will the next night write it again? Then that row replaces this one. `settled.py` decides this.
+* *Counted again*: will the next night count its transaction again in the ledger of the applications? It will if the
+  coordinator has not ended the transaction, or if it began after the horizon (`Night.horizon_ms`).
+* *Carried*: has an earlier night counted its transaction for the last time? Then this night's ledger leaves it out.
+
+For example, Monday's copy has four transactions. A and B ended long before it, but B got a marker with the wrong
+outcome. C was committed after the horizon. D is still open, and is committed soon after the copy:
+
+    night     transaction         due   provisional   counted again   carried
+    Monday    A, ordinary         yes   no            no              no
+              B, wrong marker     yes   yes           no              no
+              C, recent           yes   yes           yes             no
+              D, open             yes   yes           yes             no
+    Tuesday   A                   no
+              B                   yes   yes           no              yes
+              C                   yes   no            no              no
+              D, with its marker  yes   no            no              no
+
+So Monday's counts of A and B are final, and so are Tuesday's counts of C and D. Tuesday does not read the old batches
+of D again: it restores the row of D, and adds the new batches and the marker to it. It has A only as context for B.
+Every night writes B until retention removes it, so that the detectors keep finding it.
+
+As in `settled.py`, `txns` are the rows of `silver.partition_txn`, and `expected` those of `transaction_partition`.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -16,7 +45,7 @@ from pipeline.silver.producers import expected_markers, verdicts
 from pipeline.silver.producers.alignment import Judged, judge
 from pipeline.silver.producers.partition_txns import convert_partition_txns, list_partition_txns
 from pipeline.silver.producers.partitions import PartitionReplay, Partitions
-from pipeline.silver.producers.settled import Standing, find_old_markers, select_rows
+from pipeline.silver.producers.settled import KeptRows, Standing, find_old_markers, select_rows
 from pipeline.silver.saved_state import split_state
 from pipeline.silver.stateful import SavedRows
 from pipeline.storage.arrow_arrays import to_longs
@@ -26,8 +55,23 @@ _IS_PROVISIONAL = "is_provisional"
 _IS_COUNTED_AGAIN = "is_counted_again"
 
 
+class _Flags(NamedTuple):
+    """The columns that only a night fills."""
+
+    is_provisional: Mask
+    is_counted_again: Mask
+    is_carried: Mask
+
+
 class NightlyPartitionReplay(PartitionReplay):
-    """It saves the state of each producer, and the rows that `settled` selects."""
+    """Its methods are called in the order `restore`, `apply`, `finish` and `save`.
+
+    The state has these parts:
+
+    * `txns` and `expected`: the rows that `settled.py` keeps.
+    * `producers`: the epochs and sequences of their producers.
+    * `aligned`, `verdicts` and `missing`: how their markers were matched, see `verdicts.py`.
+    """
 
     state_type: Any = None
 
@@ -41,107 +85,153 @@ class NightlyPartitionReplay(PartitionReplay):
             self._coverage = _cut_history(self._coverage, night.kept_since_ms)
         self._is_expected_due = np.ones(len(self._expected), np.bool_)
         self._provisional_markers: Longs = np.empty(0, np.int64)
-        self._uncounted_markers: Longs = np.empty(0, np.int64)
+        self._markers_to_count_again: Longs = np.empty(0, np.int64)
         self._restored: dict[str, pa.Table] = {}
         self._saved: list[SavedRows] = []
 
     def restore(self, state: Iterable[Any]) -> None:
-        saved = self._restored = split_state(state)[1]
-        if "txns" in saved:
-            txns = _to_arrays(saved["txns"])
-            self._provisional_markers = txns["marker_offset"][txns.pop(_IS_PROVISIONAL) > 0]
-            self._uncounted_markers = txns["marker_offset"][txns.pop(_IS_COUNTED_AGAIN) > 0]
-            self._builder.restore(
-                _to_arrays(saved["producers"]) if "producers" in saved else {}, txns
-            )
-        if "expected" in saved:
-            self._add_expected(saved["expected"])
+        _, self._restored = split_state(state)
+        if "txns" in self._restored:
+            self._restore_txns(self._restored["txns"], self._restored.get("producers"))
+        if "expected" in self._restored:
+            self._restore_expected(self._restored["expected"])
+
+    def finish(self) -> Iterator[TableRows]:
+        # 1. Judge the restored rows together with the new ones.
+        arrays = list_partition_txns(self._builder, self._log)
+        txns = self._add_owners(convert_partition_txns(arrays))
+        judged = self._judge(txns)
+
+        # 2. Choose the rows that this night writes, and those that the next night needs.
+        marker_offsets = to_longs(txns["marker_offset"], NONE)
+        standing = Standing(
+            is_txn_due=self._find_due_txns(marker_offsets),
+            is_expected_due=self._is_expected_due,
+            is_delivered_again=self._has_origin(expected_markers.PROVISIONAL),
+        )
+        of_txns, of_expected = select_rows(txns, judged, standing, self._night, self._night_log)
+
+        # 3. Write the due rows with their flags.
+        expected_flags = _Flags(
+            is_provisional=of_expected.is_provisional,
+            is_counted_again=standing.is_delivered_again,
+            is_carried=self._has_origin(expected_markers.CARRIED),
+        )
+        txn_flags = self._flag_txns(marker_offsets, of_txns, judged, expected_flags)
+        judged.expected_columns.update(expected_flags._asdict())
+        judged.txn_columns.update(txn_flags._asdict())
+        yield from self._build_rows(txns, judged, standing.is_txn_due, standing.is_expected_due)
+
+        # 4. Save the state. A partition that this copy lacks will continue from the last night that had it.
+        if self._replica_id in self._night.logs:
+            self._save_verdicts(txns, judged, of_txns)
+            self._save_aligned(marker_offsets, judged, of_txns)
+            self._save_txns(arrays, txn_flags, of_txns)
+            self._save_expected(of_expected)
 
     def save(self) -> Iterable[Any]:
         return [item for item in self._saved if len(item.rows)]
 
-    def finish(self) -> Iterator[TableRows]:
-        arrays = list_partition_txns(self._builder, self._log)
-        txns = self._add_owners(convert_partition_txns(arrays))
-        expected = self._expected
-        aligned = self._restored.get("aligned")
-        aligned_offsets = aligned["marker_offset"].to_pylist() if aligned else []
-        judged = judge(self._key, txns, expected, self._coverage, aligned_offsets)
-        judged = self._restore_verdicts(txns, judged)
-        marker_offsets = to_longs(txns["marker_offset"], NONE)
-        is_restored = (marker_offsets != NONE) & (marker_offsets < self._night_log.start_offset)
-        is_due = ~is_restored | np.isin(marker_offsets, self._provisional_markers)
-        origins = to_longs(expected["origin"], 0)
-        standing = Standing(is_due, self._is_expected_due, origins == expected_markers.PROVISIONAL)
-        of_txns, of_expected = select_rows(txns, judged, standing, self._night, self._night_log)
-        is_carried = origins == expected_markers.CARRIED
-        is_matched = judged.matches >= 0
-        # A marker without a transaction is counted by the last night that writes it.
-        is_counted = (marker_offsets != NONE) & (marker_offsets < self._night_log.counted_offset)
-        is_counted &= ~np.isin(marker_offsets, self._uncounted_markers)
-        judged.txn_columns.update(
-            is_provisional=of_txns.is_provisional,
-            is_counted_again=np.where(
-                is_matched,
-                np.append(standing.is_delivered_again, False)[judged.matches],
-                of_txns.is_provisional & ~is_counted,
-            ),
-            is_carried=np.where(
-                is_matched, np.append(is_carried, False)[judged.matches], is_counted
-            ),
-        )
-        judged.expected_columns.update(
-            is_provisional=of_expected.is_provisional,
-            is_carried=is_carried,
-            is_counted_again=standing.is_delivered_again,
-        )
-        yield from self._build_rows(txns, judged, is_due, self._is_expected_due)
-        if self._replica_id not in self._night.logs:
-            return  # A partition that returns continues from the last night that had it.
-        self._save_verdicts(txns, judged, of_txns.is_provisional)
-        kept: dict[str, Any] = {name: values[of_txns.is_kept] for name, values in arrays.items()}
-        kept[_IS_PROVISIONAL] = of_txns.is_provisional[of_txns.is_kept]
-        kept[_IS_COUNTED_AGAIN] = judged.txn_columns[_IS_COUNTED_AGAIN][of_txns.is_kept]
-        producer_ids = np.unique(kept["producer_id"])
-        expected = expected.append_column(_IS_PROVISIONAL, pa.array(of_expected.is_provisional))
-        is_aligned = of_txns.is_kept & np.isin(judged.txn_columns["alignment"], ["aligned"])
-        self._saved += [
-            SavedRows("aligned", pa.table({"marker_offset": marker_offsets[is_aligned]})),
-            SavedRows("txns", pa.table(kept), producer_ids.tolist()),
-            SavedRows("producers", pa.table(self._builder.save(producer_ids))),
-            SavedRows("expected", expected.filter(of_expected.is_kept)),
-        ]
+    def _restore_txns(self, saved: pa.Table, producers: pa.Table | None) -> None:
+        """The builder knows nothing of the flags, so they are remembered by the offsets of the markers."""
+        txns = _to_arrays(saved)
+        was_provisional = txns.pop(_IS_PROVISIONAL) > 0
+        is_counted_again = txns.pop(_IS_COUNTED_AGAIN) > 0
+        self._provisional_markers = txns["marker_offset"][was_provisional]
+        self._markers_to_count_again = txns["marker_offset"][is_counted_again]
+        self._builder.restore({} if producers is None else _to_arrays(producers), txns)
 
-    def _add_expected(self, saved: pa.Table) -> None:
-        """A coordinator whose Complete* failed ends a transaction a second time. Then the new row counts."""
+    def _restore_expected(self, saved: pa.Table) -> None:
+        """Adds the saved rows to those that the coordinators have delivered in this night."""
+        delivered = self._expected
+        # A coordinator whose Complete* failed ends a transaction a second time. Then the new row counts.
         identify = verdicts.identify_transactions
-        saved = saved.filter(~np.isin(identify(saved), identify(self._expected)))
-        is_due = np.append(to_longs(saved[_IS_PROVISIONAL], 0) > 0, self._is_expected_due)
+        saved = saved.filter(~np.isin(identify(saved), identify(delivered)))
+        was_provisional = to_longs(saved[_IS_PROVISIONAL], 0) > 0
+
         origins = pa.array(np.full(len(saved), expected_markers.CARRIED))
-        saved = saved.drop_columns(["origin", _IS_PROVISIONAL]).append_column("origin", origins)
-        rows = pa.concat_tables([saved.select(self._expected.column_names), self._expected])
+        carried = saved.drop_columns(["origin"]).append_column("origin", origins)
+        rows = pa.concat_tables([carried.select(delivered.column_names), delivered])
+        is_due = np.append(was_provisional, self._is_expected_due)
+
         keys = ("coordinator_partition", "transaction_offset")
         order = np.lexsort([to_longs(rows[name], 0) for name in keys])
         self._expected = rows.take(order)
         self._is_expected_due = is_due[order]
 
-    def _restore_verdicts(self, txns: pa.Table, judged: Judged) -> Judged:
-        if judged.partition and "missing" in self._restored:
-            verdicts.restore_missing(self._expected, judged.partition, self._restored["missing"])
-        if judged.partition and "verdicts" in self._restored:
-            columns = verdicts.restore_verdicts(
-                txns, judged.txn_columns, self._restored["verdicts"]
-            )
+    def _judge(self, txns: pa.Table) -> Judged:
+        """Applies the rules of a full audit, but keeps what earlier nights have decided about their markers."""
+        restored = self._restored
+        aligned = restored["aligned"]["marker_offset"].to_pylist() if "aligned" in restored else []
+        judged = judge(self._key, txns, self._expected, self._coverage, aligned)
+        if judged.partition is None:
+            return judged
+        if "missing" in restored:
+            verdicts.restore_missing(self._expected, judged.partition, restored["missing"])
+        if "verdicts" in restored:
+            columns = verdicts.restore_verdicts(txns, judged.txn_columns, restored["verdicts"])
             return judged._replace(txn_columns=columns)
         return judged
 
-    def _save_verdicts(self, txns: pa.Table, judged: Judged, is_provisional: Mask) -> None:
+    def _find_due_txns(self, marker_offsets: Longs) -> Mask:
+        """A row without a marker, such as an open transaction, is due in every night."""
+        has_ended_earlier = _has_marker_below(marker_offsets, self._night_log.start_offset)
+        was_provisional = np.isin(marker_offsets, self._provisional_markers)
+        return ~has_ended_earlier | was_provisional
+
+    def _has_origin(self, origin: int) -> Mask:
+        return np.asarray(to_longs(self._expected["origin"], 0) == origin)
+
+    def _flag_txns(
+        self, marker_offsets: Longs, of_txns: KeptRows, judged: Judged, expected: _Flags
+    ) -> _Flags:
+        """A row is counted in the same night as the coordinator's transaction to which it is matched.
+
+        So all partitions of a transaction agree. A row without a match is counted by the last night that writes it.
+        """
+        was_read_earlier = _has_marker_below(marker_offsets, self._night_log.counted_offset)
+        was_counted = was_read_earlier & ~np.isin(marker_offsets, self._markers_to_count_again)
+        awaits_count = of_txns.is_provisional & ~was_counted
+        return _Flags(
+            is_provisional=of_txns.is_provisional,
+            is_counted_again=judged.take_from_match(
+                expected.is_counted_again, otherwise=awaits_count
+            ),
+            is_carried=judged.take_from_match(expected.is_carried, otherwise=was_counted),
+        )
+
+    def _save_verdicts(self, txns: pa.Table, judged: Judged, of_txns: KeptRows) -> None:
         if (partition := judged.partition) is None:
             return
         self._saved.append(SavedRows("missing", verdicts.list_missing(self._expected, partition)))
-        if (is_settled := is_provisional & find_old_markers(partition, self._night)).any():
+        is_settled = of_txns.is_provisional & find_old_markers(partition, self._night)
+        if is_settled.any():
             rows = verdicts.list_verdicts(txns, judged.txn_columns, is_settled)
             self._saved.append(SavedRows("verdicts", rows))
+
+    def _save_aligned(self, marker_offsets: Longs, judged: Judged, of_txns: KeptRows) -> None:
+        is_aligned = np.isin(judged.txn_columns["alignment"], ["aligned"])
+        offsets = marker_offsets[of_txns.is_kept & is_aligned]
+        self._saved.append(SavedRows("aligned", pa.table({"marker_offset": offsets})))
+
+    def _save_txns(self, arrays: dict[str, Longs], flags: _Flags, of_txns: KeptRows) -> None:
+        columns: dict[str, Any] = {
+            **arrays,
+            _IS_PROVISIONAL: flags.is_provisional,
+            _IS_COUNTED_AGAIN: flags.is_counted_again,
+        }
+        kept = {name: values[of_txns.is_kept] for name, values in columns.items()}
+        producer_ids = np.unique(kept["producer_id"])
+        self._saved.append(SavedRows("txns", pa.table(kept), producer_ids.tolist()))
+        self._saved.append(SavedRows("producers", pa.table(self._builder.save(producer_ids))))
+
+    def _save_expected(self, of_expected: KeptRows) -> None:
+        rows = self._expected.append_column(_IS_PROVISIONAL, pa.array(of_expected.is_provisional))
+        self._saved.append(SavedRows("expected", rows.filter(of_expected.is_kept)))
+
+
+def _has_marker_below(marker_offsets: Longs, offset: int) -> Mask:
+    return np.asarray((marker_offsets != NONE) & (marker_offsets < offset))
 
 
 def _to_arrays(rows: pa.Table) -> dict[str, Longs]:

@@ -2,7 +2,7 @@
 
 A row is *provisional* if it is open, unusual or not certainly matched. The next run judges and writes it again, until
 retention removes it. Ordinary rows are *context* if the rules look at them when they judge a provisional or a new
-row. The next run has them, but does not write them again.
+row. The next run has them, but does not write them again. `nightly.py` follows some rows through two nights.
 
 A marker without its transaction would look unexpected, and a transaction without its marker would look unfinished. So
 rows are kept or forgotten in *groups*. An aligned marker and its transaction are one group. All other markers and
@@ -248,8 +248,9 @@ def _find_waiting(judged: Judged, groups: _Groups, unsettled: _Unsettled) -> Mas
     lacks_marker = groups.select(np.zeros_like(unsettled.is_unusual), unsettled.is_lacking)
     # The group after a lacking marker waits too. If that marker is missing, the next one has ended its records.
     is_group_waiting = has_unsettled_row | np.roll(lacks_marker, 1)
-    # A row without a match has the index -1, which selects the appended value.
-    is_match_provisional = np.append(unsettled.is_expected_provisional, False)[judged.matches]
+    is_match_provisional = judged.take_from_match(
+        unsettled.is_expected_provisional, otherwise=False
+    )
     return np.asarray((is_group_waiting[groups.of_txns] | is_match_provisional) & groups.is_member)
 
 
