@@ -34,8 +34,8 @@ place = {"topic": TOPIC, "partition": PARTITION}
 # %%
 pins = run.sql(
     "select l.copy, l.producer_id, r.log_end_offset, "
-    "greatest(l.last_stable_offset, r.log_start_offset) as last_stable_offset, "
-    "r.log_end_offset - greatest(l.last_stable_offset, r.log_start_offset) as lag "
+    "greatest(l.last_stable_offset, r.log_start_offset, r.copied_from_offset) as last_stable_offset, "
+    "r.log_end_offset - greatest(l.last_stable_offset, r.log_start_offset, r.copied_from_offset) as lag "
     "from silver_lso l join silver_replica r using (replica_id) "
     "where l.topic = :topic and l.partition = :partition and l.pinned_to_offset is null",
     **place,

@@ -251,6 +251,14 @@ class CopyTables:
             is_whole_folder=replica["high_watermark"] is not None,
         )
 
+    def shows_log_start(self, replica: Row) -> bool:
+        """Whether the log starts exactly at `find_deleted_below`. Otherwise more of it may be deleted."""
+        is_listed = replica["log_start_offset"] is not None
+        is_tiered = replica["local_log_start_offset"] is not None
+        return (
+            is_listed or is_tiered or self.find_deleted_below(replica) == self.find_start(replica)
+        )
+
     @cached_property
     def _first_epoch_offsets(self) -> dict[int, int]:
         """Where `leader-epoch-checkpoint` begins, by replica id."""

@@ -31,6 +31,7 @@ class CopiedLog(NamedTuple):
         deleted_below: The broker has certainly deleted all records below this offset.
         first_base_offset: The name of the first copied segment, which may begin with deleted records.
         complete_from: Below this offset the files may lack batches, even if earlier nights have read them.
+        is_start_listed: The broker has named the start of the log, even if that is 0. It does so in every fetch.
         is_intact: It is neither damaged nor a dump text, and no replica of its partition has a `MissingPiece`.
         is_final: Nothing was written to the partition between the copies of any two logs.
         has_payloads: The keys and values of its records can be read.
@@ -40,6 +41,7 @@ class CopiedLog(NamedTuple):
     first_base_offset: int
     complete_from: int
     end_offset: int
+    is_start_listed: bool
     is_intact: bool
     is_final: bool
     is_fetched: bool
@@ -103,7 +105,7 @@ def describe_copied_logs(
         is_fetched = log_dir.fetch is not None
         has_files = folder.source == LOG
         deleted_below = find_deleted_below(
-            listed_start=replica.log_start_offset,
+            listed_start=replica.listed_start_offset,
             first_base_offset=first_base,
             first_epoch_offset=min((offset for _, offset in folder.leader_epochs), default=None),
             is_fetched_or_tiered=is_fetched or replica.local_log_start_offset is not None,
@@ -114,6 +116,7 @@ def describe_copied_logs(
             first_base_offset=first_base,
             complete_from=max(deleted_below, first_base, _find_own_history_start(replica, night)),
             end_offset=replica.log_end_offset,
+            is_start_listed=replica.listed_start_offset is not None,
             is_intact=has_files and not replica.is_damaged and replica.key not in incomplete,
             is_final=has_stood_still(plan, replica)
             if is_fetched

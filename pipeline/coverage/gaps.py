@@ -53,7 +53,7 @@ def find_segment_gaps(
         for before, after in pairwise(logs[replica.replica_id]):
             last = before.last_offset
             base = after.base_offset
-            if last is None or base <= max(last + 1, replica.log_start_offset or 0):
+            if last is None or base <= max(last + 1, replica.listed_start_offset or 0):
                 continue
             are_usable = unusable.isdisjoint((before.segment_id, after.segment_id))
             has_index = any(last < offset < base for offset in lost.get(replica.replica_id, ()))

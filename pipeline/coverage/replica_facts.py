@@ -28,6 +28,8 @@ class ReplicaFacts(NamedTuple):
     """A row of `silver.replica` without the columns from `CopiedLog`, and the facts that only the driver needs.
 
     Attributes:
+        listed_start_offset: The column `log_start_offset`. Kafka lists no start after retention, so only this package
+            may read it. `CopiedLog` says where a log starts.
         is_end_missing: Other files of the log show that the copy lacks its end.
         may_end_early: The copy may lack the end of the log, or the log may be older than the others.
         last_timestamp_ms: The time of the last batch, whether a broker or a client set it.
@@ -47,7 +49,7 @@ class ReplicaFacts(NamedTuple):
     is_replayed: bool
     is_one_instant: bool
     history_start_offset: int
-    log_start_offset: int | None
+    listed_start_offset: int | None
     local_log_start_offset: int | None
     cleaner_offset: int | None
     high_watermark: int | None
@@ -69,7 +71,19 @@ class ReplicaFacts(NamedTuple):
 
     @classmethod
     def from_row(cls, row: Mapping[str, Any]) -> ReplicaFacts:
-        return cls(**{name: row[name] for name in cls._fields if name in row})
+        fields = {name: row[name] for name in cls._fields if name in row}
+        return cls(**fields, listed_start_offset=row["log_start_offset"])
+
+    def to_row(self) -> dict[str, Any]:
+        row = self._asdict()
+        row["log_start_offset"] = row.pop("listed_start_offset")
+        return row
+
+    @property
+    def has_records(self) -> bool:
+        """Whether retention has left a batch, and DeleteRecords has not moved the start beyond it."""
+        has_batch = self.max_leader_epoch is not None
+        return has_batch and self.log_end_offset > (self.listed_start_offset or 0)
 
     @property
     def key(self) -> PartitionKey:
@@ -163,7 +177,7 @@ def _build_facts(
         is_replayed=False,
         is_one_instant=False,
         history_start_offset=history_start,
-        log_start_offset=log_dir.log_starts.get(key),
+        listed_start_offset=log_dir.log_starts.get(key),
         local_log_start_offset=local_start,
         cleaner_offset=log_dir.cleaner_offsets.get(key),
         high_watermark=log_dir.high_watermarks.get(key),
@@ -377,4 +391,4 @@ def set_current(facts: list[ReplicaFacts], coverage: Coverage) -> list[ReplicaFa
 
 def find_log_start(replica: ReplicaFacts, log: Sequence[Segment]) -> int:
     """Returns the first offset that the copy can hold."""
-    return max(replica.log_start_offset or 0, log[0].base_offset)
+    return max(replica.listed_start_offset or 0, log[0].base_offset)

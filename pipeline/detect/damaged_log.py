@@ -419,7 +419,7 @@ def check_leader_epochs(
     starts = dict(in_checkpoint)
     if not starts:
         return
-    from_offset = max(place.log_start_offset, min(starts.values()))
+    from_offset = max(place.deleted_below, min(starts.values()))
     newest_epoch = max(starts)
     for leader_epoch, offset in sorted(in_log, key=itemgetter(1)):
         is_newer = not place.is_stopped and leader_epoch > newest_epoch

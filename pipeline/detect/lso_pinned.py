@@ -121,13 +121,8 @@ def find(facts: Facts) -> Iterator[Finding]:
     outlooks = list(list_outlooks(facts, [txns[0] for txns in by_replica.values()]))
     left_behind = select_left_behind(facts) if any(outlook.rescue for outlook in outlooks) else {}
     # DeleteRecords or retention may have passed the beginning of the transaction.
-    segments = group_rows(facts.segments, attrgetter("replica_id"))
     stable_offsets = {
-        replica_id: max(
-            txns[0].open_offset,
-            facts.replica_by_id[replica_id].log_start_offset or 0,
-            min(segment.base_offset for segment in segments[replica_id]),
-        )
+        replica_id: max(txns[0].open_offset, facts.copied_logs[replica_id].copied_from)
         for replica_id, txns in by_replica.items()
     }
     backlogs = measure_backlogs(facts, stable_offsets)

@@ -121,9 +121,7 @@ def _divide_logs(run: Run, readings: Sequence[Reading]) -> list[list[LogPart]]:
     """Readings of the same offsets share one pass over a file. A file outside all windows is not read."""
     by_replica = group_rows(readings, lambda reading: reading.window.replica_id)
     replicas = [replica for replica in run.replicas if replica.replica_id in by_replica]
-    tasks, starts = list_record_tasks(
-        run.plan, replicas, run.ingested.keep_from, run.ingested.whole
-    )
+    tasks, starts = list_record_tasks(run.to_facts(), replicas, run.ingested.whole)
     segments = {segment.segment_id: segment for segment in run.ingested.segments}
 
     def list_parts(task: Task) -> list[LogPart]:

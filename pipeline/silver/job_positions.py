@@ -146,7 +146,7 @@ def _classify(
         if is_planned and _may_be_running(checkpoint, (facts.config.now_ms or 0) - delay_ms):
             return JobStatus.MAY_BE_OVERTAKEN
         return JobStatus.OVERTAKEN
-    is_start_known = log.start_offset or facts.replayed_logs[row.key].log_start_offset is not None
+    is_start_known = log.start_offset or facts.copied_logs[log.replica_id].is_start_listed
     if log.lacks_records and offset < log.unbroken_offset and not is_start_known:
         return JobStatus.NOT_COPIED
     return JobStatus.WITHIN_LOG

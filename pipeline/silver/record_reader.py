@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import islice
 from typing import Any
@@ -13,7 +13,7 @@ import pyarrow as pa
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.read_file import scan_part
 from pipeline.ingest.tasks import Task, list_tasks
-from pipeline.inputs.inventory import Plan
+from pipeline.silver.facts import Facts
 from pipeline.storage.arrow import to_arrow
 from pipeline.storage.files import open_input
 from pipeline.wire.arrays import Chunk
@@ -26,15 +26,13 @@ _ROWS_PER_BATCH = 100_000
 
 
 def list_record_tasks(
-    plan: Plan,
-    facts: Iterable[ReplicaFacts],
-    keep_from: Mapping[int, int],
-    whole: Collection[int] = (),
+    facts: Facts, replicas: Iterable[ReplicaFacts], whole: Collection[int]
 ) -> tuple[list[Task], dict[int, int]]:
     """Returns the tasks for the replayed logs of user topics, and the first offset that counts in each segment."""
+    plan = facts.plan
     starts = {
-        replica.replica_id: replica.log_start_offset or 0
-        for replica in facts
+        replica.replica_id: facts.copied_logs[replica.replica_id].deleted_below
+        for replica in replicas
         if replica.is_replayed and replica.topic not in INTERNAL_TOPICS
     }
     readable = {replica.replica_id for replica in plan.replicas if replica.has_payloads}
@@ -44,7 +42,7 @@ def list_record_tasks(
     tasks = list_tasks(replace(plan, files=files), ("log",), whole=whole)
     tasks = [task._replace(fetch_payloads=plan.payload_readers.get(task.path)) for task in tasks]
     return tasks, {
-        task.segment_id: max(starts[task.replica_id], keep_from.get(task.segment_id, 0))
+        task.segment_id: max(starts[task.replica_id], facts.keep_from.get(task.segment_id, 0))
         for task in tasks
     }
 

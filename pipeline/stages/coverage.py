@@ -187,7 +187,7 @@ def list_replica_rows(run: Run) -> list[tuple[object, ...]]:
     rows = []
     for replica in run.replicas:
         log = logs[replica.replica_id]
-        row = replica._asdict()
+        row = replica.to_row()
         row["log_dir"] = sanitise(replica.log_dir)
         row["deleted_below_offset"] = log.deleted_below
         row["copied_from_offset"] = log.copied_from

@@ -60,6 +60,7 @@ def _write(root: Path, changes: dict[str, Row], *other_ids: str) -> str:
     ("offset", "changes", "label", "code"),
     [
         ("@0", {"replica": {"log_start_offset": 1}}, "REMOVED", "open:retention"),
+        ("@0", {"replica": {"deleted_below_offset": 1}}, "REMOVED", "below_start"),
         ("@0", {"replica": {"high_watermark": 1}}, "COMMITTED", "not_replicated"),
         ("", {"replica": {"high_watermark": 1}}, "WARNING", "not_replicated"),
         ("@2", {"replica": {"high_watermark": 3}}, "UNKNOWN", "not_copied"),

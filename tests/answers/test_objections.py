@@ -49,7 +49,7 @@ def _ask(root, rows, question, findings=(), doubts=()):
         ({"partition_history": {"marker_type": 0}}, "CLEAR", "proven:markers", {}),
         ({"replica": {"is_current": False}}, "UNKNOWN", "partly_read", {}),
         ({"segment": {"base_offset": 1}, "partition_history": OPEN}, "BLOCKED", "open_transaction", {"BLOCKED": [1]}),
-        ({"segment": {"base_offset": 1}}, "REMOVED", "open:not_copied", {}),
+        ({"segment": {"base_offset": 1}}, "REMOVED", "open:retention", {}),
         ({"segment": {"base_offset": 1}, "replica": {"deleted_below_offset": 0}}, "UNKNOWN", "before_copy", {}),
         ({"segment": {"base_offset": 1}, "replica": {"local_log_start_offset": 1}}, "UNKNOWN", "before_copy", {}),
         (

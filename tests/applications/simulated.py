@@ -98,7 +98,8 @@ class Broker:
                 if incarnation := self.incarnations[partition[0]]:
                     file = folder.path / "{}-{}/partition.metadata".format(*partition)
                     file.write_bytes(log_layout.partition_metadata(partition[0], incarnation))
-                if start:
+                # Kafka does not list a log that starts with its first segment.
+                if start > base:
                     folder.log_starts[partition] = start
         folder.cleaner_offsets |= self.cleaner_offsets
         folder.finish(clean=not is_running)

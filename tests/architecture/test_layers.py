@@ -124,3 +124,20 @@ def test_only_one_module_calls_what_an_older_spark_lacks() -> None:
     newer = re.compile(r"\.(toArrow|toNullable|repartitionById|createDataFrame|applyInArrow)\(")
     files = _modules(*PACKAGES, "kafka_transaction_audit")
     assert [file.name for file in files if newer.search(file.read_text())] == ["spark_compat.py"]
+
+
+def _find_users(pattern: str, *packages: str) -> set[str]:
+    files = (file for file in _modules(*packages) if re.search(pattern, file.read_text()))
+    return {file.relative_to(ROOT).as_posix() for file in files}
+
+
+def test_only_coverage_reads_the_log_start_that_a_checkpoint_lists() -> None:
+    """That file has no entry after retention. All other code asks `CopiedLog` or `CopyTables`."""
+    users = _find_users(r"listed_start_offset|\.log_starts\b", *PACKAGES)
+    only_storing = {"pipeline/ingest/plan_rows.py", "pipeline/ingest/redaction.py"}
+    assert {Path(user).parent.name for user in users - only_storing} == {"coverage"}
+
+    readers = _find_users(r"""(\[|get\()["']log_start_offset["']""", *PACKAGES)
+    of_other_tables = {"spark_jobs.py", "accepted_gaps.py"}
+    names = {Path(reader).name for reader in readers}
+    assert names - of_other_tables == {"replica_facts.py", "copy_tables.py"}

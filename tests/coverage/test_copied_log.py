@@ -1,16 +1,21 @@
 """The bounds of a copied log, and the partitions of a topic."""
 
+from pathlib import Path
+
 import pytest
 
 from pipeline.answers.consumers.group_history import find_log_start
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.detect.services.rewinds import find_repeated_rewinds
 from pipeline.model.keys import Partition
 from pipeline.settings.config import Config
 from pipeline.silver.topic_partitions import TopicPartitions
 from pipeline.stages.coverage import list_replica_rows, measure_coverage
 from schemas import silver
 from tests.support import builders, harness
+from tests.support.archives import unpack_archive
 from tests.support.log_layout import LogDir, leader_epoch_checkpoint
+from tests.support.texts import find_numbers
 
 
 def measure(root):
@@ -70,3 +75,14 @@ def test_a_topic_has_all_partitions_up_to_the_highest_that_is_named(tmp_path):
     assert [key.partition for key in partitions.list_partitions("orders")] == [0, 2, 3, 4]
     assert partitions.topics == {"orders"}
     assert partitions.list_topics_with_gaps() == ["orders"]
+
+
+@pytest.mark.spark
+@pytest.mark.slow
+def test_a_rewind_is_out_of_range_after_retention_as_after_delete_records(tmp_path):
+    recording = Path(__file__).parents[1] / "faults" / "retention-is-no-log-start"
+    unpack_archive(recording / "logs.tar.gz", tmp_path)
+    findings = find_repeated_rewinds(harness.read(tmp_path / "logs"))
+    texts = {finding.topic: finding.explanation for finding in findings}
+    assert texts["clicks"] == texts["views"].replace("views", "clicks")
+    assert "44" in find_numbers(texts["clicks"])

@@ -142,7 +142,7 @@ def test_a_wrong_index_is_major_only_where_it_has_to_agree(place, severity):
 
 REPLICA = ReplicaFacts(
     replica_id=1, copy=0, topic="orders", partition=0, topic_id=None, broker_id=1, log_dir="/logs",
-    is_replayed=True, is_one_instant=True, history_start_offset=0, log_start_offset=None,
+    is_replayed=True, is_one_instant=True, history_start_offset=0, listed_start_offset=None,
     local_log_start_offset=None, cleaner_offset=None, high_watermark=None, log_end_offset=40,
     max_leader_epoch=0, first_broker_ms=None, read_until_ms=None, frontier_ms=None, is_complete=False, is_damaged=False,
 )  # fmt: skip
@@ -160,8 +160,8 @@ CASES = {
     "none lost": ([FIRST, make_segment(2, 10, 10, 19), LAST], {}, []),
     "the first ones removed by retention": ([LAST], {}, []),
     "copied from a running broker": ([FIRST, LAST], {"log_dir": LogDir("/logs")}, [(9, 20, True)]),
-    "below the log start": ([FIRST, LAST], {"log_start_offset": 20}, []),
-    "partly below the log start": ([FIRST, LAST], {"log_start_offset": 15}, [(9, 20, False)]),
+    "below the log start": ([FIRST, LAST], {"listed_start_offset": 20}, []),
+    "partly below the log start": ([FIRST, LAST], {"listed_start_offset": 15}, [(9, 20, False)]),
     "the cleaner was there": (
         [FIRST, LAST],
         {"log_dir": LogDir("/logs", is_clean_shutdown=True, cleaner_offsets={("orders", 5): 3})}, [],

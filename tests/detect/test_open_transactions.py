@@ -135,8 +135,8 @@ def _find_pin(transaction=(), config=None, **log):
 
 @shared_fixture
 def pins_after_delete_records(log_start):
-    finding = _find_pin(log_start_offset=log_start, cleaner_offset=4)
-    offsets_pin = _find_pin({"topic": OFFSETS_TOPIC}, log_start_offset=log_start)
+    finding = _find_pin(listed_start_offset=log_start, cleaner_offset=4)
+    offsets_pin = _find_pin({"topic": OFFSETS_TOPIC}, listed_start_offset=log_start)
     return finding, offsets_pin
 
 

@@ -107,7 +107,7 @@ def test_retention_shrinks_the_copy(served, tmp_path):
 def test_retention_may_overtake_the_fetch(served, tmp_path):
     served.before_fetch = lambda key, offset: setattr(served[key], "start", 13 if offset else 0)
     served.fetch_into(tmp_path)
-    assert _check_copy(served, tmp_path, 13).replicas[0].log_start_offset == 13
+    assert _check_copy(served, tmp_path, 13).replicas[0].listed_start_offset == 13
 
 
 @pytest.mark.parametrize("kept", [10, 2])
@@ -138,7 +138,7 @@ def test_a_cut_is_no_log_start_and_is_filled_later(served, tmp_path):
             fact in note for note in notes for fact in (option, "orders-0", f"offset {start}")
         )
         (replica,) = _check_copy(served, tmp_path, start).replicas
-        assert (replica.log_start_offset, replica.history_start_offset) == (0, start)
+        assert (replica.listed_start_offset, replica.history_start_offset) == (0, start)
         assert replica.local_log_start_offset == (4 if start == 4 else None)
 
 

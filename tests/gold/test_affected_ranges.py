@@ -56,8 +56,8 @@ def test_a_later_run_narrows_a_range_only_if_it_locates_all_its_records():
     ("log", "expected"),
     [
         ({}, [(10, 19, 10, True)]),
-        ({"log_start_offset": 13}, [(10, 12, 3, False), (13, 19, 7, True)]),
-        ({"log_start_offset": 100}, [(10, 19, 10, False)]),
+        ({"listed_start_offset": 13}, [(10, 12, 3, False), (13, 19, 7, True)]),
+        ({"listed_start_offset": 100}, [(10, 19, 10, False)]),
         ({"history_start_offset": 15}, [(10, 14, 5, None), (15, 19, 5, True)]),
         ({"log_end_offset": 5}, [(10, 19, 10, None)]),
         ({"topic_id": "new"}, [(10, 19, 10, False)]),

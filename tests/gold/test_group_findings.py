@@ -43,7 +43,7 @@ def night(tmp_path, monkeypatch):
         if topics is None:
             bounds["orders"] = {
                 "history_start_offset": start,
-                "log_start_offset": start,
+                "listed_start_offset": start,
                 "log_end_offset": start + 100,
             }
         replicas = [

@@ -106,8 +106,8 @@ def test_the_extent_grows_only_with_new_damage(night, later, extent):
     [
         ({"ratio": 2}, "declaration_changed"),
         ({"ratio": None}, "not_seen"),
-        ({"log_start_offset": 99}, "open"),
-        ({"log_start_offset": 100}, "records_gone"),
+        ({"listed_start_offset": 99}, "open"),
+        ({"listed_start_offset": 100}, "records_gone"),
     ],
 )
 def test_a_loss_lasts_as_long_as_its_declaration_and_its_output(night, changes, state):
@@ -165,7 +165,7 @@ def test_only_a_later_copy_of_the_same_file_shows_a_repair(night, time_ms, chang
 
 def test_a_run_without_the_store_keeps_its_finding_but_not_its_steps(night):
     fault = replace(make_loss(label="store_differs"), code="streams_state")
-    (finding,) = follow(night(1, fault), night(2, log_start_offset=100))[1].findings
+    (finding,) = follow(night(1, fault), night(2, listed_start_offset=100))[1].findings
     assert finding.status == "open"
     assert "--state-dir" in str(finding.advice)
 

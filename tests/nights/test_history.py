@@ -255,7 +255,7 @@ def test_a_night_without_aborts_does_not_clear_read_uncommitted_consumers(last_n
 
 def test_a_record_that_has_left_the_log_keeps_its_outcome(last_night):
     copy = open_copy(last_night)
-    copy.partitions["orders", 0].update(log_start_offset=1, cleaner_offset=20)
+    copy.partitions["orders", 0].update(deleted_below_offset=1, cleaner_offset=20)
     assert list_facts(copy, "orders-0@0")[:2] == [
         ("REMOVED", "below_start"),
         ("Earlier", "earlier_night"),

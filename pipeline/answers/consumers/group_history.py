@@ -43,11 +43,7 @@ def find_log_start(copy: CopyTables, key: Key) -> int | None:
     """Returns where a partition starts, including tiered storage, or None if the copy does not show it."""
     if (replica := copy.partitions.get(key)) is None:
         return None
-    start = copy.find_deleted_below(replica)
-    is_listed = (
-        replica["log_start_offset"] is not None or replica["local_log_start_offset"] is not None
-    )
-    return start if is_listed or start == copy.find_start(replica) else None
+    return copy.find_deleted_below(replica) if copy.shows_log_start(replica) else None
 
 
 def _is_log_older(copy: CopyTables, row: Row) -> bool:

@@ -562,7 +562,6 @@ def _describe_below_start(copy: CopyTables, position: _Position, stands: str) ->
             "in tiered storage or in segments that were not copied."
         )
         return [Fact("UNKNOWN", text, "before_copy")]
-    evidence = LogStart(is_known=bool(replica["log_start_offset"]))
     text = (
         f"{stands}, but the log starts at {start}. The log no longer holds "
         f"{format_count(start - offset, 'offset')} ({offset} to {start - 1}) that the group had not committed as "
@@ -574,7 +573,7 @@ def _describe_below_start(copy: CopyTables, position: _Position, stands: str) ->
     )
     return [
         Fact("REMOVED", text, "below_start"),
-        weigh("the older offsets are gone", BELOW_START_CAUSES, evidence),
+        weigh("the older offsets are gone", BELOW_START_CAUSES, LogStart(is_known=True)),
         Step(advice, kind="choose_offset"),
     ]
 

@@ -145,7 +145,7 @@ LARGE_LAG_CAUSES: tuple[Cause[Lag], ...] = (
 
 
 class LogStart(NamedTuple):
-    """`is_known` says that the broker itself recorded where the log starts."""
+    """`is_known` says that the offsets are certainly deleted (`CopiedLog.deleted_below`)."""
 
     is_known: bool
 

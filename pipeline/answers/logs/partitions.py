@@ -248,7 +248,7 @@ def is_partly_read(copy: CopyTables, replica: Row) -> bool:
     # Retention and compaction explain the offsets that are missing below this one, but no later gap.
     expected_start = max(
         copy.first_offsets[replica["replica_id"]],
-        replica["log_start_offset"] or 0,
+        copy.find_deleted_below(replica),
         copy.find_cleaned_end(replica),
     )
     if replica["is_damaged"] or replica["history_start_offset"] > expected_start:

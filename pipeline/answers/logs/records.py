@@ -62,7 +62,7 @@ def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]
         yield from compared
         return
     place = f"{name_partition(replica)}@{offset}"
-    log_start = replica["log_start_offset"] or 0
+    log_start = copy.find_deleted_below(replica)
     key = (replica["topic"], replica["partition"])
     batch = find_batch(copy, replica, offset)
     if offset < log_start:

@@ -100,8 +100,7 @@ def describe_job_offset(copy: CopyTables, job: JobOffset) -> Iterator[Part]:
         if job.batch_end is not None and job.batch_end < start:
             text += f" The message itself is only about the offsets below {job.batch_end}."
         yield Fact("REMOVED", text, "below_start")
-        evidence = LogStart(is_known=bool(replica["log_start_offset"]))
-        yield weigh("the older offsets are gone", BELOW_START_CAUSES, evidence)
+        yield weigh("the older offsets are gone", BELOW_START_CAUSES, LogStart(is_known=True))
         yield from (Step(step, kind="job_below_start") for step in AFTER_REMOVAL)
     elif job.is_failed and job.offset < copy.find_start(replica):
         text = (

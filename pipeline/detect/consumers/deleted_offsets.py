@@ -113,7 +113,7 @@ def _locate_records(facts: Facts, row: _Deletion) -> Offsets:
     log = facts.replayed_logs.get((row.copy, row.topic, row.partition))
     if log is None or row.next_offset is None or row.join_ms > _USUAL_JOIN_MS:
         return NO_OFFSETS
-    return Offsets(log.replica_id, log.log_start_offset or 0, row.next_offset)
+    return Offsets(log.replica_id, facts.copied_logs[log.replica_id].deleted_below, row.next_offset)
 
 
 def enclose(

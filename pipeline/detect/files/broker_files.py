@@ -60,7 +60,7 @@ class LogPlace(NamedTuple):
 
     Attributes:
         history_start_offset: Batches below this offset may have been removed.
-        log_start_offset: From `log-start-offset-checkpoint`, or 0.
+        deleted_below: See `CopiedLog`.
         is_stopped: Its broker was stopped cleanly, so all its files show the same moment.
         recovery_point: Everything below this offset was flushed; None if it is unknown.
         is_cleaned: The log cleaner works on the topic. It replaces segments together with their sidecars.
@@ -73,7 +73,7 @@ class LogPlace(NamedTuple):
     partition: int
     broker_id: int | None
     history_start_offset: int
-    log_start_offset: int
+    deleted_below: int
     log_end_offset: int
     is_stopped: bool
     recovery_point: int | None
@@ -130,7 +130,7 @@ def find_log_places(facts: Facts) -> dict[int, LogPlace]:
             partition=replica.partition,
             broker_id=replica.broker_id,
             history_start_offset=replica.history_start_offset,
-            log_start_offset=replica.log_start_offset or 0,
+            deleted_below=facts.copied_logs[replica.replica_id].deleted_below,
             log_end_offset=replica.log_end_offset,
             is_stopped=log_dir.is_clean_shutdown and is_reliable,
             recovery_point=recovery_point if is_reliable else None,

@@ -131,7 +131,7 @@ def find_remnants(facts: Facts, unusable: set[int]) -> Iterator[Remnant]:
     places = find_log_places(facts)
     segments = group_into_logs(facts.segments)
     logs = [
-        (replica_id, places[replica_id].log_start_offset, end)
+        (replica_id, places[replica_id].deleted_below, end)
         for replica_id in sorted(_list_readable(facts) & places.keys() - unusable)
         if (end := _find_compacted_end(facts, segments[replica_id]))
     ]

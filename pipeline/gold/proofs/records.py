@@ -145,11 +145,7 @@ def _cover_cited(
 
 
 def _cover_whole(logs: Sequence[ReplicaFacts]) -> tuple[LogRange, ...]:
-    filled = [
-        log
-        for log in logs
-        if log.log_end_offset > (log.log_start_offset or 0) and log.max_leader_epoch is not None
-    ]
+    filled = [log for log in logs if log.has_records]
     if filled:
         return tuple(_cover(log, 0, log.log_end_offset - 1) for log in filled)
     # If retention has emptied all partitions, the finding lasts as long as their next records.

@@ -86,7 +86,7 @@ def describe_offsets_logs(facts: Facts) -> dict[int, OffsetsLog]:
     return {
         replica.replica_id: OffsetsLog(
             replica.history_start_offset
-            if replica.replica_id in logs and not _has_lost_records(replica)
+            if replica.replica_id in logs and not _has_lost_records(facts, replica)
             else 0,
             replica.replica_id in logs,
             topic_ids[replica.copy],
@@ -99,10 +99,11 @@ def describe_offsets_logs(facts: Facts) -> dict[int, OffsetsLog]:
     }
 
 
-def _has_lost_records(replica: ReplicaFacts) -> bool:
+def _has_lost_records(facts: Facts, replica: ReplicaFacts) -> bool:
     """Whether something other than the cleaner has removed records, which may have been the last of their keys."""
     is_damaged = replica.is_damaged or replica.has_unread_records
-    return is_damaged or replica.lacks_segment or bool(replica.log_start_offset)
+    is_start_deleted = facts.copied_logs[replica.replica_id].deleted_below > 0
+    return is_damaged or replica.lacks_segment or is_start_deleted
 
 
 class CommittedOffsetReplay:

@@ -65,9 +65,7 @@ TXN_COLUMNS = ("replica_id", "marker_type", *CommittedTransactions._fields)
 
 def divide_files(run: Run) -> list[tuple[int, int, bytes]]:
     """Divides the log files among tasks. Returns `FILES` in the order of the shares."""
-    tasks, starts = list_record_tasks(
-        run.plan, run.replicas, run.ingested.keep_from, run.ingested.whole
-    )
+    tasks, starts = list_record_tasks(run.to_facts(), run.replicas, run.ingested.whole)
     files = []
     for share, group in enumerate(balance_tasks(tasks, count_cores(run.spark) * _TASKS_PER_CORE)):
         by_replica = defaultdict(list)

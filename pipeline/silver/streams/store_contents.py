@@ -261,9 +261,7 @@ class ContentReader:
         """Returns `HASHES` of some stores, and of some changelogs from an offset on."""
         run = self._run
         replicas = [log.replica for log, _ in logs.values()]
-        tasks, starts = list_record_tasks(
-            run.plan, replicas, run.ingested.keep_from, run.ingested.whole
-        )
+        tasks, starts = list_record_tasks(run.to_facts(), replicas, run.ingested.whole)
         task_count = count_cores(run.spark) * _TASKS_PER_CORE
         shares: dict[tuple[int, int | None], list[ChangelogFile | StoreFiles]] = defaultdict(list)
         for share, own in enumerate(balance_tasks(tasks, task_count)):

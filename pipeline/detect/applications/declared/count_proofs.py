@@ -180,7 +180,7 @@ def _list_outputs(facts: Facts, count: DeclaredCount) -> list[ReplicaFacts]:
 
 
 def _lacks_start(log: ReplicaFacts) -> bool:
-    return bool(log.history_start_offset or log.log_start_offset)
+    return log.history_start_offset > 0
 
 
 def _check_missing(

@@ -227,14 +227,15 @@ def classify_topics(
             kinds[key] = _Offsets(False, txns.producer_count + 3 * (txns.largest_abort + 1))
         else:
             has_batches = any(log.last_timestamp_ms is not None for log in logs[key])
-            is_plain = has_batches and not any(map(_may_be_compacted, logs[key]))
+            is_plain = has_batches and not any(_may_be_compacted(facts, log) for log in logs[key])
             kinds[key] = _Offsets(is_plain, 0 if is_plain else 1)
     return kinds
 
 
-def _may_be_compacted(log: ReplicaFacts) -> bool:
+def _may_be_compacted(facts: Facts, log: ReplicaFacts) -> bool:
     """A fetched copy has no checkpoint of the cleaner, but it has the holes."""
-    has_holes = log.log_start_offset is not None and log.history_start_offset > log.log_start_offset
+    copied = facts.copied_logs[log.replica_id]
+    has_holes = copied.is_start_listed and log.history_start_offset > copied.deleted_below
     return bool(log.cleaner_offset) or (log.is_replayed and has_holes)
 
 

@@ -74,7 +74,8 @@ def find_repeated_rewinds(facts: Facts) -> Iterator[Finding]:
     for commits in list_repeated_rewinds(facts):
         key = commits[0].copy, commits[0].topic, commits[0].partition
         log = facts.replayed_logs.get(key)
-        yield _describe(commits, (log.log_start_offset or 0) if log else 0, is_cut=key in omitted)
+        log_start = facts.copied_logs[log.replica_id].deleted_below if log else 0
+        yield _describe(commits, log_start, is_cut=key in omitted)
 
 
 def _describe(commits: list[CommittedOffset], log_start: int, *, is_cut: bool) -> Finding:
