@@ -7,12 +7,12 @@ from pipeline.model.assumptions import Assumption
 _HEAD = """\
 # Assumptions
 
-This page lists what the rules about applications take for granted, and how you can settle each question.
+This page lists what the rules take for granted, and how you can settle each question.
 
 A correct application can leave the same logs as a faulty one. For example, a group that keeps its position in a
 database can look like one that has skipped records. So a finding lists the assumptions that neither the logs nor your
-declarations settle. **While one of them is open, the finding is not proven, and does not fail the default gate.** Its
-severity stays the same.
+declarations settle. **While one of them is open, the finding is not proven, and does not fail the default gate.** An
+assumption itself does not lower the severity.
 
 `show` with the id of a finding prints its assumptions. They are also in the HTML report, and in the column
 `open_assumptions`. To let unproven findings fail a run, lower the `certainty` in [`gate` or

@@ -344,7 +344,7 @@ def _describe_regressed(commit: CommittedOffset) -> Finding:
 def describe_blocked(commit: CommittedOffset, outlook: Outlook | None) -> Finding:
     """Makes the finding about a pending commit and its open transaction, if that is known."""
     judgement = outlook.txn.judgement if outlook else None
-    severity, certainty = rate_open_transaction(
+    severity, assumes = rate_open_transaction(
         judgement, outlook.txn.reason_code if outlook else None
     )
     hangs = f" and will not end by itself ({judgement})" if judgement in HANGING else ""
@@ -354,7 +354,7 @@ def describe_blocked(commit: CommittedOffset, outlook: Outlook | None) -> Findin
     finding = commit.describe(
         label=BLOCKED.name,
         severity=severity,
-        certainty=certainty,
+        assumes=assumes,
         title=f"Group {commit.group_id} cannot read its committed offset for {commit.name}, because offset {offset} "
         "is pending in an open transaction",
         explanation=f"Producer {commit.producer_id} committed offset {offset} for group {commit.group_id} in a "

@@ -33,6 +33,7 @@ from pipeline.detect.common.detector import Detector, FindingClass, Need
 from pipeline.detect.common.producer_spans import ProducerSpan, read_spans
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, SUSPICION, Finding, Place
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
@@ -195,7 +196,6 @@ def _describe_batch(
     if label == RESENT.name:
         has_ids = NO_PRODUCER_ID not in (later.producer_id, earlier.producer_id)
         severity = MAJOR if has_ids else MINOR
-        certainty = CONSISTENT_WITH
         title = f"{records} of the batch at offset {batch_offset} of {topic}-{partition} {verb} written before"
         when = "with equal CreateTime"
         order = ""
@@ -203,7 +203,6 @@ def _describe_batch(
     else:
         # A session that began with these records may have counted, or read its input, from the beginning.
         severity = INFO if is_first else MAJOR
-        certainty = SUSPICION
         title = f"{records} from offset {later.offset} of {topic}-{partition} {verb} written before in the same order"
         when = "at another time" if times else "at times that are not known"
         order = " An application that starts again from the beginning can write the same records without any fault."
@@ -212,7 +211,7 @@ def _describe_batch(
         copy=copy,
         label=label,
         severity=severity,
-        certainty=certainty,
+        assumes=[Assumption.NO_INTENDED_REPEAT],
         title=title,
         explanation=f"{_name_writer(later)} wrote {records} whose key, value and headers were written before, "
         f"{when}. The first is at offset {later.offset}. It repeats offset {earlier.offset}, which "

@@ -78,6 +78,7 @@ from pipeline.detect.hangs.open_transactions import (
 )
 from pipeline.detect.hangs.visited import list_unreplayed, list_visit_doubts
 from pipeline.model.advice import Advice
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, PROVEN, Finding
 from pipeline.model.text import format_count, format_value
 from pipeline.replay.markers.outcome import Basis
@@ -286,7 +287,7 @@ def describe_hanging(hang: Hang) -> Finding:
     finding = txn.describe_data(
         label=label,
         severity=MAJOR if is_at_risk(txn) else rate_open_transaction(txn.judgement)[0],
-        certainty=PROVEN if is_proven else CONSISTENT_WITH,
+        assumes=Assumption.TRANSACTION_HANGS.unless(is_proven),
         title=f"{subject} transaction blocks {blocked} at offset {txn.first_offset}: {_WHY[label]}",
         explanation=f"Producer {txn.producer_id} (epoch {txn.max_epoch}, transactional id "
         f"{format_value(txn.transactional_id)}) wrote {size}, starting at offset {txn.first_offset}. No marker has "

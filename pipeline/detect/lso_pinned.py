@@ -217,7 +217,7 @@ def _describe_pin(
 ) -> Finding:
     txn = outlook.txn
     replica = facts.replica_by_id[txn.replica_id]
-    severity, certainty = rate_open_transaction(txn.judgement, txn.reason_code)
+    severity, assumes = rate_open_transaction(txn.judgement, txn.reason_code)
     since_ms = txn.after_ms if txn.first_append_ms is None else txn.first_append_ms
     until_ms = replica.read_until_ms or 0
     log = facts.coverage.partitions[replica.copy, replica.topic, replica.partition]
@@ -245,7 +245,7 @@ def _describe_pin(
         copy=txn.copy,
         label=PINNED.name,
         severity=severity,
-        certainty=certainty,
+        assumes=assumes,
         title=title,
         explanation=" ".join(sentences),
         advice=waiting if severity == INFO else Advice(END_IT),

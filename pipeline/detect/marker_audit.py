@@ -66,6 +66,7 @@ from pipeline.detect.markers.split_transactions import find_split_transactions
 from pipeline.detect.markers.vanished_transactions import select_vanished
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -523,7 +524,7 @@ def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) 
     )
     finding = txn.describe_marker(
         label=TORN.name,
-        certainty=PROVEN if is_proven else CONSISTENT_WITH,
+        assumes=Assumption.COMMIT_INCLUDED_RECORDS.unless(is_proven),
         title=f"{'A COMMIT marker exposed' if is_commit else 'An ABORT marker hid'} records that {outcome} "
         f"({txn.name} offset {txn.marker_offset})",
         explanation=f"An earlier run showed that {'some or all' if is_partial else 'the'} {records} of {txn.name} "
@@ -549,6 +550,7 @@ def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) 
             Effect.ABORTED if is_commit else Effect.LOST, is_partial=is_partial
         ),
     )
+    finding = finding.apply_assumptions(TORN.certainty, DETECTOR.refuted_by)
     return replace(finding, code=CODE, severity=CRITICAL)
 
 

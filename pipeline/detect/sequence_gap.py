@@ -28,7 +28,8 @@ from pipeline.detect.common.detector import Detector, FindingClass, Need
 from pipeline.detect.common.producer_spans import read_spans
 from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding
+from pipeline.model.assumptions import Assumption
+from pipeline.model.finding import INFO, MAJOR, PROVEN, Finding
 from pipeline.model.query import Query, Span
 from pipeline.replay.known_defects import get_defect
 from pipeline.silver.facts import Facts
@@ -180,7 +181,7 @@ def _describe(event: SequenceEvent, cause: GapCause) -> Finding:
     return event.describe(
         label=LOST.name if kind in ("gap", "first") else RESET.name,
         severity=MAJOR if kind == "gap" else INFO,
-        certainty=CONSISTENT_WITH if kind == "first" else PROVEN,
+        assumes=[Assumption.SEQUENCES_BEGAN_IN_LOG] if kind == "first" else [],
         title=title,
         explanation=f"Producer {event.producer_id} epoch {event.producer_epoch} wrote sequence "
         f"{event.first_sequence} at offset {event.offset}. {before}. {CAUSES[cause]}. Only the client can tell "

@@ -35,7 +35,8 @@ from pipeline.detect.common.detector import Detector, FindingClass, Need
 from pipeline.detect.common.rows import ONGOING_TRANSACTIONS
 from pipeline.detect.hangs.left_behind import select_left_behind
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import MINOR, PROVEN, SUSPICION, Finding, Place
+from pipeline.model.assumptions import Assumption
+from pipeline.model.finding import MINOR, PROVEN, Finding, Place
 from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_count, format_span
@@ -375,7 +376,9 @@ def _describe_slow(
         doubt = (
             "It was not aborted at that timeout, so the coordinator's clock may only have jumped."
         )
-        return replace(finding, certainty=SUSPICION, explanation=f"{explanation} {doubt}")
+        return replace(
+            finding, assumes=[Assumption.NO_CLOCK_JUMP], explanation=f"{explanation} {doubt}"
+        )
     return finding
 
 

@@ -158,12 +158,14 @@ def complete_finding(code: str, finding: Finding, broker: int) -> Finding:
 
 
 def _apply_declaration(detector: Detector, finding: Finding) -> Finding:
+    if finding.finding_id:
+        return finding  # The detector repeats a stored finding, which keeps the certainty of its own run.
     (declared,) = (entry for entry in detector.classes if entry.name == finding.label)
     advice = finding.advice or declared.advice
     if advice is None:
         raise ValueError(f"a finding of {declared.code}/{declared.name} has no advice")
     return replace(
-        finding.apply_assumptions(finding.certainty or declared.certainty, detector.refuted_by),
+        finding.apply_assumptions(declared.certainty, detector.refuted_by),
         code=detector.code,
         severity=finding.severity or declared.severities[0],
         advice=advice,

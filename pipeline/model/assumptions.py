@@ -1,4 +1,4 @@
-"""What a rule takes for granted, although a correct application can behave otherwise.
+"""What a rule takes for granted, although a correct application or broker can behave otherwise.
 
 A rule lists in `Finding.assumes` the assumptions that its evidence has left open:
 
@@ -26,7 +26,8 @@ class Terms(NamedTuple):
         false_for: The ordinary behaviour that breaks it. It continues "would be disproved by".
         how_to_settle: What the reader can do, as sentences.
         certainty: The highest certainty of a finding while the assumption is open.
-        is_temporary: A later copy settles or refutes it, so each run decides anew about the finding.
+        is_temporary: A later or more complete copy may settle or refute it. So the finding does not last like a proof,
+            and each run decides anew about it.
     """
 
     statement: str
@@ -44,6 +45,44 @@ _READ_CONSUMER_LOG = "Give the consumer's log of that time to `show --from`."
 
 class Assumption(Enum):
     """Outputs store the names, so they must not change."""
+
+    # Transactions and producers
+    TRANSACTION_HANGS = Terms(
+        "The open transaction will not end by itself.",
+        "a transaction that its producer or its coordinator still ends",
+        "Ask the running cluster with `blocked`, or audit a later copy of all brokers.",
+        is_temporary=True,
+    )
+    NO_UNREAD_MARKER = Terms(
+        "No marker has ended the transaction in the part of the log that could not be read.",
+        "a marker in a damaged or missing segment",
+        "Copy the whole folder of the partition, and audit again.",
+        is_temporary=True,
+    )
+    COMMIT_INCLUDED_RECORDS = Terms(
+        "Some of these records belonged to a transaction that was committed.",
+        "records that all belonged to transactions that were never committed",
+        "Look in the application's log for the records that it committed.",
+        is_temporary=True,
+    )
+    NO_CLOCK_JUMP = Terms(
+        "The coordinator's clock did not jump during the transaction.",
+        "a clock that was set forward while the transaction was open",
+        "Compare the duration with the application's log.",
+        certainty=_SUSPICION,
+        is_temporary=True,
+    )
+    SEQUENCES_BEGAN_IN_LOG = Terms(
+        "The producer sent its earlier sequence numbers to this log.",
+        "a producer that kept running while the topic was deleted and created again",
+        "Look for delivery errors in the producer's log.",
+        is_temporary=True,
+    )
+    NO_INTENDED_REPEAT = Terms(
+        "The application meant to write these records only once.",
+        "an application that writes equal records on purpose",
+        _ASK_TEAM,
+    )
 
     # Groups
     COMMITS_ARE_POSITION = Terms(
@@ -168,6 +207,18 @@ class Assumption(Enum):
     )
 
     # Replicas
+    REPLICA_MISSED_MARKER = Terms(
+        "The replica lacks the marker of these records, and gives them the wrong outcome.",
+        "records that have the right outcome on this replica",
+        "Look in the application's log for the outcome of their transaction.",
+        is_temporary=True,
+    )
+    COPY_HAS_WHOLE_REPLICA = Terms(
+        "The copy holds all files of the replica that lacks the records.",
+        "a segment that was cut or left out when the broker was copied",
+        "Compare the sizes of the copied files with those on the broker.",
+        is_temporary=True,
+    )
     SAME_TOPIC = Terms(
         "The topic, which has no topic id, is the one that the earlier run read.",
         "a topic that was deleted and created again",

@@ -85,7 +85,6 @@ class Statement(TypedDict):
     assumes: NotRequired[Sequence[Assumption]]
     refuted_by: NotRequired[str]
     severity: NotRequired[str]
-    certainty: NotRequired[str]
     ranges: NotRequired[Sequence[AffectedRange]]
 
 
@@ -98,6 +97,7 @@ class Finding:
 
     Attributes:
         assumes: The assumptions that its evidence leaves open. These are stored as `open_assumptions`.
+        certainty: No detector sets it. It follows from the class, the assumptions and the kind of input.
         refuted_by: A detector names here only faults of the evidence. Ordinary behaviour belongs in `assumes`.
         copy: The copy of the cluster. It is not stored.
         places: What proves it. These are stored as `evidence`.

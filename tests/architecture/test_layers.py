@@ -141,3 +141,8 @@ def test_only_coverage_reads_the_log_start_that_a_checkpoint_lists() -> None:
     of_other_tables = {"spark_jobs.py", "accepted_gaps.py"}
     names = {Path(reader).name for reader in readers}
     assert names - of_other_tables == {"replica_facts.py", "copy_tables.py"}
+
+
+def test_no_rule_sets_the_certainty_of_a_finding() -> None:
+    """It lists its assumptions instead, so that the reader learns why the finding is not proven."""
+    assert _find_users(r'\bcertainty=(?!"")', "pipeline/detect", "pipeline/answers") == set()

@@ -3,6 +3,7 @@
 import pytest
 
 from pipeline.detect import committed_offset, offset_race
+from pipeline.gold.findings import run_detector
 from schemas.codes import GROUP_RECORDS
 from tests.detect.handmade import make_facts
 from tests.support.shared_fixtures import shared_fixture
@@ -74,7 +75,10 @@ def findings_of_pending_offset(judgement):
     other = own | {"producer_id": 8, "judgement": "orphan_producer"}
     pending = HIGHER | {"outcome": "pending"}
     return list(
-        committed_offset.find(make_facts(committed_offset=[pending], partition_txn=[own, other]))
+        run_detector(
+            committed_offset.DETECTOR,
+            make_facts(committed_offset=[pending], partition_txn=[own, other]),
+        )
     )
 
 

@@ -127,8 +127,8 @@ def _find_pin(transaction=(), config=None, **log):
     )
     row = stored_output.row(silver.PARTITION_TXN, replica_id=replica.replica_id, topic="t")
     row |= {"is_open": True, "judgement": "open", "first_offset": 10} | dict(transaction)
-    (finding,) = lso_pinned.find(
-        replace(make_facts(config, partition_txn=[row]), replicas=[replica])
+    (finding,) = run_detector(
+        lso_pinned.DETECTOR, replace(make_facts(config, partition_txn=[row]), replicas=[replica])
     )
     return finding
 

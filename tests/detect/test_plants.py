@@ -9,6 +9,7 @@ import pytest
 
 from pipeline.detect import DETECTORS, sequence_gap, served_offset
 from pipeline.detect.sequence_gap import CAUSES
+from pipeline.gold.findings import run_detector
 from pipeline.settings.config import Config
 from tests.planting import in_gaps, in_offsets
 from tests.planting.copied import CopiedLogs
@@ -206,7 +207,7 @@ def gaps_of_late_first_sequence(root, offset):
     log = log_layout.LogDir(root)
     log.segment("t", 0, [builders.batch(offset, producer_id=7, producer_epoch=0, base_sequence=17)])
     log.finish()
-    return list(sequence_gap.find(harness.read(root)))
+    return list(run_detector(sequence_gap.DETECTOR, harness.read(root)))
 
 
 @pytest.mark.slow

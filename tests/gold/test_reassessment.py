@@ -5,6 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from pipeline.detect import get_class, get_detector
+from pipeline.gold.findings import run_detector
 from pipeline.gold.lifecycle import Memory
 from pipeline.model.assumptions import Assumption
 from pipeline.settings.config import Config
@@ -91,3 +93,37 @@ def test_a_new_proof_does_not_add_to_an_old_count_that_may_be_false(night):
     nights = map(add_retry_topic, [night(2, make_loss(1)), night(3)])
     (loss,) = follow(*nights, memory=memory)[-1].findings
     assert (loss.certainty, loss.extent) == ("proven", 1)
+
+
+@pytest.mark.parametrize(
+    ("name", "assumption"),
+    [
+        ("hanging_transaction/snapshot_only", Assumption.TRANSACTION_HANGS),
+        ("lso_pinned/pinned", Assumption.NO_UNREAD_MARKER),
+        ("marker_audit/torn", Assumption.COMMIT_INCLUDED_RECORDS),
+        ("slow_transaction/long_running", Assumption.NO_CLOCK_JUMP),
+        ("sequence_gap/lost", Assumption.SEQUENCES_BEGAN_IN_LOG),
+        ("content_duplicate/resent", Assumption.NO_INTENDED_REPEAT),
+        ("replica_divergence/missed_marker", Assumption.REPLICA_MISSED_MARKER),
+        ("replica_divergence/records_on_one_replica", Assumption.COPY_HAS_WHOLE_REPLICA),
+    ],
+)
+def test_an_unproven_finding_about_brokers_does_not_last_like_a_proof(night, name, assumption):
+    """Release 1.4.0 stored the same finding without its assumption."""
+    fault = make_fault(name, assumes=[assumption])
+    fault = fault.apply_assumptions(get_class(fault).certainty, "")
+    results = follow(night(1, replace(fault, assumes=())), night(2, fault))
+    proofs = [proof for result in results for proof in result.proofs]
+    assert [(proof.is_lasting, *proof.finding.assumes) for proof in proofs] == [
+        (False,),
+        (False, assumption),
+    ]
+
+
+@pytest.mark.parametrize("assumes", [(), (Assumption.REPLICA_MISSED_MARKER,)])
+def test_a_stored_finding_stays_unproven_if_its_detector_repeats_it(night, assumes):
+    stored = make_fault(
+        "replica_divergence/missed_marker", certainty="consistent_with", assumes=assumes
+    )
+    detector = get_detector(stored.code)._replace(find=lambda facts: [stored])
+    assert list(run_detector(detector, night(1))) == [stored]

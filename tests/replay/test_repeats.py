@@ -7,6 +7,7 @@ from collections import defaultdict
 import pytest
 
 from pipeline.detect.content_duplicate import find_in_partition
+from pipeline.model.assumptions import Assumption
 from pipeline.replay.producer.repeats import Written, add_step_records, find_repeats
 from tests.support.texts import find_numbers
 
@@ -112,7 +113,7 @@ def test_one_finding_for_each_batch() -> None:
     ]
     assert find_numbers(findings[0].title) == ["2", "4"]
     assert [place.offset for place in findings[0].places] == [0, 4]
-    assert (findings[0].severity, findings[0].certainty) == ("major", "consistent_with")
+    assert (findings[0].severity, *findings[0].assumes) == ("major", Assumption.NO_INTENDED_REPEAT)
     assert (findings[0].producer_id, findings[0].producer_epoch) == A_BUMPED[:2]
 
 

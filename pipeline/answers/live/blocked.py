@@ -339,12 +339,12 @@ def _explain_undecided(txn: PartitionTxn) -> str:
 def _describe_pin(seen: OpenTransaction, outlook: Outlook) -> Finding:
     txn = outlook.txn
     lso = max(seen.first_offset, seen.log_start_offset)
-    severity, certainty = rate_open_transaction(txn.judgement)
+    severity, assumes = rate_open_transaction(txn.judgement)
     title, holder = lso_pinned.introduce_pin(txn, lso, seen.high_watermark)
     return txn.describe_data(
         label="pinned",
         severity=severity,
-        certainty=certainty,
+        assumes=assumes,
         title=title,
         explanation=f"{holder}. {outlook.deadline}",
         advice=Advice(lso_pinned.END_IT),

@@ -84,7 +84,7 @@ class CausedBy(NamedTuple):
 class FindingClass(NamedTuple):
     """Everything that the audit knows about one class of findings.
 
-    A finding gets the severity, the certainty and the advice of its class unless it sets them.
+    A finding gets the severity and the advice of its class unless it sets them.
 
     Attributes:
         code: Its detector.

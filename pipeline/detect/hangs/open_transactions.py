@@ -12,7 +12,8 @@ from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import CausedBy, Ending
 from pipeline.detect.common.rows import ONGOING_TRANSACTIONS, PartitionTxn
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, PROVEN, Finding
+from pipeline.model.assumptions import Assumption
+from pipeline.model.finding import CRITICAL, INFO, MAJOR, Finding
 from pipeline.model.text import format_span
 from pipeline.replay.application import Framework, IdentifiedApplication, identify_application
 from pipeline.replay.known_defects import get_defect
@@ -271,10 +272,12 @@ def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
     return f"The deadline of the transaction {verb} {day} {time}Z, {format_span(timeout_ms)} after it began."
 
 
-def rate_open_transaction(judgement: str | None, reason_code: str | None = None) -> tuple[str, str]:
-    """Gives the severity and the certainty of whatever an open transaction holds up."""
+def rate_open_transaction(
+    judgement: str | None, reason_code: str | None = None
+) -> tuple[str, tuple[Assumption, ...]]:
+    """Gives the severity and the open assumptions of whatever an open transaction holds up."""
     if judgement == LATE:
-        return MAJOR, CONSISTENT_WITH
+        return MAJOR, (Assumption.TRANSACTION_HANGS,)
     if reason_code == Reason.BROKEN_LOG:
-        return INFO, CONSISTENT_WITH
-    return CRITICAL if judgement in HANGING else INFO, PROVEN
+        return INFO, (Assumption.NO_UNREAD_MARKER,)
+    return CRITICAL if judgement in HANGING else INFO, ()

@@ -29,7 +29,7 @@ from pipeline.detect.replicas.pairs import (
 )
 from pipeline.model.affected_range import AffectedRange, join_ranges
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, MAJOR, PROVEN, Finding, Place
+from pipeline.model.finding import CRITICAL, MAJOR, Finding, Place
 from pipeline.model.query import Query
 from pipeline.model.text import format_count, format_offsets
 from pipeline.replay.markers.outcome import RecordOutcome
@@ -160,14 +160,12 @@ def _describe_misses(
         copy=replica.copy,
         label=MISSED_MARKER.name,
         severity=CRITICAL if is_proven else MAJOR,
-        certainty=PROVEN if is_proven else CONSISTENT_WITH,
+        assumes=Assumption.REPLICA_MISSED_MARKER.unless(is_proven),
         title=title,
         explanation=f"Producer {first.producer_id} (epoch {first.producer_epoch}) wrote a transaction at {offsets}. "
         f"{ending} {_explain_outcome(first, outcome)}",
         advice=advise(replica.topic, misses if is_proven else (), of_partition),
-        refuted_by=_REFUTED_BY
-        if is_proven
-        else "a log of the application which shows that the records have the right outcome",
+        refuted_by=_REFUTED_BY if is_proven else "",
         places=list(_cite(first)),
         ranges=[_make_range(replica, miss, effect) for miss in misses],
         topic=replica.topic,
@@ -245,15 +243,17 @@ def _describe_lone_batches(
         yield Finding(
             copy=replica.copy,
             label=RECORDS_ON_ONE_REPLICA.name,
-            certainty=PROVEN if is_proven else CONSISTENT_WITH,
             title=f"In {_name_partition(replica)}, records at {offsets} can be read from "
             f"{name_brokers([replica])}, but not from {name_brokers(others)}",
             explanation=f"The times at which the cleaners ran do not explain this. {_WITNESSES[witnesses[batches[0]]]} "
             f"Such a difference remains if either replica has missed a tombstone or a marker.{caveat}",
             advice=advise(replica.topic, causes, of_partition),
-            assumes=Assumption.NO_OTHER_CLEANER.unless(
-                not rests_on_checkpoints or are_cleaners_known(facts, replica)
-            ),
+            assumes=[
+                *Assumption.COPY_HAS_WHOLE_REPLICA.unless(is_proven),
+                *Assumption.NO_OTHER_CLEANER.unless(
+                    not rests_on_checkpoints or are_cleaners_known(facts, replica)
+                ),
+            ],
             refuted_by=_REFUTED_BY,
             places=[Place(replica.topic, replica.partition, ranges[0].first_offset, "first batch")],
             ranges=ranges,
