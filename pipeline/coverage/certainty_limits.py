@@ -17,6 +17,7 @@ from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.segments import Unreadable
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import LOG, TEXT, Plan, Skipped, TextKind
+from pipeline.model.finding import PROVEN, PROVEN_IF_COMPLETE, SUSPICION
 from pipeline.model.text import format_count
 from pipeline.wire.altered import is_altered
 from pipeline.wire.batch import is_not_judged, is_read_failure
@@ -129,6 +130,13 @@ def _describe_not_judged(files: dict[str, list[Unreadable]]) -> Iterator[tuple[s
         )
 
 
+def choose_ceiling(*, is_text: bool, is_edited: bool = False) -> str:
+    """Returns the highest certainty that an input allows. `is_text` means a dump text or an export."""
+    if is_edited:
+        return SUSPICION
+    return PROVEN_IF_COMPLETE if is_text else PROVEN
+
+
 def max_certainty_by_copy(plan: Plan) -> dict[int, str]:
     """Returns the highest certainty that findings can have, for each copy that includes a text or an export."""
     edited = {skipped.name for skipped in plan.unread if skipped.reason == EDITED}
@@ -137,7 +145,7 @@ def max_certainty_by_copy(plan: Plan) -> dict[int, str]:
         if replica.source == LOG:
             continue
         is_edited = replica.source == TEXT and replica.name in edited
-        certainty = "suspicion" if is_edited else "proven_if_complete"
+        certainty = choose_ceiling(is_text=True, is_edited=is_edited)
         ceilings[replica.copy] = cap_certainty(certainty, ceilings.get(replica.copy))
     return ceilings
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from pipeline.coverage.certainty_limits import choose_ceiling
 from pipeline.detect import delivery, get_detector
 from pipeline.detect.applications.classes import OVERTAKEN, REPEATED_REWIND, SKIPPED_DELETED_INPUT
 from pipeline.detect.common.declarations import assume_position
@@ -19,7 +20,7 @@ from pipeline.detect.streams_state import CHANGELOG_TRIMMED
 from pipeline.gold.proofs.proof import InputKind, Proof
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import PROVEN, PROVEN_IF_COMPLETE, Finding
+from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import sanitise
 from pipeline.silver.facts import Facts
 from pipeline.silver.topic_graph import Detour, TopicGraph
@@ -47,7 +48,8 @@ def reassess(facts: Facts, proof: Proof) -> Proof:
 
 
 def _set_assumptions(proof: Proof, assumes: Sequence[Assumption]) -> Proof:
-    highest = PROVEN_IF_COMPLETE if proof.input_kind == InputKind.TEXT else PROVEN
+    # A finding from an edited text does not last, so it never gets here.
+    highest = choose_ceiling(is_text=proof.input_kind == InputKind.TEXT)
     finding = replace(proof.finding, assumes=assumes, refuted_by="")
     finding = finding.apply_assumptions(highest, get_detector(finding.code).refuted_by)
     return replace(proof, finding=finding, is_proven=finding.certainty == PROVEN)
