@@ -511,7 +511,7 @@ class PipelineWindows:
     def _read_graph(self) -> TopicGraph:
         """`_list_inputs` refuses several copies."""
         copy = min((log.copy for log in self._run.replicas), default=0)
-        return TopicGraph(self._run.select, copy)
+        return self.logs.facts.get_topic_graph(copy)
 
     def _compute_moments(self) -> Moments:
         is_exact = self.checkpoint is None and self._read_graph().writes_directly(

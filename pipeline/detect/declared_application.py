@@ -61,7 +61,6 @@ from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding
 from pipeline.model.text import format_count, sanitise, suggest_nearest
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
-from pipeline.silver.topic_graph import TopicGraph
 from schemas.applications import INPUT_REASONS, OUTPUT_REASONS, InputReason, OutputReason
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import Effect
@@ -328,7 +327,7 @@ def _list_unselected(facts: Facts, count: DeclaredCount) -> list[str]:
     patterns = facts.config.selection.topics
     if patterns is None:
         return []
-    inputs = TopicGraph(facts.select, count.account.copy).get_inputs(count.account.group_id)
+    inputs = facts.get_topic_graph(count.account.copy).get_inputs(count.account.group_id)
     lacks_input = any(reason.code == InputReason.NOT_COPIED for reason in count.left_out) or any(
         stretch.is_new and stretch.hindrances for stretch in count.stretches
     )

@@ -15,7 +15,6 @@ from pipeline.model.query import Query
 from pipeline.settings.patterns import fits, suggest
 from pipeline.settings.record_rules import Flow
 from pipeline.silver.run import Run
-from pipeline.silver.topic_graph import TopicGraph
 from pipeline.silver.topic_partitions import TopicPartitions
 from schemas.codes import INTERNAL_TOPICS
 
@@ -95,7 +94,7 @@ def find_extents(run: Run) -> dict[str, TopicExtent]:
         }
         causes = {}
         if growing:
-            graph = TopicGraph(run.select, min(copies))
+            graph = run.to_facts().get_topic_graph(min(copies))
             causes = graph.find_linked(growing, _list_links(run, topics))
         for topic, extent in extents.items():
             extent.is_final = topic not in causes

@@ -17,7 +17,6 @@ from pipeline.records.extent import TopicExtent
 from pipeline.records.suite import SETTLED
 from pipeline.settings.record_rules import Comparison, FanOut, Matches, SameKeys, list_sides
 from pipeline.silver.run import Run
-from pipeline.silver.topic_graph import TopicGraph
 from pipeline.tables.spark_reader import make_local_frame
 from schemas import applications, bronze
 from schemas.applications import InputReason, LedgerOutcome
@@ -66,6 +65,7 @@ def _list_flows(
     run: Run, extents: Mapping[str, TopicExtent], rules: Sequence[Comparison], matches: Matches
 ) -> Iterator[_Flow]:
     """Yields the rules whose targets lack nothing but perhaps their newest records."""
+    facts = run.to_facts()
     sides = [[[side.topic for side in end] for end in list_sides(rule, matches)] for rule in rules]
     for number, (sources, targets) in enumerate(sides):
         has_holes = any(extents[topic].has_holes for topic in targets)
@@ -76,7 +76,7 @@ def _list_flows(
                 topic for read, written in sides if {*read} & {*sources} for topic in written
             }
             copy = next(log.copy for log in run.replicas if log.topic in targets)
-            direct_writers = TopicGraph(run.select, copy).list_direct_writers(outputs)
+            direct_writers = facts.get_topic_graph(copy).list_direct_writers(outputs)
             yield _Flow(number, sources, targets, direct_writers)
 
 

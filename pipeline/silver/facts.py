@@ -21,6 +21,7 @@ from pipeline.replay.coordinator_activity import CoordinatorActivity
 from pipeline.replay.log_coverage import Coverage
 from pipeline.replay.markers.outcome import Basis
 from pipeline.settings.config import Config
+from pipeline.silver.topic_graph import TopicGraph
 
 if TYPE_CHECKING:  # `blocked` imports this module, and runs without the packages for Delta.
     from pipeline.tables.history import History
@@ -102,6 +103,16 @@ class Facts:
         replica = self.replica_by_id[replica_id]
         replayed = self.replayed_logs[replica.copy, replica.topic, replica.partition]
         return self.night.logs[replayed.replica_id] if self.night else NightLog(FullRead.NO_STATE)
+
+    def get_topic_graph(self, copy: int) -> TopicGraph:
+        """Returns where records can flow in one copy. The first call reads the ledger."""
+        if copy not in self._topic_graphs:
+            self._topic_graphs[copy] = TopicGraph(self.select, copy)
+        return self._topic_graphs[copy]
+
+    @cached_property
+    def _topic_graphs(self) -> dict[int, TopicGraph]:
+        return {}
 
     @property
     def is_continued(self) -> bool:

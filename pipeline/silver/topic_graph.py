@@ -59,7 +59,7 @@ _ASSIGNED_INPUTS = Query(
 
 
 class TopicGraph:
-    """The graph of one copy. It needs the ledger."""
+    """The graph of one copy. It needs the ledger. Get it from `Facts.get_topic_graph`."""
 
     def __init__(self, select: Select, copy: int) -> None:
         self._select = select

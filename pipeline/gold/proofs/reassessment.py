@@ -23,7 +23,7 @@ from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import sanitise
 from pipeline.silver.facts import Facts
-from pipeline.silver.topic_graph import Detour, TopicGraph
+from pipeline.silver.topic_graph import Detour
 
 _ASSUMPTIONS_SINCE = 2
 """The first `RULE_VERSION` whose findings list their assumptions."""
@@ -94,7 +94,7 @@ def _has_relay(facts: Facts, finding: Finding) -> bool:
     if not outputs:
         return False
     for copy in {log.copy for log in facts.replicas}:
-        detours = TopicGraph(facts.select, copy).find_detours(entries[0].name, outputs)
+        detours = facts.get_topic_graph(copy).find_detours(entries[0].name, outputs)
         if not {Detour.RELAY, Detour.UNKNOWN_READER}.isdisjoint(detours.values()):
             return True
     return False

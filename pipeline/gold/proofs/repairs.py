@@ -16,7 +16,6 @@ from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
 from pipeline.model.keys import GroupKey
 from pipeline.replay.log_coverage import ALWAYS, NEVER, NO_COORDINATOR
-from pipeline.silver.topic_graph import TopicGraph
 from schemas.codes import OFFSETS_TOPIC
 
 _ABOUT_LATEST_COMMIT = {Assumption.NO_COMMIT_DURING_COPY, Assumption.COPY_HAS_LATEST_COMMIT}
@@ -89,7 +88,7 @@ def has_checked_group(
         return False
     if any((records.topic, records.partition) not in logs.replayed for records in proof.records):
         return False
-    graph = TopicGraph(facts.select, 0)
+    graph = facts.get_topic_graph(0)
     group = finding.group_id or ""
     return all(
         topic in logs.whole_topics or logs.is_deleted(topic, 0)

@@ -29,7 +29,7 @@ from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span
 from pipeline.settings.applications import CountedApplication
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.topic_graph import Detour, TopicGraph
+from pipeline.silver.topic_graph import Detour
 from schemas.applications import InputReason, OutputReason
 
 _MIN_MADE_UP = 3
@@ -403,7 +403,7 @@ def _says_more(stretch: Stretch) -> bool:
 
 def _find_detours(facts: Facts, account: Account) -> dict[str, Detour]:
     outputs = facts.config.counted_applications[account.number].outputs
-    detours = TopicGraph(facts.select, account.copy).find_detours(account.group_id, outputs)
+    detours = facts.get_topic_graph(account.copy).find_detours(account.group_id, outputs)
     return {topic: detour for topic, detour in detours.items() if topic not in outputs}
 
 

@@ -26,7 +26,6 @@ from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.topic_graph import TopicGraph
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import Effect
 
@@ -243,7 +242,7 @@ def find_offsets_outside(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
     ]
     best = {}
     for key, of_group in group_rows(links, lambda link: link.pair.key).items():
-        upstream = TopicGraph(facts.select, key.copy).find_upstream(key.group_id)
+        upstream = facts.get_topic_graph(key.copy).find_upstream(key.group_id)
         candidates = _list_credible([link for link in of_group if link.pair.topic not in upstream])
         if candidates:
             best[key] = min(candidates, key=_rank)
