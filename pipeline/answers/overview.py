@@ -22,6 +22,8 @@ from schemas.gold import ENDED
 _NOT_ABOUT_READING = (
     DoubtKind.FINDING_LIMIT,
     DoubtKind.UNCOUNTED_APPLICATION,
+    DoubtKind.UNPROVEN_COUNT,
+    DoubtKind.UNPROVEN_SKIP,
     DoubtKind.STORE_NOT_CHECKED,
 )
 NONE_OPEN_IN_READ_PART = (

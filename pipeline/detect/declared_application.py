@@ -57,7 +57,7 @@ from pipeline.detect.common.declarations import format_declaration
 from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Need
 from pipeline.detect.consumers.missing_offsets import list_short_returns
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding
+from pipeline.model.finding import INFO, MAJOR, PROVEN, Finding
 from pipeline.model.text import format_count, sanitise, suggest_nearest
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
@@ -154,7 +154,6 @@ class Obstacle(Enum):
     UNCOUNTED_STRETCH = auto()
     DELAYED_IN_STRETCH = auto()
     SOME_PLAIN_COMMITS = auto()
-    DELETED_INPUT = auto()
     INITIAL_LOSS = auto()
     OUTPUT_WITHOUT_OFFSETS = auto()
     LOST_OFFSET = auto()
@@ -409,10 +408,6 @@ def _list_obstacles_of_group(
     if assessment.may_repeat_uncounted:
         reason = "it seems to have repeated output that it had committed without offsets"
         yield Obstacle.OUTPUT_WITHOUT_OFFSETS, reason
-    for deleted in assessment.deleted_input:
-        if deleted.certainty == CONSISTENT_WITH:
-            reason = f"input of {deleted.topic} may have been deleted before it was read"
-            yield Obstacle.DELETED_INPUT, reason
 
 
 def _explain_unproven(count: DeclaredCount, deviation: Deviation, behaviour: Behaviour) -> str:

@@ -1,20 +1,26 @@
-"""Counts where the limits of the detectors about brokers apply. It uses only queries that the detectors run anyway."""
+"""Counts where the limits of the detectors apply. It uses only queries that the detectors run anyway."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.detect.common.declarations import must_read
 from pipeline.detect.common.rows import SEQUENCE_EVENTS
+from pipeline.detect.consumers.classes import POSSIBLE_SKIP
 from pipeline.detect.files.broker_files import find_log_places
 from pipeline.detect.served_aborts import extent as served_extent
 from pipeline.detect.served_offsets.comparison import count_uncompared_offsets
 from pipeline.detect.served_offsets.coordinators import count_unasked_logs
+from pipeline.model.finding import Finding
 from pipeline.model.limits import Limit
 from pipeline.silver.facts import Facts
 from pipeline.silver.totals import PARTITION_TOTALS
+from schemas import gold
 from schemas.codes import METADATA_TOPIC
 
 
-def count_limits(facts: Facts) -> dict[str, int]:
+def count_limits(facts: Facts, findings: Iterable[Finding] = ()) -> dict[str, int]:
     """Returns the count of each `Limit` that applies."""
     logs = [log for log in facts.replayed_logs.values() if log.topic != METADATA_TOPIC]
     totals = list(facts.select(PARTITION_TOTALS))
@@ -32,6 +38,7 @@ def count_limits(facts: Facts) -> dict[str, int]:
         Limit.ASSUMED_IN_SYNC: sum(_is_assumed_in_sync(facts, log) for log in logs),
         Limit.UNASKED_COORDINATORS: count_unasked_logs(facts),
         Limit.UNCOMPARED_OFFSETS: count_uncompared_offsets(facts),
+        Limit.POSSIBLE_SKIPS: _count_groups_with_possible_skip(facts, findings),
         Limit.LATE_WRITES: sum(row.undated_commits for row in totals),
         Limit.SEQUENCE_RESTARTS: sum(
             event.kind == "reset" and event.first_sequence == 0
@@ -41,6 +48,12 @@ def count_limits(facts: Facts) -> dict[str, int]:
         **served_extent.count_unchecked(facts),
     }
     return {limit.value: count for limit, count in counts.items() if count}
+
+
+def _count_groups_with_possible_skip(facts: Facts, findings: Iterable[Finding]) -> int:
+    """Counts only declared groups. A healthy restart looks the same once retention has passed it, so it is no doubt."""
+    skips = (row for row in findings if row.is_of(POSSIBLE_SKIP) and row.status in gold.CURRENT)
+    return len({row.group_id for row in skips if must_read(facts.config, row.group_id, row.topic)})
 
 
 def _is_assumed_in_sync(facts: Facts, log: ReplicaFacts) -> bool:

@@ -17,6 +17,7 @@ class Limit(StrEnum):
     ASSUMED_IN_SYNC = "assumed_in_sync"
     UNASKED_COORDINATORS = "unasked_coordinators"
     UNCOMPARED_OFFSETS = "uncompared_offsets"
+    POSSIBLE_SKIPS = "possible_skips"
     LATE_WRITES = "late_writes"
     SEQUENCE_RESTARTS = "sequence_restarts"
     TRANSACTION_INDEXES = "transaction_indexes"

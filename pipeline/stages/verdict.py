@@ -40,7 +40,7 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
     """Returns the verdict with its summary. Every table except `gold.run` has to be written."""
     config = run.config
     findings = detected.findings
-    summary = describe_run(run, origin, detected.unmet_needs)
+    summary = describe_run(run, origin, detected.unmet_needs, findings)
     summary["duplicate_keys"] = count_duplicate_keys(run.select, run.tables)
     if config.gate.records.rules:
         summary["records"] = measure_records(hide_payloads(run, origin.lost_for_rules))

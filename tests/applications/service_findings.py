@@ -7,6 +7,7 @@ from pipeline.coverage.doubts import Doubt
 from pipeline.detect import application_offsets, declared_application
 from pipeline.detect.applications.counting.profiles import Profile, read_profiles
 from pipeline.detect.declared_application import Obstacle, list_obstacles
+from pipeline.detect.objections import list_objections
 from pipeline.gate.policy import is_failing
 from pipeline.gold.findings import compute_finding_id, run_detector
 from pipeline.settings.config import Config
@@ -52,6 +53,8 @@ def judge(audit, applications=()):
         for finding in run_detector(detector, facts)
     ]
     doubts = [doubt for detector in DETECTORS for doubt in detector.list_doubts(facts)]
+    declarations = [entry.model_dump(mode="json") for entry in facts.config.applications]
+    doubts += list_objections(findings, declarations)
     obstacles = {obstacle for _, obstacle, _ in list_obstacles(facts)}
     exceptions = list(DETECTORS[0].list_exceptions(facts))
     return Judged(findings, doubts, obstacles, exceptions, list(read_profiles(facts).values()))

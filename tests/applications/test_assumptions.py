@@ -268,4 +268,4 @@ def test_a_declared_group_that_cannot_be_checked_is_a_doubt(service_audits):
     only_offsets = [log for log in facts.replicas if (log.topic, log.partition) == OFFSETS]
     assert list_doubted(replace(facts, replicas=only_offsets)) == ["app", "misspelt"]
     facts, _ = service_audits["only_aborted_records_were_deleted"]
-    assert list_doubted(facts) == ["app", "misspelt"]
+    assert judge(facts, [{"group": "app"}]).decide_exit_code("app") == 3

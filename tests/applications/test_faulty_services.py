@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect.applications.declared.count_proofs import Behaviour
 from pipeline.detect.declared_application import Obstacle
 from schemas.applications import INPUT_REASONS, InputReason
@@ -22,7 +23,7 @@ DECLARATION = {"group": "app", "outputs": "app-out", "outputs_per_input": 1}
 
 
 def case(*alarms, exit_code=0, doubt=None, says="", declared=None, service=None, **copy):
-    """Registers a history with its alarms, the obstacle behind its doubt, and a name or number in that doubt.
+    """Registers a history with its alarms, the obstacle or kind of its doubt, and a name or number in that doubt.
 
     `declared` changes `DECLARATION`; without it nothing is declared.
     """
@@ -147,7 +148,7 @@ def delete_unread_input(app):
     app.feed(3)
 
 
-@case(("overtaken", "consistent_with", None), exit_code=3, doubt=Obstacle.DELETED_INPUT, declared={},
+@case(("overtaken", "consistent_with", None), exit_code=3, doubt=DoubtKind.UNPROVEN_SKIP, declared={},
       service={"has_transactional_input": True})  # fmt: skip
 def overtaken_on_transactional_input(app):
     app.run(8)
@@ -473,7 +474,7 @@ def release_that_changes_the_input_topic(app):
     app.run(3).broker.assign("app", {})
 
 
-@unproven(Obstacle.DELETED_INPUT)
+@unproven(DoubtKind.UNPROVEN_SKIP)
 def changed_input_whose_assignments_were_compacted(app):
     release_that_changes_the_input_topic(app)
     app.broker.compact(OFFSETS)
@@ -834,7 +835,7 @@ def test_alarms_and_doubts(results, name):
     judged, (alarms, exit_code, doubt, says) = results[name], CASES[name][-1]
     assert judged.summarise_alarms() == alarms
     assert bool(judged.doubts) == bool(doubt), judged.doubts
-    assert doubt is None or doubt in judged.obstacles
+    assert doubt is None or doubt in judged.obstacles | {row.kind for row in judged.doubts}
     assert says in " ".join(map(str, judged.doubts))
     assert judged.decide_exit_code("app") == exit_code
     if doubt in (Obstacle.PARTLY_COUNTED, Obstacle.SOME_PLAIN_COMMITS, *Behaviour):

@@ -6,7 +6,7 @@ import pytest
 
 from pipeline.answers.consumers.group_history import find_log_start
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.detect.services.rewinds import find_repeated_rewinds
+from pipeline.detect.applications.inferred.rewinds import find_repeated_rewinds
 from pipeline.model.keys import Partition
 from pipeline.settings.config import Config
 from pipeline.silver.topic_partitions import TopicPartitions

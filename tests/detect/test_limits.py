@@ -1,5 +1,7 @@
 """A fault that lies inside a limit gets no finding, but the run counts what it did not check."""
 
+from dataclasses import replace
+
 import pytest
 
 from pipeline.coverage.doubts import DoubtKind
@@ -8,6 +10,7 @@ from pipeline.detect.limits import count_limits
 from pipeline.model.limits import Limit
 from pipeline.settings.config import Config
 from pipeline.wire.log_dir import partition_for
+from tests.applications.plain_consumers import CASES, write_consumers
 from tests.detect.small import STATE_TOPIC, TOPIC, Small, start
 from tests.fetch.transactions import ORDERS, serve
 from tests.support import harness, log_layout
@@ -133,6 +136,8 @@ FAULTS = {
     Limit.SERVED_ABORTS: (abort_served_without_list, 1),
     Limit.EARLIER_SERVED_ABORTS: (index_lost_after_first_fetch, 1),
 }
+WITH_OWN_TESTS = {Limit.POSSIBLE_SKIPS, Limit.UNASKED_COORDINATORS, Limit.UNCOMPARED_OFFSETS}
+"""These are below, and in `tests/fetch/test_served_offsets.py`."""
 
 
 def _list_alarms(audit):
@@ -147,7 +152,7 @@ def hidden_fault(root, limit):
     return _list_alarms(audit), count_limits(audit)
 
 
-@pytest.mark.parametrize("limit", list(Limit))
+@pytest.mark.parametrize("limit", sorted(set(Limit) - WITH_OWN_TESTS))
 def test_a_limit_that_hides_a_fault_is_counted(hidden_fault, limit):
     alarms, counts = hidden_fault
     _, count = FAULTS[limit]
@@ -221,3 +226,16 @@ def test_a_commit_after_its_timeout_may_be_a_jump_of_the_clock(
     certainties_of_slow_transaction, certainty
 ):
     assert certainties_of_slow_transaction == {certainty}
+
+
+@shared_fixture
+def limits_of_possible_skip(root):
+    group = "resumed_after_retention"
+    audit = harness.read(write_consumers(root, cases={group: CASES[group]}))
+    findings = [replace(finding, status="new") for finding in audit.detect()]
+    declared = replace(audit, config=Config(applications=[{"group": group}]))
+    return count_limits(audit, findings), count_limits(declared, findings)
+
+
+def test_a_possible_skip_is_counted_if_its_group_is_declared(limits_of_possible_skip):
+    assert [counts.get(Limit.POSSIBLE_SKIPS) for counts in limits_of_possible_skip] == [None, 1]

@@ -81,6 +81,14 @@ class CausedBy(NamedTuple):
     explains: Callable[[Finding, Finding], bool]
 
 
+class Objection(Enum):
+    """How an unproven finding can speak against a declaration. `pipeline.detect.objections` says when it does."""
+
+    OTHER_COUNT = auto()
+    PASSED_RECORDS = auto()
+    DELETED_INPUT = auto()
+
+
 class FindingClass(NamedTuple):
     """Everything that the audit knows about one class of findings.
 
@@ -99,8 +107,8 @@ class FindingClass(NamedTuple):
         also_in_id: Further fields that tell its findings apart, besides those of its detector.
         corrected_in: The `RULE_VERSION` that corrected false findings of this class. Proofs of lower versions end.
         corrected_for_fetches_in: The same, for a rule that was wrong only about fetched copies.
-        prevents_pass: It speaks against a declaration without proving a fault. Until it is suppressed or has ended,
-            the verdict is at best unknown.
+        prevents_pass: How its findings can speak against a declaration without proving a fault. Until such a finding
+            is suppressed or has ended, the verdict is at best unknown.
         can_follow_lost_tail: An unclean leader election can cause it.
         has_coordinator_offset: Its `first_offset` is an offset of `__transaction_state`, not of its partition.
         shows_unread_input: A group has passed input without reading it, or is about to. One continuing fault gets
@@ -120,7 +128,7 @@ class FindingClass(NamedTuple):
     also_in_id: tuple[str, ...] = ()
     corrected_in: int = 0
     corrected_for_fetches_in: int = 0
-    prevents_pass: bool = False
+    prevents_pass: Objection | None = None
     can_follow_lost_tail: bool = False
     has_coordinator_offset: bool = False
     shows_unread_input: bool = False

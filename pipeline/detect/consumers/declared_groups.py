@@ -7,9 +7,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.detect.applications.assessment import assess_applications
 from pipeline.detect.applications.counting.profiles import GROUPS, read_profiles
-from pipeline.model.finding import CONSISTENT_WITH
 from pipeline.model.query import Query
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.silver.facts import Facts, group_rows
@@ -53,8 +51,4 @@ def _explain_unchecked(facts: Facts, name: str, inputs: Sequence[_Input]) -> str
     for row in inputs:
         if (row.copy, row.topic, row.partition) not in facts.replayed_logs:
             return f"its input {row.topic}-{row.partition} is not in the copy"
-    for assessment in assess_applications(facts):
-        for deleted in assessment.deleted_input:
-            if deleted.profile.group_id == name and deleted.certainty == CONSISTENT_WITH:
-                return f"input of {deleted.topic} may have been deleted before it was read"
     return None

@@ -11,7 +11,7 @@ from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect import get_class, get_detector
 from pipeline.detect.applications.classes import OVERTAKEN
 from pipeline.detect.applications.inferred.deleted_input import format_overtaken
-from pipeline.detect.common.detector import Lifetime, Repair
+from pipeline.detect.common.detector import Lifetime, Objection, Repair
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import InputKind, LastCount, Proof
 from pipeline.gold.proofs.records import is_about_group_records, locate_records
@@ -59,7 +59,10 @@ def note_count(finding: Finding) -> LastCount | None:
     """Returns the count of a finding that sums up an application's damage under one id."""
     if not finding.record_count or finding.first_offset is not None:
         return None
-    if finding.certainty != PROVEN and not get_class(finding).prevents_pass:
+    if (
+        finding.certainty != PROVEN
+        and get_class(finding).prevents_pass is not Objection.OTHER_COUNT
+    ):
         return None
     if get_detector(finding.code).is_repaired or finding.is_of(OVERTAKEN):
         return None

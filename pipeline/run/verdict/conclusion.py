@@ -12,7 +12,6 @@ from typing import Any, cast
 from pipeline.answers.overview import build_overview
 from pipeline.coverage.doubts import (
     Doubt,
-    DoubtKind,
     list_messages,
     list_uncounted,
     list_unmet_requirements,
@@ -21,8 +20,8 @@ from pipeline.coverage.doubts import (
     select_for_groups,
     store_doubts,
 )
-from pipeline.detect import get_class, get_detector
-from pipeline.detect.consumers.classes import LOST_OFFSET, MOVED
+from pipeline.detect import get_detector
+from pipeline.detect.objections import list_objections
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
 from pipeline.gate.result import decide
@@ -30,7 +29,7 @@ from pipeline.gold import findings as finding_rows
 from pipeline.gold.cut_lists import list_note_doubts
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.errors import LostTable
-from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding
+from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.summary import (
     Check,
     Policy,
@@ -41,7 +40,6 @@ from pipeline.model.summary import (
     find_copy_time_ms,
     read_detector_states,
 )
-from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
 from pipeline.records.suite import find_dropped_rules
 from pipeline.report.causes import find_consequences, find_effects
@@ -61,7 +59,6 @@ from pipeline.run.verdict.main_judgement import (
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.settings.sections import Gate
-from pipeline.silver.facts import group_rows
 from pipeline.storage import store
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
@@ -104,47 +101,6 @@ def explain_unproved(
     ]
 
 
-def list_open_counts(findings: Iterable[Finding]) -> list[Doubt]:
-    """Returns a doubt for each current finding whose class `prevents_pass`."""
-    return [
-        Doubt(
-            DoubtKind.UNPROVEN_COUNT,
-            f"the count of {finding.group_id} differs from its declaration. Suppress finding "
-            f"{finding.finding_id[:12]} if that is intended or repaired",
-            group_id=finding.group_id,
-        )
-        for finding in findings
-        if finding.status in gold.CURRENT and get_class(finding).prevents_pass
-    ]
-
-
-def list_open_skips(
-    findings: Iterable[Finding], declarations: Sequence[Mapping[str, Any]]
-) -> list[Doubt]:
-    """Returns a doubt for each declared group that has probably skipped records, and has no output to settle that."""
-    declared = {
-        sanitise(entry["group"])
-        for entry in declarations
-        if entry.get("group") and not entry.get("outputs")
-    }
-    skips = (
-        finding for finding in findings if finding.group_id in declared and _is_likely_skip(finding)
-    )
-    return [
-        Doubt(
-            DoubtKind.UNPROVEN_SKIP,
-            f"the declared group {group_id} may have skipped records. See finding {own[0].finding_id[:12]}",
-            group_id=group_id,
-        )
-        for group_id, own in group_rows(skips, lambda finding: finding.group_id).items()
-    ]
-
-
-def _is_likely_skip(finding: Finding) -> bool:
-    is_likely = finding.severity == MAJOR and finding.certainty == CONSISTENT_WITH
-    return is_likely and finding.status in gold.CURRENT and finding.is_of(MOVED, LOST_OFFSET)
-
-
 def digest_findings(findings: Iterable[Finding]) -> str:
     """Hashes which findings a run has and how grave they are. Suppressions do not change the result."""
     lines = sorted(
@@ -172,8 +128,7 @@ def conclude(
     doubts = [
         *read_doubts(facts),
         *explain_unproved(shown, facts.get("lost_proofs", {}), config),
-        *list_open_counts(shown),
-        *list_open_skips(shown, facts.get("declared_applications", ())),
+        *list_objections(shown, facts.get("declared_applications", ())),
         *list_note_doubts(facts.get("finding_limit_notes", {}), config.gate),
         *list_unmet_requirements(config.gate.require, read_detector_states(facts)),
         *list_uncounted(config.applications, facts.get("declared_applications", ())),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterable
 
 from pipeline.coverage.doubts import Doubt, store_doubts
 from pipeline.coverage.night import Night
@@ -11,6 +12,7 @@ from pipeline.coverage.report import add_lost_brokers, summarise_coverage
 from pipeline.detect import extents
 from pipeline.detect.limits import count_limits
 from pipeline.model.credentials import sanitise_command_line
+from pipeline.model.finding import Finding
 from pipeline.model.summary import AcceptedGap, NightFacts, RunFacts
 from pipeline.model.version import VERSION
 from pipeline.replay.known_defects import list_broker_defects
@@ -23,7 +25,9 @@ from pipeline.silver.run import Run
 from pipeline.tables.history import count_rows
 
 
-def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -> RunFacts:
+def describe_run(
+    run: Run, origin: Origin, unmet_needs: dict[str, str | None], findings: Iterable[Finding] = ()
+) -> RunFacts:
     """Says what the run read and what it could check. `unmet_needs` says why each detector did not run, if so."""
     facts = run.to_facts()
     topics = run.config.selection.topics
@@ -47,7 +51,7 @@ def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -
         "detector_extents": {code: state.extent.value for code, state in states.items()},
         "unmet_needs": {code: reason for code, reason in unmet_needs.items() if reason},
         "coverage": add_lost_brokers(summarise_coverage(facts), run.plan, run.earlier_runs),
-        "not_checked": count_limits(facts),
+        "not_checked": count_limits(facts, findings),
         "configuration": origin.settings_hash,
         "application_pattern": run.config.health.application_pattern,
         "input": {

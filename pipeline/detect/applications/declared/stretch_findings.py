@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from pipeline.detect.applications.declared.counts import DeclaredCount
 from pipeline.detect.applications.declared.stretches import Hindrance, Stretch
-from pipeline.detect.common.detector import FindingClass
+from pipeline.detect.common.detector import FindingClass, Objection
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
@@ -39,7 +39,7 @@ MISSING_BETWEEN_COMMITS = FindingClass(
     CONSISTENT_WITH,
     "Between two commits that compaction has left, the application wrote fewer records than declared.",
     advice=_ADVICE,
-    prevents_pass=True,
+    prevents_pass=Objection.OTHER_COUNT,
 )
 EXTRA_BETWEEN_COMMITS = FindingClass(
     CODE,
@@ -48,7 +48,7 @@ EXTRA_BETWEEN_COMMITS = FindingClass(
     CONSISTENT_WITH,
     "Between two commits that compaction has left, the application wrote more records than declared.",
     advice=_ADVICE,
-    prevents_pass=True,
+    prevents_pass=Objection.OTHER_COUNT,
 )
 
 

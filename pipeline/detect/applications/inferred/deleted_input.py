@@ -19,8 +19,8 @@ from pipeline.detect.applications.inferred.assigned_topics import GroupInput, ch
 from pipeline.detect.common.declarations import assume_position, must_read
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange
-from pipeline.model.assumptions import Assumption, derive_certainty
-from pipeline.model.finding import INFO, MAJOR, MINOR, PROVEN, Finding
+from pipeline.model.assumptions import Assumption
+from pipeline.model.finding import INFO, MAJOR, MINOR, Finding
 from pipeline.model.keys import GroupKey, TopicKey
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
@@ -268,10 +268,6 @@ class _Overtaken(NamedTuple):
     def is_certainly_behind(self) -> bool:
         return not any(assumption.value.is_temporary for assumption in self.assumes)
 
-    @property
-    def certainty(self) -> str:
-        return derive_certainty(self.assumes)
-
 
 class _FormerInput(NamedTuple):
     """The same for a topic that the group has stopped reading."""
@@ -279,7 +275,6 @@ class _FormerInput(NamedTuple):
     profile: Profile
     topic: str
     commit: _Behind
-    certainty: str = PROVEN
 
 
 class _Skipped(NamedTuple):
@@ -291,10 +286,6 @@ class _Skipped(NamedTuple):
     offsets: _Offsets
     is_declared: bool
     assumes: Sequence[Assumption]
-
-    @property
-    def certainty(self) -> str:
-        return derive_certainty(self.assumes)
 
 
 DeletedInput = _Overtaken | _FormerInput | _Skipped
@@ -544,7 +535,7 @@ def _describe_skipped(skipped: _Skipped) -> Finding:
         count if offsets.are_records else None,
         label=SKIPPED_DELETED_INPUT.name,
         title=f"Group {jump.group_id} "
-        f"{'skipped' if skipped.certainty == PROVEN else 'seems to have skipped'} input of {jump.topic} "
+        f"{'seems to have skipped' if skipped.assumes else 'skipped'} input of {jump.topic} "
         "that was deleted before it was read",
         explanation=f"Group {jump.group_id} committed past {format_count(jump.deleted_count, 'deleted offset')} and "
         f"{format_count(jump.retained_count, 'remaining record')}, but wrote only "

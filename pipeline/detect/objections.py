@@ -1,0 +1,69 @@
+"""Decides which unproven findings keep a run from passing.
+
+An unproven finding fails no run by default. But if it speaks against what the user has declared, the run must not pass
+either. The class of such a finding has `prevents_pass`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.detect import get_class
+from pipeline.detect.common.detector import Objection
+from pipeline.model.finding import CONSISTENT_WITH, MAJOR, Finding
+from pipeline.model.text import sanitise
+from pipeline.settings.applications import DeclaredApplication
+from pipeline.silver.facts import group_rows
+from schemas import gold
+
+_DOUBTS = {
+    Objection.OTHER_COUNT: (
+        DoubtKind.UNPROVEN_COUNT,
+        "the count of {group} differs from its declaration. Suppress finding {id} if that is intended or repaired",
+    ),
+    Objection.PASSED_RECORDS: (
+        DoubtKind.UNPROVEN_SKIP,
+        "the declared group {group} may have skipped records. See finding {id}",
+    ),
+    Objection.DELETED_INPUT: (
+        DoubtKind.UNPROVEN_SKIP,
+        "input of {topic} may have been deleted before the declared group {group} read it. See finding {id}",
+    ),
+}
+
+
+def list_objections(
+    findings: Iterable[Finding], declarations: Sequence[Mapping[str, Any]]
+) -> list[Doubt]:
+    """Returns one doubt for each group and objection, which names the first such finding.
+
+    `declarations` are those that the audit had, as its summary stores them.
+    """
+    by_group = group_rows(declarations, lambda entry: sanitise(entry.get("group") or ""))
+    doubts: dict[tuple[str | None, Objection], Doubt] = {}
+    for finding in findings:
+        objection = get_class(finding).prevents_pass
+        group = finding.group_id
+        if objection is None or finding.status not in gold.CURRENT or (group, objection) in doubts:
+            continue
+        declared = map(DeclaredApplication.model_validate, by_group[group] if group else ())
+        if _holds(objection, finding, declared):
+            kind, text = _DOUBTS[objection]
+            message = text.format(group=group, topic=finding.topic, id=finding.finding_id[:12])
+            doubts[group, objection] = Doubt(kind, message, group_id=group)
+    return list(doubts.values())
+
+
+def _holds(objection: Objection, finding: Finding, declared: Iterable[DeclaredApplication]) -> bool:
+    """An objection does not hold if the group's declaration has a more exact check for the same question."""
+    is_likely = finding.certainty == CONSISTENT_WITH
+    match objection:
+        case Objection.OTHER_COUNT:
+            return True  # Only a declaration gives such a finding.
+        case Objection.PASSED_RECORDS:
+            has_passed_records = is_likely and finding.severity == MAJOR
+            return has_passed_records and any(entry.is_group_only for entry in declared)
+        case Objection.DELETED_INPUT:
+            return is_likely and any(not entry.is_compared for entry in declared)

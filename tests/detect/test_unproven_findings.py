@@ -1,0 +1,38 @@
+"""Which unproven findings keep a run from passing."""
+
+import pytest
+
+from pipeline.coverage.doubts import DoubtKind
+from pipeline.detect.objections import list_objections
+from pipeline.settings.applications import DeclaredApplication
+from tests.gold.test_proofs import make_fault
+
+DECLARATIONS = {
+    "other": {"group": "other"},
+    "group": {"group": "g"},
+    "count": {"group": "g", "outputs": "out", "outputs_per_input": 1},
+    "pipeline": {"group": "g", "outputs": "out", "outputs_per_input": 1, "by": "key"},
+}
+LIKELY = {"group_id": "g", "status": "open", "severity": "major", "certainty": "consistent_with"}
+
+
+@pytest.mark.parametrize(
+    ("name", "changes", "doubted"),
+    [
+        ("consumer_history/moved", {}, ["group"]),
+        ("consumer_history/lost_offset", {}, ["group"]),
+        ("consumer_history/lost_offset", {"severity": "minor"}, []),
+        ("consumer_history/stuck_group", {}, []),
+        ("application_offsets/skipped_deleted_input", {}, ["group", "count"]),
+        ("application_offsets/overtaken", {"severity": "info"}, ["group", "count"]),
+        ("application_offsets/overtaken", {"certainty": "suspicion"}, []),
+        ("application_offsets/overtaken", {"certainty": "proven"}, []),
+        ("application_offsets/overtaken", {"status": "suppressed"}, []),
+    ],
+)
+def test_a_likely_skip_is_one_doubt_unless_another_check_decides_it(name, changes, doubted):
+    findings = [make_fault(name, **LIKELY | changes, partition=number) for number in (0, 1)]
+    for kind, entry in DECLARATIONS.items():
+        stored = DeclaredApplication.model_validate(entry).model_dump(mode="json")
+        doubts = [(doubt.kind, doubt.group_id) for doubt in list_objections(findings, [stored])]
+        assert doubts == ([(DoubtKind.UNPROVEN_SKIP, "g")] if kind in doubted else [])
