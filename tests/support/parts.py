@@ -1,5 +1,6 @@
 """The parts of `make test-full`. `python -m tests.support.parts` prints their names."""
 
+_TICKET = "defects/test_live_defects.py::test_the_findings_agree_with_a_new_run[kafka-"
 PARTS = {
     "brokers": ("broker/",),
     "broker-advice": (
@@ -10,6 +11,11 @@ PARTS = {
         "broker/test_follower_hangs.py",
         "broker/test_repair_guide.py",
         "broker/test_show.py",
+    ),
+    "broker-fetches": (
+        "broker/test_fetch",
+        "broker/test_hidden_names.py",
+        "broker/test_permissions.py",
     ),
     "broker-clients": (
         "broker/test_connect.py",
@@ -26,7 +32,9 @@ PARTS = {
         "broker/test_soak.py",
         "broker/test_tiered.py",
     ),
-    "defects": ("defects/",),
+    "defects-old": tuple(f"{_TICKET}{start}" for start in (9, 13, 14, 15, 16)),
+    "defects-middle": tuple(f"{_TICKET}{start}" for start in (17, 18, 19)),
+    "defects-new": ("defects/",),
     "installations": ("e2e/", "notebooks/"),
     "spark-releases": ("e2e/test_spark_releases.py",),
     "spark-clusters": ("e2e/test_cluster.py", "e2e/test_production.py", "e2e/test_yarn.py"),
