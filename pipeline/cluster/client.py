@@ -37,7 +37,7 @@ from pipeline.cluster.messages import (
     Fetched,
     LoginFailed,
     Metadata,
-    Partition,
+    PartitionInfo,
     Refusal,
     Resource,
     TopicPartition,
@@ -48,7 +48,7 @@ from pipeline.cluster.messages import (
 from pipeline.model.version import VERSION
 
 _T = TypeVar("_T")
-_Place = TypeVar("_Place", Partition, TopicPartition)
+_Place = TypeVar("_Place", PartitionInfo, TopicPartition)
 Answers = dict[TopicPartition, _T | Refusal]
 
 _REGION_IN_HOST = re.compile(
@@ -135,7 +135,7 @@ class Client:
         brokers = {broker.node_id: Address(broker.host, broker.port) for broker in answer.brokers}
         self._brokers |= brokers
         partitions = (
-            Partition(
+            PartitionInfo(
                 topic=topic.name,
                 partition=row.partition_index,
                 topic_id=topic.topic_id if topic.topic_id and topic.topic_id.int else None,
@@ -161,7 +161,7 @@ class Client:
     def list_offsets(
         self,
         broker: int,
-        partitions: Iterable[Partition],
+        partitions: Iterable[PartitionInfo],
         timestamp_ms: int,
         *,
         read_committed: bool = False,
@@ -196,7 +196,7 @@ class Client:
     def fetch(
         self,
         broker: int,
-        offsets: Mapping[Partition, int],
+        offsets: Mapping[PartitionInfo, int],
         *,
         max_bytes: int = 1 << 20,
         partition_max_bytes: int = 1 << 20,
@@ -275,7 +275,7 @@ class Client:
         }
 
     def describe_producers(
-        self, broker: int, partitions: Iterable[Partition]
+        self, broker: int, partitions: Iterable[PartitionInfo]
     ) -> Answers[list[ActiveProducer]]:
         """Returns the producers with an open transaction. A follower answers too, without saying that it follows."""
         answer = self._find_channel(broker).ask(

@@ -83,7 +83,7 @@ class TopicPartition(NamedTuple):
         return f"{self.topic}-{self.partition}"
 
 
-class Partition(NamedTuple):
+class PartitionInfo(NamedTuple):
     """A partition as Metadata shows it. Requests carry its leader epoch, so a former leader refuses them."""
 
     topic: str
@@ -109,7 +109,7 @@ class Metadata(NamedTuple):
 
     cluster_id: str | None
     brokers: Mapping[int, Address]
-    partitions: Mapping[TopicPartition, Partition]
+    partitions: Mapping[TopicPartition, PartitionInfo]
     refused_topics: Mapping[str, Refusal]
 
 

@@ -38,7 +38,7 @@ from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, SUSPICIO
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_count, plural
-from pipeline.replay.producer.repeats import Repeat, Written, select
+from pipeline.replay.producer.repeats import Repeat, WrittenRecord, select
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import NO_PRODUCER_ID
 from schemas.codes import INTERNAL_TOPICS
@@ -106,7 +106,7 @@ class _Pair(NamedTuple):
 
 
 _EARLIER, _LATER = (
-    ", ".join(f"{which}_{name} AS `{name}`" for name in Written._fields)
+    ", ".join(f"{which}_{name} AS `{name}`" for name in WrittenRecord._fields)
     for which in ("earlier", "later")
 )
 _PAIRS = Query(
@@ -145,7 +145,7 @@ def _begins_session(
     spans: Mapping[tuple[int, int], ProducerSpan],
     replica_id: int,
     history_start_offset: int,
-    record: Written,
+    record: WrittenRecord,
 ) -> bool:
     if record.sequence != 0 or not record.is_transactional:
         return record.sequence == 0
@@ -161,7 +161,7 @@ def find_in_partition(
     topic: str,
     partition: int,
     pairs: Iterable[Repeat],
-    begins_session: Callable[[Written], bool],
+    begins_session: Callable[[WrittenRecord], bool],
 ) -> Iterator[Finding]:
     """Yields one finding for each batch with resent records, and one for each series of repeated records.
 
@@ -238,14 +238,14 @@ def _describe_batch(
     )
 
 
-def _advise_on_resent(earlier: Written, later: Written) -> Advice:
+def _advise_on_resent(earlier: WrittenRecord, later: WrittenRecord) -> Advice:
     producer_ids = {earlier.producer_id, later.producer_id}
     if producer_ids == {NO_PRODUCER_ID}:
         return _WITHOUT_IDEMPOTENCE
     return _TWO_PRODUCERS if NO_PRODUCER_ID in producer_ids else RESENT.advice
 
 
-def _name_writer(record: Written) -> str:
+def _name_writer(record: WrittenRecord) -> str:
     if record.producer_id == NO_PRODUCER_ID:
         return "A producer without id"
     return f"Producer {record.producer_id} epoch {record.producer_epoch}"

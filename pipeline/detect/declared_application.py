@@ -142,7 +142,7 @@ _STEPS: dict[str, tuple[Step, Step | Advice, Step | Advice]] = {
 RESTARTED_AT_RESET = "The count started again where the group's offsets were reset."
 
 
-class Obstacle(Enum):
+class CountObstacle(Enum):
     """Why the count cannot show that a declared application is right."""
 
     UNKNOWN_GROUP = auto()
@@ -335,44 +335,47 @@ def _list_unselected(facts: Facts, count: DeclaredCount) -> list[str]:
     return sorted(topic for topic in unread if not fits(topic, patterns))
 
 
-def _explain_unchecked(facts: Facts, count: DeclaredCount) -> tuple[Obstacle, str] | None:
+def _explain_unchecked(facts: Facts, count: DeclaredCount) -> tuple[CountObstacle, str] | None:
     """Says why the count cannot show that the application is right."""
     tally = count.tally
     if unselected := _list_unselected(facts, count):
-        return Obstacle.UNSELECTED_TOPIC, f"--topics left out {', '.join(unselected)}"
+        return CountObstacle.UNSELECTED_TOPIC, f"--topics left out {', '.join(unselected)}"
     if absent := _list_absent_outputs(facts, count):
         topics = sorted({replica.topic for replica in facts.replicas})
         hint = "" if facts.config.redact else suggest_nearest(absent[0], topics)
-        return Obstacle.ABSENT_OUTPUT, f"its output {absent[0]} is not in the copy{hint}"
+        return CountObstacle.ABSENT_OUTPUT, f"its output {absent[0]} is not in the copy{hint}"
     if not count.profile.transactional_count:
-        return Obstacle.ONLY_PLAIN_COMMITS, (
+        return CountObstacle.ONLY_PLAIN_COMMITS, (
             "it commits its offsets outside transactions, so nothing links its input to its output"
         )
     for stretch in count.stretches:
         if stretch.hindrances and not is_excused(facts.config, count, stretch):
             return (
-                Obstacle.UNCOUNTED_STRETCH,
+                CountObstacle.UNCOUNTED_STRETCH,
                 f"the audit could not count {explain_uncounted([stretch])}",
             )
     if count.deviating_stretches and count.may_delay_output:
-        return Obstacle.DELAYED_IN_STRETCH, explain_delayed(count)
+        return CountObstacle.DELAYED_IN_STRETCH, explain_delayed(count)
     if tally is None and facts.is_continued and not count.left_out:
         return None  # The application has committed nothing since the previous run.
     left_out = "; ".join(_list_left_out(count))
     if tally is None and not count.stretches:
-        return Obstacle.NOTHING_COUNTED, f"no transaction could be counted ({left_out})"
+        return CountObstacle.NOTHING_COUNTED, f"no transaction could be counted ({left_out})"
     is_lasting = any(reason.code in _LASTING for reason in count.left_out)
     if is_lasting or (tally and count.later_count > tally.transaction_count):
-        return Obstacle.PARTLY_COUNTED, f"only a part could be counted (not checked: {left_out})"
+        return (
+            CountObstacle.PARTLY_COUNTED,
+            f"only a part could be counted (not checked: {left_out})",
+        )
     if tally and tally.plain_records and count.declaration.outputs_per_input.min:
         records = format_count(tally.plain_records, "record")
-        return Obstacle.SOME_PLAIN_COMMITS, (
+        return CountObstacle.SOME_PLAIN_COMMITS, (
             f"its members committed the offsets of {records} outside transactions"
         )
     return None
 
 
-def list_obstacles(facts: Facts) -> Iterator[tuple[str, Obstacle | Behaviour, str]]:
+def list_obstacles(facts: Facts) -> Iterator[tuple[str, CountObstacle | Behaviour, str]]:
     """Yields the group of each declared application that was not checked, the obstacle, and its words."""
     assessments = _assess(facts)
     groups = sorted({assessment.profile.group_id for assessment in assessments})
@@ -380,7 +383,7 @@ def list_obstacles(facts: Facts) -> Iterator[tuple[str, Obstacle | Behaviour, st
         if declaration.group not in groups:
             hint = "" if facts.config.redact else suggest_nearest(declaration.group, groups)
             reason = f"the copy of {OFFSETS_TOPIC} holds no commit of this group{hint}"
-            yield declaration.group, Obstacle.UNKNOWN_GROUP, reason
+            yield declaration.group, CountObstacle.UNKNOWN_GROUP, reason
     for assessment in assessments:
         if assessment.counts:
             for obstacle, reason in _list_obstacles_of_group(facts, assessment):
@@ -388,14 +391,14 @@ def list_obstacles(facts: Facts) -> Iterator[tuple[str, Obstacle | Behaviour, st
     for group in list_short_returns(facts):
         yield (
             group,
-            Obstacle.LOST_OFFSET,
+            CountObstacle.LOST_OFFSET,
             "it seems to have skipped input after it lost its offsets",
         )
 
 
 def _list_obstacles_of_group(
     facts: Facts, assessment: Assessment
-) -> Iterator[tuple[Obstacle | Behaviour, str]]:
+) -> Iterator[tuple[CountObstacle | Behaviour, str]]:
     for count, deviations in assessment.counts:
         if unchecked := _explain_unchecked(facts, count):
             yield unchecked
@@ -404,10 +407,10 @@ def _list_obstacles_of_group(
                 yield deviation.behaviour, _explain_unproven(count, deviation, deviation.behaviour)
     if assessment.list_initial_losses():
         reason = "it seems to have skipped input after an abort before its first commit"
-        yield Obstacle.INITIAL_LOSS, reason
+        yield CountObstacle.INITIAL_LOSS, reason
     if assessment.may_repeat_uncounted:
         reason = "it seems to have repeated output that it had committed without offsets"
-        yield Obstacle.OUTPUT_WITHOUT_OFFSETS, reason
+        yield CountObstacle.OUTPUT_WITHOUT_OFFSETS, reason
 
 
 def _explain_unproven(count: DeclaredCount, deviation: Deviation, behaviour: Behaviour) -> str:

@@ -18,7 +18,7 @@ from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.replay.controller import Controller
 from pipeline.storage.files import describe_error, is_forward_only, open_input
 from pipeline.wire.batch import Damage
-from pipeline.wire.internal_topics.cluster_metadata import Stretch, read_segment, read_snapshot
+from pipeline.wire.internal_topics.cluster_metadata import MetadataPart, read_segment, read_snapshot
 from schemas.codes import METADATA_TOPIC
 
 _BYTES_WORTH_A_READ = 8 << 10
@@ -52,7 +52,7 @@ class _Reader:
     """Decodes the files of one copy's replicas when they are needed, each at most once."""
 
     def __init__(self, logs: dict[Replica, list[SourceFile]]) -> None:
-        self._stretches: dict[SourceFile, Stretch] = {}
+        self._stretches: dict[SourceFile, MetadataPart] = {}
         files = [file for log in logs.values() for file in log]
         # A snapshot at offset 0 holds what the directory was formatted with, not what the cluster decided.
         snapshots = [file for file in files if file.kind == "checkpoint" and file.base_offset]
@@ -95,7 +95,7 @@ class _Reader:
                 unused.append(Skipped(file.name, "not_replayed", why))
         return unused
 
-    def _continue_log(self, offset: int) -> Stretch | None:
+    def _continue_log(self, offset: int) -> MetadataPart | None:
         """Returns the newest replica's segment that has an offset. An older replica may end uncommitted."""
         limit = self._end_offset
         for segments in self._logs if offset < limit else ():
@@ -104,11 +104,11 @@ class _Reader:
                 if stretch.end_offset <= limit:
                     return stretch
                 times = (entry.timestamp_ms for entry in stretch.entries if entry.offset < limit)
-                return Stretch(stretch.entries, limit, max(times, default=0))
+                return MetadataPart(stretch.entries, limit, max(times, default=0))
             limit = min([limit, *(file.base_offset for file in segments[len(begun) :])])
         return None
 
-    def _find_snapshot_after(self, offset: int) -> Stretch | None:
+    def _find_snapshot_after(self, offset: int) -> MetadataPart | None:
         later = (self._read(file) for file in self._snapshots if file.base_offset > offset)
         return next((snapshot for snapshot in later if snapshot.damage is None), None)
 
@@ -127,7 +127,7 @@ class _Reader:
             (epoch for epoch, start in replica.leader_epochs if start < end), default=-1
         ), end
 
-    def _read(self, file: SourceFile) -> Stretch:
+    def _read(self, file: SourceFile) -> MetadataPart:
         self._decode([file])
         return self._stretches[file]
 
@@ -149,10 +149,10 @@ def _estimate_cost(file: SourceFile) -> int:
     )
 
 
-def _read_file(file: SourceFile) -> Stretch:
+def _read_file(file: SourceFile) -> MetadataPart:
     read = read_segment if file.kind == "log" else read_snapshot
     try:
         with open_input(file.path) as opened:
             return read(scan_file(opened), file.base_offset)
     except OSError as error:
-        return Stretch([], 0, 0, Damage(0, file.size, *describe_error(error)))
+        return MetadataPart([], 0, 0, Damage(0, file.size, *describe_error(error)))

@@ -11,7 +11,7 @@ from pipeline.cluster.client import Client
 from pipeline.cluster.fetch.audit_input import fetch_payloads
 from pipeline.cluster.fetch.batches import explain_error
 from pipeline.cluster.fetch.cluster import Source, connect
-from pipeline.cluster.messages import LATEST, Partition, Refusal
+from pipeline.cluster.messages import LATEST, PartitionInfo, Refusal
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER
 from pipeline.inputs.plan import build_plan
@@ -106,7 +106,7 @@ def _check_cluster(audited_id: str, cluster_id: str) -> None:
         raise UsageError(sanitise(problem))
 
 
-def _find_end(client: Client, partition: Partition, log: AuditedLog) -> int:
+def _find_end(client: Client, partition: PartitionInfo, log: AuditedLog) -> int:
     if partition.leader is None:
         raise AuditError(f"{log} cannot be read: the partition has no leader.")
     end = client.list_offsets(partition.leader, [partition], LATEST)[partition.key]
@@ -122,6 +122,6 @@ def _read_files(tasks: Sequence[Task], offset: int) -> Iterator[Chunk]:
             yield from read_chunks(task)
 
 
-def _fetch(source: Source, partition: Partition, end: int, offset: int) -> Iterator[Chunk]:
+def _fetch(source: Source, partition: PartitionInfo, end: int, offset: int) -> Iterator[Chunk]:
     for data in fetch_payloads(source, partition, range(offset, end)):
         yield from (part for part in scan(read_from(data), len(data)) if isinstance(part, Chunk))

@@ -23,7 +23,7 @@ from pipeline.replay.cluster_history import (
     Topic,
 )
 from pipeline.wire.internal_topics import metadata_records as records
-from pipeline.wire.internal_topics.cluster_metadata import MetadataEntry, Stretch
+from pipeline.wire.internal_topics.cluster_metadata import MetadataEntry, MetadataPart
 from pipeline.wire.internal_topics.metadata_records import NO_LEADER, TransactionRecord
 
 PRODUCER_ID_BLOCK_SIZE = 1000
@@ -46,7 +46,7 @@ class Controller:
         self._setting_names: dict[tuple[str | None, int | None], set[str]] = defaultdict(set)
         self._transaction: list[MetadataEntry] | None = None
 
-    def load(self, snapshot: Stretch) -> None:
+    def load(self, snapshot: MetadataPart) -> None:
         """Continues from a snapshot. What it lacks was removed in the part of the log that is not there."""
         moment = _Moment(snapshot.end_offset - 1, snapshot.last_timestamp_ms, True)
         self._history = replace(self._history, complete_since_ms=moment.timestamp_ms)

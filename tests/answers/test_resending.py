@@ -8,28 +8,28 @@ import pytest
 
 from pipeline.answers.errors import resending
 from pipeline.answers.errors.client_errors import ERRORS, find_errors, render_page
-from pipeline.answers.errors.resending import Sender, Written, list_resend_steps
+from pipeline.answers.errors.resending import Sender, WriteOutcome, list_resend_steps
 from pipeline.answers.paste.events import read_paste
 
 LINES = {
-    'KafkaError{code=_PURGE_INFLIGHT,val=-151,str="Local: Purged in flight"}': Written.UNKNOWN,
-    "Local: Purged in queue": Written.UNKNOWN,
-    "Transaction Request was aborted after exhausting retries.": Written.UNKNOWN,
-    "OUT_OF_ORDER_SEQUENCE_NUMBER": Written.UNKNOWN,
-    "UNKNOWN_PRODUCER_ID": Written.UNKNOWN,
-    "NOT_ENOUGH_REPLICAS": Written.UNKNOWN,
-    "NOT_LEADER_OR_FOLLOWER": Written.UNKNOWN,
-    "PRODUCER_FENCED": Written.UNKNOWN,
-    "DUPLICATE_SEQUENCE_NUMBER": Written.YES,
-    "Transaction commit succeeded on the broker but the transaction had already failed": Written.YES,
-    "No transaction is in process": Written.NO,
-    "Failing batch since transaction was aborted": Written.NO,
-    "Completed rollback of ongoing transaction for transactionalId a": Written.NO,
-    "TimeoutException: Topic a not present in metadata after 5 ms.": Written.NO,
-    "org.apache.kafka.common.errors.RecordTooLargeException": Written.NO,
-    "RecordTooLargeError: a-0=5 whose size is larger than the fetch size 9": Written.NOT_A_WRITE,
-    "sarama.ErrMessageTooLarge": Written.NOT_A_WRITE,
-    "MSG_SIZE_TOO_LARGE: Message at offset 5 might be too large to fetch": Written.NOT_A_WRITE,
+    'KafkaError{code=_PURGE_INFLIGHT,val=-151,str="Local: Purged in flight"}': WriteOutcome.UNKNOWN,
+    "Local: Purged in queue": WriteOutcome.UNKNOWN,
+    "Transaction Request was aborted after exhausting retries.": WriteOutcome.UNKNOWN,
+    "OUT_OF_ORDER_SEQUENCE_NUMBER": WriteOutcome.UNKNOWN,
+    "UNKNOWN_PRODUCER_ID": WriteOutcome.UNKNOWN,
+    "NOT_ENOUGH_REPLICAS": WriteOutcome.UNKNOWN,
+    "NOT_LEADER_OR_FOLLOWER": WriteOutcome.UNKNOWN,
+    "PRODUCER_FENCED": WriteOutcome.UNKNOWN,
+    "DUPLICATE_SEQUENCE_NUMBER": WriteOutcome.YES,
+    "Transaction commit succeeded on the broker but the transaction had already failed": WriteOutcome.YES,
+    "No transaction is in process": WriteOutcome.NO,
+    "Failing batch since transaction was aborted": WriteOutcome.NO,
+    "Completed rollback of ongoing transaction for transactionalId a": WriteOutcome.NO,
+    "TimeoutException: Topic a not present in metadata after 5 ms.": WriteOutcome.NO,
+    "org.apache.kafka.common.errors.RecordTooLargeException": WriteOutcome.NO,
+    "RecordTooLargeError: a-0=5 whose size is larger than the fetch size 9": WriteOutcome.NOT_A_WRITE,
+    "sarama.ErrMessageTooLarge": WriteOutcome.NOT_A_WRITE,
+    "MSG_SIZE_TOO_LARGE: Message at offset 5 might be too large to fetch": WriteOutcome.NOT_A_WRITE,
 }
 
 
@@ -39,15 +39,15 @@ def test_a_line_says_whether_its_records_were_written(line, written):
 
 
 def test_each_certain_entry_has_a_line_above():
-    certain = {error for error in ERRORS if error.written in (Written.YES, Written.NO)}
+    certain = {error for error in ERRORS if error.written in (WriteOutcome.YES, WriteOutcome.NO)}
     assert certain <= {error for line in LINES for error in find_errors(read_paste(line))}
 
 
 @pytest.mark.parametrize("sender", Sender)
 def test_records_that_may_be_written_are_not_sent_without_a_check(sender):
-    assert list_resend_steps(Written.YES, sender) == [resending.ALREADY_WRITTEN]
-    assert list_resend_steps(Written.NOT_A_WRITE, sender) == []
-    steps = list_resend_steps(Written.UNKNOWN, sender)
+    assert list_resend_steps(WriteOutcome.YES, sender) == [resending.ALREADY_WRITTEN]
+    assert list_resend_steps(WriteOutcome.NOT_A_WRITE, sender) == []
+    steps = list_resend_steps(WriteOutcome.UNKNOWN, sender)
     assert resending.SEND_AGAIN not in steps
     for repeat in {resending.REPEAT_ABORTED, resending.REPEAT_CHECKPOINTED}.intersection(steps):
         assert steps.index(resending.CHECK_OUTCOME) < steps.index(repeat)

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from pipeline.coverage.doubts import Doubt
 from pipeline.detect import application_offsets, declared_application
 from pipeline.detect.applications.counting.profiles import Profile, read_profiles
-from pipeline.detect.declared_application import Obstacle, list_obstacles
+from pipeline.detect.declared_application import CountObstacle, list_obstacles
 from pipeline.detect.objections import list_objections
 from pipeline.gate.policy import is_failing
 from pipeline.gold.findings import compute_finding_id, run_detector
@@ -20,7 +20,7 @@ class Judged(NamedTuple):
 
     findings: list
     doubts: list[Doubt]
-    obstacles: set[Obstacle]
+    obstacles: set[CountObstacle]
     exceptions: list[str]
     profiles: list[Profile]
 

@@ -6,7 +6,7 @@ import pytest
 
 from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect.applications.declared.count_proofs import Behaviour
-from pipeline.detect.declared_application import Obstacle
+from pipeline.detect.declared_application import CountObstacle
 from schemas.applications import INPUT_REASONS, InputReason
 from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
@@ -166,7 +166,7 @@ def deleted_just_after_the_offsets_were_copied(app):
 @case(
     ("overtaken", "proven", 60),
     exit_code=1,
-    doubt=Obstacle.NOTHING_COUNTED,
+    doubt=CountObstacle.NOTHING_COUNTED,
     declared={},
     is_running=True,
 )
@@ -244,7 +244,7 @@ def output_whose_beginning_was_deleted(app):
     app.run(5)
 
 
-@case(exit_code=3, doubt=Obstacle.NOTHING_COUNTED, declared={})
+@case(exit_code=3, doubt=CountObstacle.NOTHING_COUNTED, declared={})
 def all_commits_were_compacted(app):
     app.run(5).broker.compact(OFFSETS)
 
@@ -261,7 +261,7 @@ def compacted_input_is_not_taken_for_extra_output(app):
 
 @case(
     exit_code=3,
-    doubt=Obstacle.NOTHING_COUNTED,
+    doubt=CountObstacle.NOTHING_COUNTED,
     says=INPUT_REASONS[InputReason.NOT_COPIED],
     declared={},
     without=["app-in"],
@@ -270,7 +270,7 @@ def input_is_not_copied(app):
     app.run(5)
 
 
-@case(exit_code=3, doubt=Obstacle.PARTLY_COUNTED, declared={})
+@case(exit_code=3, doubt=CountObstacle.PARTLY_COUNTED, declared={})
 def one_output_partition_is_not_copied(app):
     app.run(5).output = ("app-out", 1)
     del app.run(1).broker.logs[app.output]
@@ -278,17 +278,22 @@ def one_output_partition_is_not_copied(app):
     app.run(5)
 
 
-@case(exit_code=3, doubt=Obstacle.ABSENT_OUTPUT, says="'app-out'", declared={"outputs": "app-uot"})
+@case(
+    exit_code=3,
+    doubt=CountObstacle.ABSENT_OUTPUT,
+    says="'app-out'",
+    declared={"outputs": "app-uot"},
+)
 def misspelt_output(app):
     app.run(5)
 
 
-@case(doubt=Obstacle.UNKNOWN_GROUP, says="'app'", declared={"group": "apq"})
+@case(doubt=CountObstacle.UNKNOWN_GROUP, says="'app'", declared={"group": "apq"})
 def misspelt_group(app):
     app.run(5)
 
 
-@case(exit_code=3, doubt=Obstacle.SOME_PLAIN_COMMITS, says=" 4 ", declared={})
+@case(exit_code=3, doubt=CountObstacle.SOME_PLAIN_COMMITS, says=" 4 ", declared={})
 def member_commits_some_offsets_outside(app):
     app.run(5).feed(2)
     commit_outside(app, "a", "app")
@@ -442,7 +447,7 @@ def release_that_changes_the_output_topic(app):
     app.run(4)
 
 
-@unproven(Obstacle.SOME_PLAIN_COMMITS)
+@unproven(CountObstacle.SOME_PLAIN_COMMITS)
 def automatic_commits_run_ahead_of_the_transactions(app):
     for _ in range(4):
         app.feed(3)
@@ -455,7 +460,12 @@ def automatic_commits_without_members(app):
     automatic_commits_run_ahead_of_the_transactions(app)
 
 
-@case(("missing_output", "proven", 4), exit_code=1, doubt=Obstacle.SOME_PLAIN_COMMITS, declared={})
+@case(
+    ("missing_output", "proven", 4),
+    exit_code=1,
+    doubt=CountObstacle.SOME_PLAIN_COMMITS,
+    declared={},
+)
 def crash_after_an_automatic_commit(app):
     automatic_commits_run_ahead_of_the_transactions(app)
     app.feed(2)
@@ -541,7 +551,7 @@ def abort_before_the_offsets_were_sent(app):
 
 
 @lost_in_both(0, 1, 2, True)
-@unproven(Obstacle.INITIAL_LOSS, SKIPPED)
+@unproven(CountObstacle.INITIAL_LOSS, SKIPPED)
 def first_transaction_is_skipped(app):
     abort_and_read_on(app)
     run_evenly(app)
@@ -747,7 +757,7 @@ def return_without_offsets(app, position):
     run_evenly(app)
 
 
-@unproven(Obstacle.LOST_OFFSET)
+@unproven(CountObstacle.LOST_OFFSET)
 def offsets_expire_and_the_group_goes_to_the_end(app):
     return_without_offsets(app, 11)
 
@@ -838,7 +848,7 @@ def test_alarms_and_doubts(results, name):
     assert doubt is None or doubt in judged.obstacles | {row.kind for row in judged.doubts}
     assert says in " ".join(map(str, judged.doubts))
     assert judged.decide_exit_code("app") == exit_code
-    if doubt in (Obstacle.PARTLY_COUNTED, Obstacle.SOME_PLAIN_COMMITS, *Behaviour):
+    if doubt in (CountObstacle.PARTLY_COUNTED, CountObstacle.SOME_PLAIN_COMMITS, *Behaviour):
         assert judged.findings == judged.list_alarms(), "no note may say that the count is right"
 
 

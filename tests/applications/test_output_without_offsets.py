@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from pipeline.detect.declared_application import Obstacle
+from pipeline.detect.declared_application import CountObstacle
 from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, Broker, Service
 from tests.defects.record import RECORDINGS
@@ -106,5 +106,5 @@ def declared(root):
 
 def test_a_declared_count_of_streams_does_not_pass(declared):
     assert [row.label for row in declared.findings] == ["output_without_offsets"]
-    assert declared.obstacles == {Obstacle.OUTPUT_WITHOUT_OFFSETS}
+    assert declared.obstacles == {CountObstacle.OUTPUT_WITHOUT_OFFSETS}
     assert declared.decide_exit_code("billing") == 3

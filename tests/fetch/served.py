@@ -20,7 +20,7 @@ from pipeline.cluster.messages import (
     EpochOffset,
     Fetched,
     Metadata,
-    Partition,
+    PartitionInfo,
     Refusal,
     TopicPartition,
     UnsupportedRequest,
@@ -110,7 +110,9 @@ class Served(dict):
 
     def read_metadata(self, topics=()):
         partitions = {
-            TopicPartition(*key): Partition(*key, log.topic_id, log.leader, 0, replicas, replicas)
+            TopicPartition(*key): PartitionInfo(
+                *key, log.topic_id, log.leader, 0, replicas, replicas
+            )
             for key, log in self.items()
             for replicas in [(log.leader, *log.followers)]
         }

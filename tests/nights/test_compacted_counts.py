@@ -8,7 +8,7 @@ import pytest
 
 from pipeline.detect import declared_application
 from pipeline.detect.applications.assessment import assess_applications
-from pipeline.detect.declared_application import Obstacle
+from pipeline.detect.declared_application import CountObstacle
 from pipeline.detect.objections import list_objections
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
@@ -41,7 +41,7 @@ class Case(NamedTuple):
 
     happen: object
     findings: dict
-    obstacle: Obstacle | None = None
+    obstacle: CountObstacle | None = None
     on_first_day: object = None
     is_idle_after_cleaner: bool = False
 
@@ -109,7 +109,7 @@ def accepted_gap_in_the_output(app):
     app.broker.log_starts[app.output] = app.broker.get_end(app.output)
 
 
-@case(RIGHT, obstacle=Obstacle.UNCOUNTED_STRETCH)
+@case(RIGHT, obstacle=CountObstacle.UNCOUNTED_STRETCH)
 def gap_in_the_output(app):
     app.broker.log_starts[app.output] = app.broker.get_end(app.output)
 

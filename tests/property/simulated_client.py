@@ -27,7 +27,7 @@ from pipeline.cluster.messages import (
     EpochOffset,
     Fetched,
     Metadata,
-    Partition,
+    PartitionInfo,
     Refusal,
     Resource,
     TopicPartition,
@@ -266,7 +266,7 @@ class SimulatedClient:
         is_foreign = topic not in INTERNAL_TOPICS and (topic, 0) not in self._life.partitions
         return topic == cluster.hidden_topic or (is_foreign and cluster.hidden_by == NOT_ALLOWED)
 
-    def _describe_partition(self, name) -> Partition:
+    def _describe_partition(self, name) -> PartitionInfo:
         partition, logs, now_ms = (
             self._life.partitions[name],
             self._cluster.replicas,
@@ -275,7 +275,7 @@ class SimulatedClient:
         topic_id = uuid.UUID(bytes=base64.urlsafe_b64decode(log_layout.topic_id(name[0]) + "=="))
         replicas = tuple(partition.replicas)
         in_sync = tuple(node for node in replicas if logs[node, name].in_sync_until_ms == now_ms)
-        return Partition(*name, topic_id, partition.leader, 0, replicas, in_sync)
+        return PartitionInfo(*name, topic_id, partition.leader, 0, replicas, in_sync)
 
     def _ask_replicas(self, broker, partitions, answer):
         def ask(partition):

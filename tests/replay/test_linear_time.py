@@ -16,7 +16,7 @@ from pipeline.replay.coordinator_activity import measure_activity
 from pipeline.replay.log_coverage import ALWAYS, NEVER, CoordinatorCoverage, Coverage, Tolerances
 from pipeline.replay.markers import clock, marker_time
 from pipeline.replay.markers.intervals import ExpectedMarkers
-from pipeline.replay.markers.partition import Partition, PartitionTransactions
+from pipeline.replay.markers.partition import PartitionHistory, PartitionTransactions
 from pipeline.replay.markers.txn_judgement import OwnerState
 from pipeline.silver.producers import alignment
 from pipeline.storage.arrow_arrays import to_longs
@@ -88,7 +88,7 @@ def _measure_work(kind, count):
     return _Counted.numbers
 
 
-class _CountedPartition(Partition):
+class _CountedPartition(PartitionHistory):
     """A transaction that is examined by itself costs as much as a hundred numbers in an array."""
 
     def get_expected_marker(self, row):

@@ -8,7 +8,7 @@ import pytest
 
 from pipeline.detect.content_duplicate import find_in_partition
 from pipeline.model.assumptions import Assumption
-from pipeline.replay.producer.repeats import Written, add_step_records, find_repeats
+from pipeline.replay.producer.repeats import WrittenRecord, add_step_records, find_repeats
 from tests.support.texts import find_numbers
 
 A, A_BUMPED, B, C, NO_ID = (7, 0, 0), (7, 1, 0), (8, 0, 0), (9, 0, 0), (-1, -1, 0)
@@ -18,17 +18,20 @@ Row = tuple[str, tuple[int, int, int], int | None]
 Findings = list[tuple[str, str, int, int | None]]
 
 
-def is_first(record: Written) -> bool:
+def is_first(record: WrittenRecord) -> bool:
     return record.sequence == 0
 
 
 def judge(rows: list[Row], first_sequence: int = 5) -> Findings:
     """Returns label, severity, first and last offset of the findings about records at offsets 0, 1, ..."""
     written = [
-        (content.encode(), Written(offset, offset, *session, create_ms, first_sequence + offset))
+        (
+            content.encode(),
+            WrittenRecord(offset, offset, *session, create_ms, first_sequence + offset),
+        )
         for offset, (content, session, create_ms) in enumerate(rows)
     ]
-    by_content: dict[bytes, list[Written]] = defaultdict(list)
+    by_content: dict[bytes, list[WrittenRecord]] = defaultdict(list)
     for digest, record in add_step_records(written):
         by_content[digest].append(record)
     pairs = [pair for digest, same in by_content.items() for pair in find_repeats(digest, same)]
@@ -101,8 +104,8 @@ def test_values_that_come_again(rows: list[Row]) -> None:
 
 
 def test_one_finding_for_each_batch() -> None:
-    written = [Written(0, 0, *A, 5), Written(4, 4, *A_BUMPED, 5)]
-    more = [Written(0, 1, *A, 6), Written(4, 5, *A_BUMPED, 6)]
+    written = [WrittenRecord(0, 0, *A, 5), WrittenRecord(4, 4, *A_BUMPED, 5)]
+    more = [WrittenRecord(0, 1, *A, 6), WrittenRecord(4, 5, *A_BUMPED, 6)]
     findings = list(
         find_in_partition(
             0, "t", 1, [*find_repeats(b"a", written), *find_repeats(b"b", more)], is_first
@@ -126,7 +129,9 @@ def test_one_finding_for_each_batch() -> None:
     ],
 )
 def test_the_advice_depends_on_whether_the_batches_have_a_producer_id(sessions, settings):
-    records = [Written(offset, offset, *session, 5, 0) for offset, session in enumerate(sessions)]
+    records = [
+        WrittenRecord(offset, offset, *session, 5, 0) for offset, session in enumerate(sessions)
+    ]
     (finding,) = find_in_partition(0, "t", 1, find_repeats(b"a", records), is_first)
     advice = str(finding.advice)
     assert [

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from pipeline.answers.answer import Cause, Explanation, Status, WeighedCause, weigh
 from pipeline.answers.errors.entries import Clues, build_fields, read_catalogue
-from pipeline.answers.errors.resending import Sender, Written, list_resend_steps
+from pipeline.answers.errors.resending import Sender, WriteOutcome, list_resend_steps
 from pipeline.answers.paste.events import LogEvent, Paste
 from pipeline.model.installation import LAUNCHER
 
@@ -44,7 +44,7 @@ class ClientError(NamedTuple):
     family: Family
     names: tuple[str, ...]
     happened: str
-    written: Written
+    written: WriteOutcome
     data: str
     log: str
     steps: tuple[str, ...]
@@ -58,7 +58,7 @@ class ClientError(NamedTuple):
 
     @property
     def is_about_write(self) -> bool:
-        return self.written is not Written.NOT_A_WRITE
+        return self.written is not WriteOutcome.NOT_A_WRITE
 
     def explain(self, clues: Clues) -> Explanation:
         """Weighs the causes of this error."""
@@ -72,7 +72,7 @@ class ClientError(NamedTuple):
 
 def _build_error(family: Family, entry: dict[str, Any]) -> ClientError:
     fields = build_fields(entry)
-    fields["written"] = Written(entry["written"])
+    fields["written"] = WriteOutcome(entry["written"])
     if "sender" in entry:
         fields["sender"] = Sender(entry["sender"])
     return ClientError(family, **fields)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 
-class Written(Enum):
+class WriteOutcome(Enum):
     """Whether the records that an error is about were written. Aborted records count as not written.
 
     Clients retry by themselves, and report only the result of the last attempt. So a broker's refusal is UNKNOWN,
@@ -64,18 +64,18 @@ SEND_ONLY_MISSING = (
 )
 
 
-def list_resend_steps(written: Written, sender: Sender) -> list[str]:
+def list_resend_steps(written: WriteOutcome, sender: Sender) -> list[str]:
     """Returns the steps that get each record into the log once."""
-    if written is Written.NOT_A_WRITE:
+    if written is WriteOutcome.NOT_A_WRITE:
         return []
-    if written is Written.YES:
+    if written is WriteOutcome.YES:
         return [ALREADY_WRITTEN]
     if sender is Sender.FRAMEWORK:
         return [LEAVE_TO_FRAMEWORK]
-    check = [CHECK_OUTCOME] if written is Written.UNKNOWN else []
+    check = [CHECK_OUTCOME] if written is WriteOutcome.UNKNOWN else []
     if sender is Sender.FLINK_COMMITTER:
         return [*check, REPEAT_CHECKPOINTED]
     if sender is Sender.TRANSACTIONAL_PRODUCER:
         return [WAIT_FOR_RESULT, *check, REPEAT_ABORTED]
-    without_transaction = SEND_ONLY_MISSING if written is Written.UNKNOWN else SEND_AGAIN
+    without_transaction = SEND_ONLY_MISSING if written is WriteOutcome.UNKNOWN else SEND_AGAIN
     return [WAIT_FOR_RESULT, without_transaction, ABORT_FAILED_SEND, *check, REPEAT_ABORTED]

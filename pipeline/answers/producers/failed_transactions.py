@@ -13,7 +13,7 @@ import pyarrow.compute as pc
 
 from pipeline.answers.answer import Fact, Part
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.answers.errors.resending import Sender, Written
+from pipeline.answers.errors.resending import Sender, WriteOutcome
 from pipeline.answers.producers.clients import answer_epoch, describe_ended
 from pipeline.answers.producers.endings import explain_decision
 from pipeline.answers.producers.id_history import list_epoch_ends, select_writer, trace_writer
@@ -120,7 +120,7 @@ def _identify_by_epoch(copy: CopyTables, failure: Failure) -> Fact | None:
     (outcome,) = outcomes
     text = f"{_name_failure(writer, failure.error_names)} The transaction of that epoch is {outcome.lower()}."
     if outcome == "COMMITTED" and not _is_of_flink_commit(failure):
-        if any(error.written is Written.NO for error in failure.errors):
+        if any(error.written is WriteOutcome.NO for error in failure.errors):
             return None
         text += " A record whose send failed may still be missing from it."
     return Fact(outcome, text, "failed_transaction")
@@ -155,7 +155,7 @@ def _identify_by_fence(copy: CopyTables, failure: Failure) -> Fact | None:
 def _read_outcome(failure: Failure) -> Fact | None:
     """Some errors state the outcome themselves, such as the broker's line about a timeout."""
     stated = {(error.sender, error.written) for error in failure.errors}
-    for written, outcome in ((Written.NO, "ABORTED"), (Written.YES, "COMMITTED")):
+    for written, outcome in ((WriteOutcome.NO, "ABORTED"), (WriteOutcome.YES, "COMMITTED")):
         if stated == {(Sender.TRANSACTIONAL_PRODUCER, written)}:
             lead = _name_failure(failure.writer, failure.error_names)
             return Fact(

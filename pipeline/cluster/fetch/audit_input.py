@@ -21,7 +21,7 @@ from pipeline.cluster.fetch.cluster import (
 )
 from pipeline.cluster.fetch.folder import CopyFolder
 from pipeline.cluster.fetch.plan import Planner
-from pipeline.cluster.messages import Partition
+from pipeline.cluster.messages import PartitionInfo
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER, Plan
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError, UsageError
@@ -108,7 +108,7 @@ def _offer_payloads(plan: Plan, fetched: FetchResult, source: Source) -> Plan:
 
 
 def fetch_payloads(
-    source: Source, partition: Partition, offsets: range, first_offset: int = 0
+    source: Source, partition: PartitionInfo, offsets: range, first_offset: int = 0
 ) -> Iterator[bytes]:
     """Yields whole batches. What was deleted meanwhile is left out; a caller that needs every record counts them."""
     offsets = range(max(offsets.start, first_offset), offsets.stop)

@@ -14,7 +14,7 @@ from pipeline.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
     Fetched,
-    Partition,
+    PartitionInfo,
     Refusal,
     Unreachable,
 )
@@ -180,7 +180,7 @@ class BatchReader:
 
     def read(
         self,
-        partition: Partition,
+        partition: PartitionInfo,
         start_offset: int,
         end_offset: int,
         *,
@@ -262,14 +262,14 @@ class BatchReader:
         patience_s = RETRY_PAUSE_S if topic in self._failed_topics else self._patience_s
         return time.monotonic() + patience_s
 
-    def _give_up(self, partition: Partition, broker: int | None, error: NotFetched) -> None:
+    def _give_up(self, partition: PartitionInfo, broker: int | None, error: NotFetched) -> None:
         """Notes for which topic and broker later reads need not wait."""
         self._failed_topics.add(partition.topic)
         if error.detail or partition.leader is None:
             self._given_up[broker] = error
 
     def _ask(
-        self, partition: Partition, follower: int | None, request: _Request
+        self, partition: PartitionInfo, follower: int | None, request: _Request
     ) -> tuple[int, Fetched]:
         """Returns the broker that has sent batches, and its answer."""
         offset = request.offset
@@ -311,7 +311,7 @@ class BatchReader:
         return broker, answer
 
     def _ask_preferred(
-        self, broker: int, partition: Partition, request: _Request
+        self, broker: int, partition: PartitionInfo, request: _Request
     ) -> tuple[int, Fetched]:
         """Asks the replica that the leader's replica selector chose (KIP-392).
 
@@ -324,7 +324,7 @@ class BatchReader:
             raise NotFetched(f"{cause}: {error.cause}", may_pass=True) from None
 
     def _is_removed(
-        self, partition: Partition, follower: int | None, offset: int, time_ms: int
+        self, partition: PartitionInfo, follower: int | None, offset: int, time_ms: int
     ) -> bool:
         """Returns whether empty answers show that the cleaner removed every batch from an offset on.
 
@@ -354,7 +354,7 @@ class BatchReader:
         return 0 <= local_start.offset <= offset and later_record.offset < offset
 
     def _ask_within_quota(
-        self, broker: int, partition: Partition, request: _Request
+        self, broker: int, partition: PartitionInfo, request: _Request
     ) -> Fetched | Refusal:
         """Over its quota, a client gets an empty answer and a time to wait, which `Client` keeps."""
         deadline = time.monotonic() + self._throttle_s
@@ -380,7 +380,7 @@ class BatchReader:
             self._due = max(self._due, now - 1 / _ANSWERS_PER_SECOND) + size_bytes / self._rate
             time.sleep(max(self._due - now, 0))
 
-    def _refresh(self, partition: Partition) -> Partition:
+    def _refresh(self, partition: PartitionInfo) -> PartitionInfo:
         with suppress(Unreachable):  # The next attempt reports it.
             current = self._client.read_metadata([partition.topic]).partitions.get(partition.key)
             if current and current.topic_id != partition.topic_id:

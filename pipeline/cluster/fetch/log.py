@@ -24,7 +24,7 @@ from pipeline.cluster.fetch.batches import (
     ReadRefused,
 )
 from pipeline.cluster.fetch.segments import MAX_LOG_BYTES, SMALL_BYTES, join_segments
-from pipeline.cluster.messages import Partition
+from pipeline.cluster.messages import PartitionInfo
 from pipeline.collect import HEADERS_SUFFIX, Stripper, Unreadable
 from pipeline.inputs.fetch_notes import LOG_STATE, Change, Failure
 from pipeline.inputs.metadata import PARTITION_METADATA
@@ -58,7 +58,7 @@ class LogTask(NamedTuple):
         planned_ms: The driver's time. It tells the responses of this fetch from those of earlier ones.
     """
 
-    partition: Partition
+    partition: PartitionInfo
     broker: int
     log_start_offset: int
     readable_offset: int

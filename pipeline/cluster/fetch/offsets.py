@@ -21,7 +21,7 @@ from pipeline.cluster.messages import (
     LATEST,
     EpochOffset,
     Metadata,
-    Partition,
+    PartitionInfo,
     Refusal,
     Resource,
     TopicPartition,
@@ -96,7 +96,11 @@ class _Broker:
     """The coordinators of one broker. Numbers stand for their partitions of `__consumer_offsets`."""
 
     def __init__(
-        self, client: Client, broker: int, all_logs: Sequence[Partition], topics: Collection[str]
+        self,
+        client: Client,
+        broker: int,
+        all_logs: Sequence[PartitionInfo],
+        topics: Collection[str],
     ) -> None:
         self._client = client
         self._broker = broker

@@ -20,7 +20,7 @@ from pipeline.cluster.messages import (
     LATEST,
     TOPIC_NAME,
     Metadata,
-    Partition,
+    PartitionInfo,
     Refusal,
     TopicPartition,
     Unreachable,
@@ -192,7 +192,7 @@ class Planner:
                 cuts[key] = min(cuts[key], stable[key] - CONTEXT_OFFSETS)
         return cuts
 
-    def _choose_brokers(self, partition: Partition) -> list[int]:
+    def _choose_brokers(self, partition: PartitionInfo) -> list[int]:
         followers = partition.in_sync_replicas if self._config.cluster.all_replicas else ()
         return [
             broker
@@ -224,7 +224,7 @@ class Planner:
         self, keys: Iterable[TopicPartition], timestamp_ms: int, read_committed: bool = False
     ) -> dict[TopicPartition, int | NotFetched]:
         """Makes one attempt."""
-        by_leader: dict[int | None, list[Partition]] = defaultdict(list)
+        by_leader: dict[int | None, list[PartitionInfo]] = defaultdict(list)
         for key in sorted(self._partitions.keys() & keys):
             by_leader[self._partitions[key].leader].append(self._partitions[key])
         answers: dict[TopicPartition, int | NotFetched] = {}

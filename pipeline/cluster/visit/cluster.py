@@ -29,7 +29,7 @@ from pipeline.cluster.messages import (
     LATEST,
     ActiveProducer,
     Metadata,
-    Partition,
+    PartitionInfo,
     Refusal,
     Resource,
     TopicPartition,
@@ -39,7 +39,7 @@ from pipeline.cluster.messages import (
 from pipeline.cluster.visit.followers import check_followers
 from pipeline.cluster.visit.groups import check_groups
 from pipeline.cluster.visit.hidden import choose_probes, find_hidden_topics, list_acl_patterns
-from pipeline.cluster.visit.requests import Obstacle, Owners, Requests, explain_refusal
+from pipeline.cluster.visit.requests import Owners, Requests, VisitObstacle, explain_refusal
 from pipeline.model.advice import ACL_WARNING
 from pipeline.settings.patterns import fits
 from pipeline.wire.log_dir import partition_for
@@ -61,7 +61,7 @@ _MOST_COORDINATOR_PARTITIONS = 1000
 """The number of coordinator partitions that `_call_roll` assumes if the cluster hides the real number."""
 _UNUSED_ID = "~audit-roll-call-"
 _NOT_FOUND = "TRANSACTIONAL_ID_NOT_FOUND"
-_MOVED = Obstacle("its coordinator or its producer changed during the check")
+_MOVED = VisitObstacle("its coordinator or its producer changed during the check")
 
 
 def visit_cluster(
@@ -190,7 +190,7 @@ class _Visitor:
         roll = self._call_roll() if has_orphans else _MOVED
         producer_ids = {txn.producer_id for key in busy for txn in before[key]}
         owners = self._requests.find_owners(self.metadata.brokers, producer_ids)
-        no_owner_doubt = roll if isinstance(roll, Obstacle) else self._check_roll(roll)
+        no_owner_doubt = roll if isinstance(roll, VisitObstacle) else self._check_roll(roll)
         after = self._ask_leaders(busy, client.describe_producers)
         ends = self._ask_leaders(after, partial(client.list_offsets, timestamp_ms=LATEST))
         # A follower answers DescribeProducers too. Only the leader of the same epoch answers this.
@@ -234,7 +234,7 @@ class _Visitor:
         return by_partition
 
     def _note(
-        self, key: TopicPartition, transaction: OpenTransaction, doubt: Obstacle | None
+        self, key: TopicPartition, transaction: OpenTransaction, doubt: VisitObstacle | None
     ) -> None:
         """Keeps a transaction, and orders another round unless it is legal or enough rounds have shown its hang."""
         owner = transaction.owner
@@ -243,18 +243,20 @@ class _Visitor:
         if doubt is None and owner is not None and owner.lists_partition:
             bump = owner.producer_epoch - transaction.producer_epoch
             if owner.state != "Ongoing":
-                doubt = Obstacle(
+                doubt = VisitObstacle(
                     f"its transactional id stays in the state {owner.state}, and the marker has not arrived"
                 )
             elif bump < 0:
-                doubt = Obstacle("its coordinator knows only an older epoch of the producer")
+                doubt = VisitObstacle("its coordinator knows only an older epoch of the producer")
             elif bump == 0:
                 rounds = 0
             elif bump == 1:
                 # To fence a producer, a coordinator raises the epoch before PrepareAbort is replicated.
                 rounds = len(PAUSES_S)
                 if self._requests.unreachable or self._is_under_replicated(owner):
-                    doubt = Obstacle("its coordinator may be aborting it, while a broker is down")
+                    doubt = VisitObstacle(
+                        "its coordinator may be aborting it, while a broker is down"
+                    )
         self._suspicions[identity] = 0 if doubt or not rounds else self._suspicions[identity] + 1
         if self._suspicions[identity] < rounds:
             doubt = doubt or _MOVED
@@ -272,13 +274,13 @@ class _Visitor:
             count += 1
         return count
 
-    def _find_coordinator_log(self, transactional_id: str) -> Partition | None:
+    def _find_coordinator_log(self, transactional_id: str) -> PartitionInfo | None:
         number = partition_for(transactional_id, self._count_coordinator_partitions() or 1)
         return self.metadata.partitions.get(TopicPartition(TXN_TOPIC, number))
 
     def _choose_owner(
         self, key: TopicPartition, producer: ActiveProducer, owners: Owners, later: Metadata
-    ) -> tuple[Owner | None, Obstacle | None]:
+    ) -> tuple[Owner | None, VisitObstacle | None]:
         """Returns the owner, and a doubt if a former coordinator may have answered."""
         answers = owners.by_producer.get(producer.producer_id)
         if not answers:
@@ -293,14 +295,16 @@ class _Visitor:
             lists_partition=key in state.partitions,
         )
         if len(answers) > 1:
-            return owner, Obstacle("several coordinators or transactional ids hold its producer id")
+            return owner, VisitObstacle(
+                "several coordinators or transactional ids hold its producer id"
+            )
         log = self._find_coordinator_log(state.transactional_id)
         if log is None:
             return owner, None if owner.lists_partition else owners.failure
         is_current = log.leader == broker and later.partitions.get(log.key) == log
         return owner, None if is_current else _MOVED
 
-    def _call_roll(self) -> dict[str, int] | Obstacle:
+    def _call_roll(self) -> dict[str, int] | VisitObstacle:
         """Checks that every partition of `__transaction_state` has a coordinator, and returns the broker by probe id.
 
         ListTransactions silently leaves out partitions without a coordinator, and ids that the user may not describe.
@@ -313,7 +317,7 @@ class _Visitor:
             return doubt
         served = []
         for broker, answers in self._describe_everywhere(ids).items():
-            if isinstance(answers, Obstacle):
+            if isinstance(answers, VisitObstacle):
                 return answers
             served += [
                 (name, broker)
@@ -321,15 +325,15 @@ class _Visitor:
                 if isinstance(answer, Transaction) or answer.name == _NOT_FOUND
             ]
         if len(dict(served)) < count:
-            return Obstacle(f"a partition of {TXN_TOPIC} has no live coordinator")
+            return VisitObstacle(f"a partition of {TXN_TOPIC} has no live coordinator")
         return dict(served) if len(served) == count else _MOVED
 
-    def _check_roll(self, roll: dict[str, int]) -> Obstacle | None:
+    def _check_roll(self, roll: dict[str, int]) -> VisitObstacle | None:
         """Says why a producer id that no coordinator has listed since a roll call may still have an owner."""
         if self._call_roll() != roll:
             return _MOVED
         patterns = list_acl_patterns(self._client, Resource.TRANSACTIONAL_ID)
-        if isinstance(patterns, Obstacle):
+        if isinstance(patterns, VisitObstacle):
             return patterns._replace(
                 cause="an ACL could hide its transactional id. The ACLs could "
                 f"not be checked, because {patterns.cause}"
@@ -339,9 +343,9 @@ class _Visitor:
             probes, "Describe on some transactional ids that have an ALLOW or DENY rule"
         )
 
-    def _try_ids(self, ids: list[str], permission: str) -> Obstacle | None:
+    def _try_ids(self, ids: list[str], permission: str) -> VisitObstacle | None:
         for answers in self._describe_everywhere(ids).values():
-            if isinstance(answers, Obstacle):
+            if isinstance(answers, VisitObstacle):
                 return answers
             for answer in answers.values():
                 if isinstance(answer, Refusal) and answer.is_missing_right:
@@ -353,20 +357,20 @@ class _Visitor:
 
     def _describe_everywhere(
         self, ids: list[str]
-    ) -> dict[int, dict[str, Transaction | Refusal] | Obstacle]:
+    ) -> dict[int, dict[str, Transaction | Refusal] | VisitObstacle]:
         return self._requests.ask_brokers(
             self.metadata.brokers, lambda broker: self._client.describe_transactions(broker, ids)
         )
 
     def _ask_leaders(
-        self, keys: Iterable[TopicPartition], ask: Callable[[int, list[Partition]], Answers[_T]]
+        self, keys: Iterable[TopicPartition], ask: Callable[[int, list[PartitionInfo]], Answers[_T]]
     ) -> dict[TopicPartition, _T]:
         """Returns the answers without an error, and notes the other partitions as unexamined."""
         leaders = []
         for key in keys:
             partition = self.metadata.partitions.get(key)
             if partition is None or partition.leader is None:
-                self._skip(key, Obstacle("the partition has no leader"))
+                self._skip(key, VisitObstacle("the partition has no leader"))
             else:
                 leaders.append((partition.leader, partition))
         answers, failures = self._requests.ask_replicas(leaders, ask)
@@ -374,7 +378,7 @@ class _Visitor:
             self._skip(key, obstacle)
         return {key: answer for (_, key), answer in answers.items()}
 
-    def _skip(self, key: TopicPartition, doubt: Obstacle) -> None:
+    def _skip(self, key: TopicPartition, doubt: VisitObstacle) -> None:
         self.unexamined[key] = doubt.cause
         if doubt.may_pass:
             self._again.add(key)

@@ -20,14 +20,14 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from pipeline.cluster.client import Answers
-from pipeline.cluster.messages import EARLIEST, LATEST, Metadata, Partition, TopicPartition
-from pipeline.cluster.visit.requests import Obstacle, ReplicaKey, Requests
+from pipeline.cluster.messages import EARLIEST, LATEST, Metadata, PartitionInfo, TopicPartition
+from pipeline.cluster.visit.requests import ReplicaKey, Requests, VisitObstacle
 from pipeline.model.text import format_count
 from pipeline.wire.sidecars.visit_file import FollowerTransaction
 
 _T = TypeVar("_T")
 _NOT_LEADER = "NOT_LEADER_FOR_PARTITION"
-LAGS = Obstacle(
+LAGS = VisitObstacle(
     "it has an open transaction that the leader does not have, but it is "
     "behind the leader and may still receive the marker"
 )
@@ -92,7 +92,7 @@ class _FollowerRounds:
         self._client = requests.client
         self._most_rounds = most_rounds
         self.transactions: dict[_Suspect, FollowerTransaction] = {}
-        self.failures: dict[ReplicaKey, Obstacle] = {}
+        self.failures: dict[ReplicaKey, VisitObstacle] = {}
         self.has_answers = False
         self.lagging_counts: dict[TopicPartition, int] = {}
         self._metadata = Metadata(None, {}, {}, {})
@@ -187,7 +187,9 @@ class _FollowerRounds:
             )
 
     def _ask_followers(
-        self, followers: Iterable[ReplicaKey], ask: Callable[[int, list[Partition]], Answers[_T]]
+        self,
+        followers: Iterable[ReplicaKey],
+        ask: Callable[[int, list[PartitionInfo]], Answers[_T]],
     ) -> dict[ReplicaKey, _T]:
         replicas = [(broker, self._metadata.partitions[key]) for broker, key in followers]
         answers, failures = self._requests.ask_replicas(replicas, ask)
@@ -196,7 +198,7 @@ class _FollowerRounds:
         return answers
 
     def _ask_leaders(
-        self, suspects: Collection[_Suspect], ask: Callable[[int, list[Partition]], Answers[_T]]
+        self, suspects: Collection[_Suspect], ask: Callable[[int, list[PartitionInfo]], Answers[_T]]
     ) -> dict[TopicPartition, _T]:
         partitions = {self._metadata.partitions[suspect.key] for suspect in suspects}
         leaders = [(row.leader, row) for row in partitions if row.leader is not None]
@@ -208,7 +210,7 @@ class _FollowerRounds:
                 self._fail(suspect.replica, obstacle._replace(cause=cause))
         return {key: answer for (_, key), answer in answers.items()}
 
-    def _fail(self, replica: ReplicaKey, obstacle: Obstacle) -> None:
+    def _fail(self, replica: ReplicaKey, obstacle: VisitObstacle) -> None:
         self.failures[replica] = obstacle
         if obstacle.may_pass:
             self._again.add(replica[1])

@@ -19,13 +19,13 @@ from pipeline.cluster.messages import (
     LATEST,
     EpochOffset,
     Fetched,
-    Partition,
+    PartitionInfo,
     Refusal,
     TopicPartition,
     UnsupportedRequest,
 )
 from pipeline.cluster.visit.pending_commits import MOST_FETCHES, decode_commits, split_batches
-from pipeline.cluster.visit.requests import Obstacle, Requests, explain_refusal
+from pipeline.cluster.visit.requests import Requests, VisitObstacle, explain_refusal
 from pipeline.wire.batch import CONTROL_MASK
 from pipeline.wire.errors import WireError
 from pipeline.wire.log_dir import partition_for
@@ -62,7 +62,7 @@ class GroupCheck:
 
 def check_groups(
     requests: Requests,
-    partitions: Mapping[TopicPartition, Partition],
+    partitions: Mapping[TopicPartition, PartitionInfo],
     selected: Collection[TopicPartition],
 ) -> GroupCheck:
     """Checks the offsets of all groups for the selected partitions."""
@@ -76,7 +76,7 @@ def check_groups(
     )
     total = GroupCheck()
     for answer in answers.values():
-        if isinstance(answer, Obstacle):
+        if isinstance(answer, VisitObstacle):
             total.causes.add("a coordinator did not answer")
             continue
         total.unstable += answer.unstable
@@ -88,7 +88,7 @@ def check_groups(
 class _Coordinator:
     """Checks the groups of one broker. `logs` has the partitions of `__consumer_offsets` by their number."""
 
-    def __init__(self, client: Client, broker: int, logs: Mapping[int, Partition]) -> None:
+    def __init__(self, client: Client, broker: int, logs: Mapping[int, PartitionInfo]) -> None:
         self._client = client
         self._broker = broker
         self._logs = logs

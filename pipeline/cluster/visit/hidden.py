@@ -24,13 +24,13 @@ from pipeline.cluster.messages import (
     TOPIC_NAME,
     AclPattern,
     Metadata,
-    Partition,
+    PartitionInfo,
     Refusal,
     Resource,
     TopicPartition,
     UnsupportedRequest,
 )
-from pipeline.cluster.visit.requests import Obstacle, Requests, explain_refusal
+from pipeline.cluster.visit.requests import Requests, VisitObstacle, explain_refusal
 from pipeline.model.advice import ACL_WARNING
 from pipeline.settings.patterns import fits, split
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -49,7 +49,7 @@ class HiddenTopics(NamedTuple):
         partitions: Those of the topics that were asked for by name. A service may leave them out of its full list.
     """
 
-    partitions: Mapping[TopicPartition, Partition]
+    partitions: Mapping[TopicPartition, PartitionInfo]
     doubts: list[str]
     notes: list[str]
     may_miss_denied_topics: bool
@@ -62,7 +62,7 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
     wildcards = {AclPattern(prefixes[pattern], True) for pattern in prefixes.keys() - literals}
     rules = list_acl_patterns(requests.client, Resource.TOPIC) if wildcards else []
     settled = {TXN_TOPIC, OFFSETS_TOPIC, *literals, *(key.topic for key in listing.partitions)}
-    acls = [] if isinstance(rules, Obstacle) else list(filter(_can_match_topic, rules))
+    acls = [] if isinstance(rules, VisitObstacle) else list(filter(_can_match_topic, rules))
     probes = _choose_topic_probes(wildcards, acls, patterns, settled)
     named = requests.client.read_metadata(sorted({OFFSETS_TOPIC, *literals, *probes}))
 
@@ -87,9 +87,9 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
                 f"no consumer group was checked, because the cluster shows neither a group nor {OFFSETS_TOPIC}. "
                 "That is normal until the first group is used. A Spark job needs no group."
             )
-    if isinstance(rules, Obstacle):
+    if isinstance(rules, VisitObstacle):
         notes.append(_explain_unread_acls(rules))
-    return HiddenTopics(named.partitions, doubts, notes, isinstance(rules, Obstacle))
+    return HiddenTopics(named.partitions, doubts, notes, isinstance(rules, VisitObstacle))
 
 
 def _can_match_topic(acl: AclPattern) -> bool:
@@ -132,7 +132,7 @@ def _explain_refusals(
     return doubts
 
 
-def _explain_unread_acls(obstacle: Obstacle) -> str:
+def _explain_unread_acls(obstacle: VisitObstacle) -> str:
     text = f"a topic that an ACL hides from this user would be missed, because {obstacle.cause}."
     if obstacle.refusal and obstacle.refusal.is_missing_right:
         return f"{text} To rule that out, {GRANT_IT}{_NAME_THE_TOPICS}. {ACL_WARNING}."
@@ -154,14 +154,14 @@ def choose_probes(patterns: Collection[AclPattern]) -> dict[str, AclPattern]:
     }
 
 
-def list_acl_patterns(client: Client, resource: Resource) -> list[AclPattern] | Obstacle:
+def list_acl_patterns(client: Client, resource: Resource) -> list[AclPattern] | VisitObstacle:
     """Returns the names and prefixes that have an ACL, or why the ACLs cannot be read."""
     if client.connection.sasl and client.connection.sasl.mechanism == MSK_IAM:
-        return Obstacle("IAM policies cannot be read", may_pass=False)
+        return VisitObstacle("IAM policies cannot be read", may_pass=False)
     try:
         names = client.list_acl_patterns(resource)
     except UnsupportedRequest:
-        return Obstacle("the cluster does not show its ACLs", may_pass=False)
+        return VisitObstacle("the cluster does not show its ACLs", may_pass=False)
     return (
         explain_refusal(names, "Describe on the cluster") if isinstance(names, Refusal) else names
     )

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from pipeline.cluster.client import Client
-from pipeline.cluster.messages import Fetched, Partition, TopicPartition, Unreachable
+from pipeline.cluster.messages import Fetched, PartitionInfo, TopicPartition, Unreachable
 from pipeline.wire.batch import CONTROL_MASK
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import HEADER, LOG_OVERHEAD, Header, read_header
@@ -40,7 +40,7 @@ def read_pending_commits(
     }
 
 
-def _read_commits(client: Client, partition: Partition, txn: OpenTransaction) -> PendingCommits:
+def _read_commits(client: Client, partition: PartitionInfo, txn: OpenTransaction) -> PendingCommits:
     commits: dict[int, OffsetCommit] = {}
     offset = txn.first_offset
     has_last_batch = False

@@ -10,7 +10,7 @@ from typing import NamedTuple, TypeVar
 
 from pipeline.cluster.client import Answers, Client
 from pipeline.cluster.messages import (
-    Partition,
+    PartitionInfo,
     Refusal,
     TopicPartition,
     Transaction,
@@ -23,7 +23,7 @@ ReplicaKey = tuple[int, TopicPartition]
 """A broker, and a partition that it stores."""
 
 
-class Obstacle(NamedTuple):
+class VisitObstacle(NamedTuple):
     """Why something is not known, and whether another round may help. The cause names no topic and no id."""
 
     cause: str
@@ -35,14 +35,16 @@ class Owners(NamedTuple):
     """What the coordinators said: broker and state by producer id, and why a broker's list is missing."""
 
     by_producer: Mapping[int, list[tuple[int, Transaction]]]
-    failure: Obstacle | None
+    failure: VisitObstacle | None
 
 
-def explain_refusal(refusal: Refusal, permission: str) -> Obstacle:
+def explain_refusal(refusal: Refusal, permission: str) -> VisitObstacle:
     """Names the permission that the request needs, if the broker refused it for that reason."""
     if refusal.is_missing_right:
-        return Obstacle(f"the permission {permission} is missing ({refusal.name})", False, refusal)
-    return Obstacle(f"the broker answered with the error {refusal.name}", True, refusal)
+        return VisitObstacle(
+            f"the permission {permission} is missing ({refusal.name})", False, refusal
+        )
+    return VisitObstacle(f"the broker answered with the error {refusal.name}", True, refusal)
 
 
 class Requests:
@@ -57,21 +59,21 @@ class Requests:
         self._pool = pool
         self.unreachable: dict[int, Unreachable] = {}
         self.has_reached_any = False
-        self._given_up: dict[int, Obstacle] = {}
+        self._given_up: dict[int, VisitObstacle] = {}
 
     def ask_brokers(
         self, brokers: Collection[int], ask: Callable[[int], _T]
-    ) -> dict[int, _T | Obstacle]:
+    ) -> dict[int, _T | VisitObstacle]:
         """Asks all at once. A broker that has timed out once is not asked again."""
 
-        def try_broker(broker: int) -> _T | Obstacle:
+        def try_broker(broker: int) -> _T | VisitObstacle:
             if broker in self._given_up:
                 return self._given_up[broker]
             started = time.monotonic()
             try:
                 answer = ask(broker)
             except UnsupportedRequest as error:
-                return Obstacle(
+                return VisitObstacle(
                     f"{error}. If you run this broker yourself, audit a copy of its log directories. For a service "
                     "such as Azure Event Hubs, docs/guides/fetch.md says what can be checked",
                     may_pass=False,
@@ -79,8 +81,8 @@ class Requests:
             except Unreachable as error:
                 self.unreachable[broker] = error
                 if time.monotonic() - started > 1:
-                    self._given_up[broker] = Obstacle(str(error))
-                return Obstacle(str(error))
+                    self._given_up[broker] = VisitObstacle(str(error))
+                return VisitObstacle(str(error))
             self.has_reached_any = True
             return answer
 
@@ -88,9 +90,9 @@ class Requests:
 
     def ask_replicas(
         self,
-        replicas: Iterable[tuple[int, Partition]],
-        ask: Callable[[int, list[Partition]], Answers[_T]],
-    ) -> tuple[dict[ReplicaKey, _T], dict[ReplicaKey, Obstacle]]:
+        replicas: Iterable[tuple[int, PartitionInfo]],
+        ask: Callable[[int, list[PartitionInfo]], Answers[_T]],
+    ) -> tuple[dict[ReplicaKey, _T], dict[ReplicaKey, VisitObstacle]]:
         """Sends one request to each broker, and returns the answers and the failures."""
         by_broker = defaultdict(list)
         for broker, partition in replicas:
@@ -100,7 +102,7 @@ class Requests:
         replies = self.ask_brokers(by_broker, lambda broker: ask(broker, by_broker[broker]))
         for broker, answers in replies.items():
             for key in (partition.key for partition in by_broker[broker]):
-                if isinstance(answers, Obstacle):
+                if isinstance(answers, VisitObstacle):
                     failures[broker, key] = answers
                 elif isinstance(answer := answers.get(key, Refusal("nothing", True)), Refusal):
                     failures[broker, key] = explain_refusal(answer, "Read on the topic")
@@ -120,7 +122,7 @@ class Requests:
         by_producer = defaultdict(list)
         failure = None
         for broker, states in self.ask_brokers(brokers if producer_ids else (), ask).items():
-            if isinstance(states, Obstacle):
+            if isinstance(states, VisitObstacle):
                 failure = states._replace(
                     cause=f"a transaction coordinator could not be asked: {states.cause}"
                 )

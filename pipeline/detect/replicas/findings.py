@@ -21,8 +21,8 @@ from pipeline.detect.replicas.lone_records import (
 )
 from pipeline.detect.replicas.missed_markers import Miss, Support, find_misses
 from pipeline.detect.replicas.pairs import (
+    ComparisonObstacle,
     LogPair,
-    Obstacle,
     PartitionKey,
     get_partition_key,
     name_brokers,
@@ -342,10 +342,10 @@ def list_uncompared(
     checked_ids = {pair.ids for pair in select_tombstone_pairs(facts, compared)}
     limits = {
         "the compacted part of {}, which this run did not read again (use --read-all)": unequal[
-            Obstacle.CONTINUED
+            ComparisonObstacle.CONTINUED
         ],
         "the compacted part of {}, where a replica is damaged, incomplete or a text": unequal[
-            Obstacle.FLAWED_COPY
+            ComparisonObstacle.FLAWED_COPY
         ],
         "the markers and tombstones that were removed from {} beyond the end of a replica": [
             pair for pair in unequal[None] if pair.is_behind

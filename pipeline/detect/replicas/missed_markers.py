@@ -15,7 +15,7 @@ from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.visits import find_visits
 from pipeline.detect.replicas.lone_records import LoneBatch
 from pipeline.detect.replicas.pairs import LOGS, PAIRS, LogPair, list_log_ids
-from pipeline.detect.replicas.stretches import Decision, MarkerAt, Stretch, select_stretches
+from pipeline.detect.replicas.stretches import Decision, MarkerAt, ReplicaStretch, select_stretches
 from pipeline.model.query import Query
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.silver.facts import Facts, group_rows
@@ -180,11 +180,13 @@ def _judge_stretches(
             yield miss
 
 
-def _get_end(stretch: Stretch) -> int:
+def _get_end(stretch: ReplicaStretch) -> int:
     return stretch.marker.offset if stretch.marker else ALWAYS
 
 
-def _has_ended(facts: Facts, stretch: Stretch, pair: LogPair, view: _BrokerView | None) -> bool:
+def _has_ended(
+    facts: Facts, stretch: ReplicaStretch, pair: LogPair, view: _BrokerView | None
+) -> bool:
     """Whether the transaction ended at an offset that this replica has passed.
 
     No cleaner touches an open transaction. So one whose batches the other replica has removed has ended there.
@@ -198,7 +200,7 @@ def _has_ended(facts: Facts, stretch: Stretch, pair: LogPair, view: _BrokerView 
     return pair.other.is_still or _was_seen_hanging(facts, stretch, pair.own.replica)
 
 
-def _was_seen_hanging(facts: Facts, stretch: Stretch, replica: ReplicaFacts) -> bool:
+def _was_seen_hanging(facts: Facts, stretch: ReplicaStretch, replica: ReplicaFacts) -> bool:
     if (visit := find_visits(facts.plan).get(replica.copy)) is None:
         return False
     unlisted = (
@@ -212,7 +214,9 @@ def _was_seen_hanging(facts: Facts, stretch: Stretch, replica: ReplicaFacts) -> 
 
 
 def _judge(
-    compared: dict[Stretch, LogPair], view: _BrokerView | None, lone_batches: Sequence[LoneBatch]
+    compared: dict[ReplicaStretch, LogPair],
+    view: _BrokerView | None,
+    lone_batches: Sequence[LoneBatch],
 ) -> Miss | None:
     """Combines what each other replica shows about one stretch."""
     stretch = max(compared, key=lambda row: (row.skips_marker, row.is_shared, row.other_id))
@@ -252,7 +256,7 @@ def _judge(
     )
 
 
-def _is_own_marker(stretch: Stretch) -> bool:
+def _is_own_marker(stretch: ReplicaStretch) -> bool:
     """Whether `missed` shows the outcome, because no earlier marker can have left the other replica too."""
     if not stretch.skips_marker or stretch.missed is None or stretch.missed.type is None:
         return False
@@ -260,7 +264,7 @@ def _is_own_marker(stretch: Stretch) -> bool:
 
 
 def _may_lack_file(
-    compared: dict[Stretch, LogPair], stretch: Stretch, view: _BrokerView | None
+    compared: dict[ReplicaStretch, LogPair], stretch: ReplicaStretch, view: _BrokerView | None
 ) -> bool:
     """A gap between files is the broker's own if no cleaner ran during the copy, and a peer has removed the batches."""
     log = compared[stretch].own

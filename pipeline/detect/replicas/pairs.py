@@ -27,7 +27,7 @@ PAIRS = "replica_id bigint, other_id bigint, start_offset bigint, end_offset big
 PartitionKey = tuple[int, str, int]
 
 
-class Obstacle(Enum):
+class ComparisonObstacle(Enum):
     """Why the compacted part of a replica is not compared."""
 
     CONTINUED = auto()
@@ -49,7 +49,7 @@ class CopiedLog(NamedTuple):
     is_stopped: bool
     is_fetched: bool
     is_still: bool
-    obstacle: Obstacle | None
+    obstacle: ComparisonObstacle | None
 
     def may_lack_file(self, after: int, until: int) -> bool:
         """Whether offsets are missing between two files. The cleaner leaves such gaps, and so does a poor copy."""
@@ -93,7 +93,7 @@ class LogPair(NamedTuple):
         return max(log.replica.history_start_offset for log in self)
 
     @property
-    def obstacle(self) -> Obstacle | None:
+    def obstacle(self) -> ComparisonObstacle | None:
         return self.own.obstacle or self.other.obstacle
 
     @property
@@ -208,9 +208,9 @@ def _describe_logs(facts: Facts) -> Iterator[CopiedLog]:
         has_overlap = any(segment.segment_id in facts.keep_from for segment in log)
         obstacle = None
         if facts.get_night_log(replica.replica_id).start_offset:
-            obstacle = Obstacle.CONTINUED
+            obstacle = ComparisonObstacle.CONTINUED
         elif is_unreadable or has_overlap or folder.lost_segments or replica.is_end_missing:
-            obstacle = Obstacle.FLAWED_COPY
+            obstacle = ComparisonObstacle.FLAWED_COPY
         end_offset = replica.log_end_offset
         if replica.high_watermark is not None:
             end_offset = min(end_offset, replica.high_watermark)

@@ -36,7 +36,7 @@ class Decision(NamedTuple):
     prepare_offset: int | None
 
 
-class Stretch(NamedTuple):
+class ReplicaStretch(NamedTuple):
     """A stretch of one replica, compared with one other replica.
 
     Attributes:
@@ -63,9 +63,9 @@ class Stretch(NamedTuple):
 
 
 _PRODUCER = "replica_id, other_id, producer_id"
-_COLUMNS = ", ".join(f"stretch.{name}" for name in Stretch._fields if name != "decision")
+_COLUMNS = ", ".join(f"stretch.{name}" for name in ReplicaStretch._fields if name != "decision")
 _STRETCHES = Query(
-    Stretch,
+    ReplicaStretch,
     "SELECT * FROM {judged} WHERE has_sign OR decision.is_proven OR decision.is_sign",
     needs=("pairs",),
     inputs={
@@ -185,7 +185,7 @@ _STRETCHES = Query(
 )
 
 
-def select_stretches(facts: Facts, pairs: Sequence[LogPair]) -> Iterator[Stretch]:
+def select_stretches(facts: Facts, pairs: Sequence[LogPair]) -> Iterator[ReplicaStretch]:
     """Returns the stretches before a hole that are still open, or have a sign of a missed marker."""
     unequal = [
         pair

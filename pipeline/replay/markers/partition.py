@@ -63,7 +63,7 @@ class PartitionTransactions(NamedTuple):
     marker_coordinator_epoch: Longs
 
 
-class Partition:
+class PartitionHistory:
     """The partition transactions of one data partition, and the transactions that list it.
 
     Args:

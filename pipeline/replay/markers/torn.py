@@ -24,7 +24,7 @@ from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.markers.alignment import ABORT, COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 from pipeline.replay.markers.intervals import NONE, OPEN_END
-from pipeline.replay.markers.partition import Partition
+from pipeline.replay.markers.partition import PartitionHistory
 from pipeline.replay.markers.reasons import Reason
 
 _SURPLUS = ("resent", "unexpected", "torn")
@@ -47,7 +47,7 @@ class ForeignMarker(NamedTuple):
 
 
 def find_foreign_markers(
-    partition: Partition, alignments: NDArray[np.object_]
+    partition: PartitionHistory, alignments: NDArray[np.object_]
 ) -> list[ForeignMarker]:
     """Examines the producers that have a surplus or a missing marker, given the alignment of each marker."""
     producer_ids = partition.markers.producer_id
@@ -72,7 +72,7 @@ def find_foreign_markers(
 
 
 def _find_aborted_by_epoch(
-    partition: Partition, alignments: NDArray[np.object_], ends_records: Mask
+    partition: PartitionHistory, alignments: NDArray[np.object_], ends_records: Mask
 ) -> Iterator[ForeignMarker]:
     """Finds ABORT markers of no transaction that ended records of an epoch that was then committed under version 2.
 
@@ -99,7 +99,7 @@ def _find_aborted_by_epoch(
 
 
 def _find_aborted_by_time(
-    partition: Partition, alignments: NDArray[np.object_], ends_records: Mask
+    partition: PartitionHistory, alignments: NDArray[np.object_], ends_records: Mask
 ) -> Iterator[ForeignMarker]:
     """Finds ABORT markers of no transaction that came after a transaction began, and before its COMMIT marker.
 
@@ -143,7 +143,9 @@ def _find_aborted_by_time(
             yield ForeignMarker(marker, row, "torn", Reason.ABORTED_BY_HAND)
 
 
-def _find_late_copies(partition: Partition, rows: Longs, surplus: Longs) -> Iterator[ForeignMarker]:
+def _find_late_copies(
+    partition: PartitionHistory, rows: Longs, surplus: Longs
+) -> Iterator[ForeignMarker]:
     """Finds markers that came again in the middle of the next of a producer's transactions (`rows`)."""
     first_markers = partition.alignment.first_marker[rows]
     marked = np.flatnonzero(first_markers >= 0)
@@ -164,7 +166,7 @@ def _find_late_copies(partition: Partition, rows: Longs, surplus: Longs) -> Iter
             yield ForeignMarker(marker, rows[position + 1], alignment, Reason.LATE_COPY)
 
 
-def _came_within(partition: Partition, marker: int, following: ExpectedMarker) -> bool:
+def _came_within(partition: PartitionHistory, marker: int, following: ExpectedMarker) -> bool:
     """Whether the copy of a marker ended records of the following transaction.
 
     Under version 2 the epoch shows it: the next transaction writes with the marker's epoch. Otherwise order and clocks
@@ -185,7 +187,7 @@ def _came_within(partition: Partition, marker: int, following: ExpectedMarker) -
 
 
 def _find_skipped(
-    partition: Partition, rows: Longs, markers: Longs, alignments: NDArray[np.object_]
+    partition: PartitionHistory, rows: Longs, markers: Longs, alignments: NDArray[np.object_]
 ) -> Iterator[ForeignMarker]:
     """Finds those of a producer's transactions that got no marker, and whose records its next marker ended."""
     expected = partition.expected
@@ -207,7 +209,10 @@ def _find_skipped(
 
 
 def _is_torn(
-    partition: Partition, marker: int, lost: ExpectedMarker, following: ExpectedMarker | None = None
+    partition: PartitionHistory,
+    marker: int,
+    lost: ExpectedMarker,
+    following: ExpectedMarker | None = None,
 ) -> bool:
     """Whether a marker ended records of a transaction with the other outcome, whose own marker was lost.
 

@@ -32,7 +32,7 @@ IN_SERIES, ALONE, ALWAYS = range(3)
 """When a pair counts as sent again: only in a series, unless producers write in step, or always."""
 
 
-class Written(NamedTuple):
+class WrittenRecord(NamedTuple):
     """One record. A missing producer or sequence is -1; `create_ms` is None if the broker overwrote the time."""
 
     batch_offset: int
@@ -61,16 +61,18 @@ class Repeat(NamedTuple):
     label: str
     counts: int
     content: int
-    earlier: Written
-    later: Written
+    earlier: WrittenRecord
+    later: WrittenRecord
 
 
-def add_step_records(hashed: Iterable[tuple[bytes, Written]]) -> Iterator[tuple[bytes, Written]]:
+def add_step_records(
+    hashed: Iterable[tuple[bytes, WrittenRecord]],
+) -> Iterator[tuple[bytes, WrittenRecord]]:
     """Yields the hashed records of a file. If its producers write in step, two records follow that signal this."""
     previous_digest = b""
     previous = None
     batch_count = step_count = 0
-    examples: list[Written] = []
+    examples: list[WrittenRecord] = []
     for digest, record in hashed:
         yield digest, record
         if previous and previous.batch_offset == record.batch_offset:
@@ -91,7 +93,7 @@ def add_step_records(hashed: Iterable[tuple[bytes, Written]]) -> Iterator[tuple[
         yield from ((_STEP_DIGEST, record) for record in examples)
 
 
-def find_repeats(digest: bytes, written: Iterable[Written]) -> Iterator[Repeat]:
+def find_repeats(digest: bytes, written: Iterable[WrittenRecord]) -> Iterator[Repeat]:
     """Yields the pairs that may have been sent twice, given the records of one content in offset order.
 
     `resent`: CreateTime is equal and the session differs, or the batch if there is no producer id. `repeated`: the
@@ -100,10 +102,10 @@ def find_repeats(digest: bytes, written: Iterable[Written]) -> Iterator[Repeat]:
     if digest == _STEP_DIGEST:
         yield from (Repeat(IN_STEP, ALWAYS, 0, record, record) for record in islice(written, 1))
         return
-    first_by_time: dict[int, Written] = {}
-    pairs: list[tuple[Written, Written]] = []
-    first: Written | None = None
-    last: Written | None = None
+    first_by_time: dict[int, WrittenRecord] = {}
+    pairs: list[tuple[WrittenRecord, WrittenRecord]] = []
+    first: WrittenRecord | None = None
+    last: WrittenRecord | None = None
     count = 0
     for record in written:
         count += 1
@@ -130,7 +132,7 @@ def find_repeats(digest: bytes, written: Iterable[Written]) -> Iterator[Repeat]:
         yield Repeat(REPEATED, IN_SERIES, first.offset, first, last)
 
 
-def _is_other_request(earlier: Written, later: Written) -> bool:
+def _is_other_request(earlier: WrittenRecord, later: WrittenRecord) -> bool:
     if earlier.session != later.session:
         return True
     return later.producer_id == NO_PRODUCER_ID and earlier.batch_offset != later.batch_offset

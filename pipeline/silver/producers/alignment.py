@@ -29,7 +29,7 @@ from pipeline.replay.markers.intervals import (
     take_or_none,
     to_optional,
 )
-from pipeline.replay.markers.partition import Key, Partition, PartitionTransactions
+from pipeline.replay.markers.partition import Key, PartitionHistory, PartitionTransactions
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.torn import find_foreign_markers
 from pipeline.replay.markers.txn_judgement import (
@@ -64,7 +64,7 @@ class Judged(NamedTuple):
     txn_columns: dict[str, Any]
     expected_columns: dict[str, Any]
     matches: Longs
-    partition: Partition | None = None
+    partition: PartitionHistory | None = None
 
     def take_from_match(self, of_expected: Mask, *, otherwise: Mask | bool) -> Mask:
         """Gives each partition transaction the flag of its expected marker, or `otherwise` if it has none."""
@@ -119,12 +119,12 @@ def _align(
     expected: pa.Table,
     coverage: Coverage,
     aligned_offsets: Sequence[int] = (),
-) -> Partition:
+) -> PartitionHistory:
     ids = expected["transactional_id"]
     arrays = PartitionTransactions(
         *(to_longs(txns[name], NONE) for name in PartitionTransactions._fields)
     )
-    return Partition(
+    return PartitionHistory(
         key,
         arrays,
         _read_expected(expected),
@@ -193,7 +193,7 @@ class _ProducerTimeline:
 class _TxnJudge:
     """Classifies the markers of a partition, and then its partition transactions."""
 
-    def __init__(self, partition: Partition, rows: pa.Table) -> None:
+    def __init__(self, partition: PartitionHistory, rows: pa.Table) -> None:
         self._partition = partition
         self._rows = rows
         self._timelines: dict[int, _ProducerTimeline] = {}

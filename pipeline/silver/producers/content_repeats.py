@@ -21,7 +21,7 @@ from pipeline.ingest.shares import count_cores, pickle_share, send_to_shares, un
 from pipeline.ingest.tasks import balance_tasks
 from pipeline.replay.columns import NONE
 from pipeline.replay.producer import repeats
-from pipeline.replay.producer.repeats import Written
+from pipeline.replay.producer.repeats import WrittenRecord
 from pipeline.silver.record_reader import batch_rows, list_record_tasks, read_chunks
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import group_sorted
@@ -39,7 +39,8 @@ _TASKS_PER_CORE = 3
 ORDER = ("replica_id", "digest", "offset")
 """The order in which `compare_hashes` needs its rows."""
 HASHES = pa.schema(
-    {"replica_id": pa.int64(), "digest": pa.binary()} | dict.fromkeys(Written._fields, pa.int64())
+    {"replica_id": pa.int64(), "digest": pa.binary()}
+    | dict.fromkeys(WrittenRecord._fields, pa.int64())
 )
 _PAIRS = build_arrow_schema(silver.CONTENT_REPEAT)
 
@@ -110,7 +111,7 @@ def hash_files(key: bytes, batches: Iterator[pa.RecordBatch]) -> Iterator[pa.Rec
 
 def _hash_chunk(
     chunk: Chunk, start: int, key: bytes, committed: CommittedTransactions
-) -> Iterator[tuple[bytes, Written]]:
+) -> Iterator[tuple[bytes, WrittenRecord]]:
     headers = chunk.arrays
     wanted = (
         ~headers.is_control
@@ -134,7 +135,9 @@ def _hash_chunk(
                 record_sequence = sequence if sequence < 0 else sequence + record.offset - base
                 yield (
                     record.digest,
-                    Written(base, record.offset, *producer, record.create_ms, record_sequence),
+                    WrittenRecord(
+                        base, record.offset, *producer, record.create_ms, record_sequence
+                    ),
                 )
         except WireError:
             continue  # The first pass reports damage.
@@ -146,7 +149,7 @@ def compare_hashes(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch
     rows = (
         (replica_id, pair.label, pair.counts, pair.content, *pair.earlier, *pair.later)
         for (replica_id, digest), equal in groupby(hashes, key=itemgetter(0, 1))
-        for pair in repeats.find_repeats(digest, (Written(*row[2:]) for row in equal))
+        for pair in repeats.find_repeats(digest, (WrittenRecord(*row[2:]) for row in equal))
     )
     yield from batch_rows(rows, _PAIRS)
 

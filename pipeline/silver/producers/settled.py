@@ -35,7 +35,7 @@ from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.alignment import ABORT
 from pipeline.replay.markers.intervals import NONE, OPEN_END
-from pipeline.replay.markers.partition import NEAR, Partition
+from pipeline.replay.markers.partition import NEAR, PartitionHistory
 from pipeline.silver.producers.alignment import Judged
 from pipeline.storage.arrow_arrays import to_longs
 
@@ -121,7 +121,7 @@ def select_rows(
     return KeptRows(is_provisional, is_kept), of_expected
 
 
-def find_old_markers(partition: Partition, night: Night) -> Mask:
+def find_old_markers(partition: PartitionHistory, night: Night) -> Mask:
     """Flags the partition transactions whose marker is so old that no later record can be its transaction."""
     txns = partition.txns
     patience_ms = partition.tolerances.patience_ms
@@ -255,7 +255,7 @@ def _find_waiting(judged: Judged, groups: _Groups, unsettled: _Unsettled) -> Mas
 
 
 def _find_kept_groups(
-    partition: Partition, groups: _Groups, unsettled: _Unsettled, is_txn_kept: Mask
+    partition: PartitionHistory, groups: _Groups, unsettled: _Unsettled, is_txn_kept: Mask
 ) -> Mask:
     """Flags the groups of which the next run gets a row, those around an unsettled row, and all that these need."""
     is_unsettled = groups.select(unsettled.is_unusual, unsettled.is_lacking)
@@ -266,7 +266,7 @@ def _find_kept_groups(
     return groups.complete(is_neighbour | has_kept_row)
 
 
-def _number_groups(judged: Judged, partition: Partition) -> _Groups:
+def _number_groups(judged: Judged, partition: PartitionHistory) -> _Groups:
     """Numbers both tables alike: each counts the aligned pairs before a row, and these are the same in both."""
     alignments = judged.txn_columns["alignment"]
     expected = partition.expected
@@ -303,7 +303,9 @@ def _number_groups(judged: Judged, partition: Partition) -> _Groups:
     )
 
 
-def _find_unusual_txns(txns: pa.Table, judged: Judged, partition: Partition, night: Night) -> Mask:
+def _find_unusual_txns(
+    txns: pa.Table, judged: Judged, partition: PartitionHistory, night: Night
+) -> Mask:
     """Flags the partition transactions that are not aligned, that a rule has judged, or whose coordinator was stale."""
     alignments = judged.txn_columns["alignment"]
     is_unusual = (alignments != "aligned") & (alignments != "none")
@@ -316,7 +318,7 @@ def _find_unusual_txns(txns: pa.Table, judged: Judged, partition: Partition, nig
     return np.asarray(is_unusual | is_stale)
 
 
-def _find_harmless(judged: Judged, partition: Partition, night: Night) -> Mask:
+def _find_harmless(judged: Judged, partition: PartitionHistory, night: Night) -> Mask:
     """Flags the old markers that are not aligned, but that no later run will find faulty."""
     alignments = judged.txn_columns["alignment"]
     is_empty_repeat = (alignments == "resent") & (partition.txns.first_offset == NONE)
@@ -324,7 +326,7 @@ def _find_harmless(judged: Judged, partition: Partition, night: Night) -> Mask:
     return np.asarray((is_empty_repeat | stays_ambiguous) & find_old_markers(partition, night))
 
 
-def _find_unmatchable(judged: Judged, partition: Partition, night: Night) -> Mask:
+def _find_unmatchable(judged: Judged, partition: PartitionHistory, night: Night) -> Mask:
     """Flags the markers whose transaction no run can ever read."""
     txns = partition.txns
     recent_ms = night.horizon_ms - partition.tolerances.patience_ms
@@ -340,7 +342,7 @@ def _find_unmatchable(judged: Judged, partition: Partition, night: Night) -> Mas
     return is_unmatchable
 
 
-def _find_awaiting_voters(partition: Partition) -> Mask:
+def _find_awaiting_voters(partition: PartitionHistory) -> Mask:
     """Flags the partition transactions with the last markers of each pair of clocks. Later ones may decide them."""
     is_awaiting = np.zeros(len(partition.txns.producer_id), np.bool_)
     for group in group_row_numbers(*partition.markers.get_clocks()):
@@ -348,7 +350,7 @@ def _find_awaiting_voters(partition: Partition) -> Mask:
     return is_awaiting
 
 
-def _find_lacking_markers(partition: Partition, open_producer_ids: Longs) -> Mask:
+def _find_lacking_markers(partition: PartitionHistory, open_producer_ids: Longs) -> Mask:
     """Flags the transactions that may lack their marker. They decide whether open records were committed.
 
     One that ended before the partition's history no longer matters, unless its producer has open records.
@@ -362,7 +364,7 @@ def _find_lacking_markers(partition: Partition, open_producer_ids: Longs) -> Mas
 
 
 def _find_overtaken(
-    partition: Partition, groups: _Groups, is_unusual: Mask, recent_ms: int
+    partition: PartitionHistory, groups: _Groups, is_unusual: Mask, recent_ms: int
 ) -> Mask:
     """Flags the transactions whose marker is only uncertain, if a later one of their producer surely has its marker.
 
@@ -386,7 +388,7 @@ def _find_overtaken(
 
 
 def _find_context(
-    partition: Partition, is_unusual: Mask, is_lacking: Mask, recent_ms: int | None
+    partition: PartitionHistory, is_unusual: Mask, is_lacking: Mask, recent_ms: int | None
 ) -> Mask:
     """Flags the partition transactions near some rows. With `recent_ms`, the end of the log counts too."""
     txns = partition.txns

@@ -14,7 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.replay.columns import Longs, Mask
-from pipeline.replay.markers.partition import Partition
+from pipeline.replay.markers.partition import PartitionHistory
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import Judgement
 from pipeline.silver.ledger.links import has_value
@@ -59,14 +59,14 @@ def restore_verdicts(txns: pa.Table, columns: Mapping[str, Any], saved: pa.Table
     return {**columns, **restored, "alignment": rows["alignment"].to_numpy(zero_copy_only=False)}
 
 
-def list_missing(expected: pa.Table, partition: Partition) -> pa.Table:
+def list_missing(expected: pa.Table, partition: PartitionHistory) -> pa.Table:
     """Returns the transactions whose marker is missing, for the next run."""
     is_missing = partition.statuses == "missing"
     reasons = pa.array(partition.reasons[is_missing], pa.string())
     return pa.table({"id": identify_transactions(expected)[is_missing], "reason": reasons})
 
 
-def restore_missing(expected: pa.Table, partition: Partition, saved: pa.Table) -> None:
+def restore_missing(expected: pa.Table, partition: PartitionHistory, saved: pa.Table) -> None:
     """Lets the markers of `list_missing` stay missing if they only look ambiguous now."""
     reasons = dict(zip(*saved.to_pydict().values()))
     ids = identify_transactions(expected)

@@ -55,7 +55,7 @@ class MetadataEntry(NamedTuple):
     record: MetadataRecord
 
 
-class Stretch(NamedTuple):
+class MetadataPart(NamedTuple):
     """What a segment or snapshot holds before its first damage. `end_offset` is exclusive."""
 
     entries: list[MetadataEntry]
@@ -112,33 +112,33 @@ def _read_contained_ms(chunk: Chunk) -> int:
     return max((_CONTAINED.unpack_from(value)[1] for value in values), default=0)
 
 
-def read_segment(pieces: Iterable[Chunk | Damage], base_offset: int) -> Stretch:
+def read_segment(pieces: Iterable[Chunk | Damage], base_offset: int) -> MetadataPart:
     """Reads a segment only up to its first damage, because each record builds on the records before it."""
-    stretch = Stretch([], base_offset, 0)
+    stretch = MetadataPart([], base_offset, 0)
     for piece, entries in _decode_until_damage(pieces):
         if isinstance(piece, Damage):
             return stretch._replace(damage=piece)
         stretch.entries.extend(entries)
         last_offset = piece.arrays.last_offset[-1]
         last_ms = piece.arrays.max_timestamp_ms[-1]
-        stretch = Stretch(stretch.entries, int(last_offset) + 1, int(last_ms))
+        stretch = MetadataPart(stretch.entries, int(last_offset) + 1, int(last_ms))
     return stretch
 
 
-def read_snapshot(pieces: Iterable[Chunk | Damage], end_offset: int) -> Stretch:
+def read_snapshot(pieces: Iterable[Chunk | Damage], end_offset: int) -> MetadataPart:
     """Reads a `.checkpoint`. One that is damaged or lacks its footer has no entries."""
     records: list[MetadataRecord] = []
     last_ms = position = 0
     for piece, entries in _decode_until_damage(pieces):
         if isinstance(piece, Damage):
-            return Stretch([], 0, 0, piece)
+            return MetadataPart([], 0, 0, piece)
         records += (entry.record for entry in entries)
         last_ms = last_ms or _read_contained_ms(piece)
         position = int(piece.arrays.position[-1] + piece.arrays.size_bytes[-1])
         if piece.arrays.control_type[-1] == _SNAPSHOT_FOOTER:
             entries = [MetadataEntry(end_offset - 1, last_ms, record) for record in records]
-            return Stretch(entries, end_offset, last_ms)
-    return Stretch([], 0, 0, Damage(position, 0, "torn_tail", "the snapshot has no footer"))
+            return MetadataPart(entries, end_offset, last_ms)
+    return MetadataPart([], 0, 0, Damage(position, 0, "torn_tail", "the snapshot has no footer"))
 
 
 def _decode_until_damage(

@@ -13,7 +13,7 @@ from pipeline.cluster.messages import (
     AclPattern,
     EpochOffset,
     Metadata,
-    Partition,
+    PartitionInfo,
     Refusal,
     UnsupportedRequest,
 )
@@ -57,7 +57,7 @@ class GuardedClient:
             if not name.startswith(self.allowed) or name.startswith(self.denied):
                 refused[name] = REFUSED
             elif name in self.topics:
-                partition = Partition(name, 0, None, 1, 0, (1,), (1,))
+                partition = PartitionInfo(name, 0, None, 1, 0, (1,), (1,))
                 partitions[partition.key] = partition
             else:
                 refused[name] = UNKNOWN

@@ -9,7 +9,7 @@ from pipeline.cluster.messages import (
     ActiveProducer,
     EpochOffset,
     Metadata,
-    Partition,
+    PartitionInfo,
     Refusal,
     Transaction,
     Unreachable,
@@ -19,8 +19,8 @@ from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import judge_visited
 from schemas.codes import TXN_TOPIC
 
-ORDERS = Partition("orders", 0, None, 1, 0, (1,), (1,))
-LOG = Partition(TXN_TOPIC, 0, None, 1, 0, (1, 2), (1, 2))
+ORDERS = PartitionInfo("orders", 0, None, 1, 0, (1,), (1,))
+LOG = PartitionInfo(TXN_TOPIC, 0, None, 1, 0, (1, 2), (1, 2))
 COMPLETE = Transaction("app", 7, 0, "CompleteCommit", 1000, 60_000, ())
 ONGOING = COMPLETE._replace(state="Ongoing", partitions=(ORDERS.key,))
 

@@ -53,7 +53,7 @@ class Move(NamedTuple):
         return max(self.first_offset or 0, 0)
 
 
-class Written(NamedTuple):
+class StretchOutput(NamedTuple):
     """Records in one partition. Unless `is_own`, no known commit shows for which group their producers work."""
 
     topic: str
@@ -85,7 +85,7 @@ class StretchSums(NamedTuple):
     has_lost_history: bool
     left_out: list[LeftOut]
     moves: list[Move]
-    written: list[Written] | None
+    written: list[StretchOutput] | None
 
     @property
     def account(self) -> Account:

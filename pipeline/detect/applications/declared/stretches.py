@@ -14,8 +14,8 @@ from pipeline.detect.applications.counting.accounts import Account, make_account
 from pipeline.detect.applications.declared.stretch_sums import (
     STRETCH_SUMS,
     Move,
+    StretchOutput,
     StretchSums,
-    Written,
 )
 from pipeline.model.keys import GroupKey, TopicKey
 from pipeline.model.query import Query, Span
@@ -57,7 +57,7 @@ class Stretch(NamedTuple):
     sums: StretchSums
     is_new: bool
     input_records: int
-    outputs: list[Written]
+    outputs: list[StretchOutput]
     deviation: int
     hindrances: Mapping[Hindrance, Collection[str]]
     fits: bool
@@ -237,7 +237,7 @@ def _count(
     possible = [part for part in written if part.topic in declaration.outputs]
     own = [part for part in possible if part.is_own]
 
-    def measure(outputs: Sequence[Written]) -> int:
+    def measure(outputs: Sequence[StretchOutput]) -> int:
         return measure_deviation(declaration, consumed, _sum_records(outputs), looped)
 
     # An instance may have begun and ended between two nights, so that none of its commits is left.
@@ -277,5 +277,5 @@ def measure_deviation(
     return min(written - (consumed - looped) * limits.min, 0)
 
 
-def _sum_records(outputs: Iterable[Written]) -> int:
+def _sum_records(outputs: Iterable[StretchOutput]) -> int:
     return sum(part.records for part in outputs)
