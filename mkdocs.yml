@@ -38,6 +38,7 @@ nav:
   - Handle an incident:
       - guides/abort.md
       - guides/my-data.md
+      - guides/offset-race.md
       - guides/repair.md
       - guides/sql.md
   - Check an application:

@@ -23,6 +23,7 @@ PAGES = tuple(
     for name in (
         "guides/tutorial.md",
         "guides/my-data.md",
+        "guides/offset-race.md",
         "guides/applications.md",
         "guides/declared-applications.md",
     )

@@ -5,15 +5,18 @@ coordinator applied markers asynchronously. If a producer's next commit arrived 
 the two transactions and give consumers a wrong offset (KAFKA-17507).
 
 Rule: The log cannot prove that the race happened. Only the broker's memory was wrong, and only until the broker read
-the log again. So each class is one kind of sign.
+the log again. So each class is one kind of sign. On a running cluster, [`served_offset`](served_offset.md) proves a
+wrong offset. If records were lost or repeated, the finding about those records
+[names the race](../reference/application-checks.md#when-a-finding-names-kafka-17507).
 * `window`: A producer's next transactional commit followed its previous marker within `race_window_ms`, under the same
-  leader epoch. The race is possible in such a window. There is one finding for each group and producer.
+  leader epoch. The race is most likely in such a window, but a busy broker can be later than that. There is one finding
+  for each group and producer.
 * `bypass`: A commit has an earlier timestamp than the producer's previous marker.
 * `early_completion`: A marker arrived after its transaction was recorded as complete. So the next transaction could
   begin before the group coordinator had seen the end of this one.
-* `regression`: A commit was in a window, then the group got a new generation, and its next transactional commit is
-  lower. For example, the group commits 100, rebalances, and commits 95. A consumer that was given an outdated offset
-  leaves such records.
+* `regression`: A commit followed its producer's marker under the same leader epoch, after any time. Then the group got
+  a new generation, and its next transactional commit is lower. For example, the group commits 100, rebalances, and
+  commits 95. A consumer that was given an outdated offset can leave such records, but it can also commit 100 or more.
 * `healed`: The same happened under a later leader, which had read the log again.
 
 Normal: Every busy group has windows of a few milliseconds, also on brokers that have the fix. A client that seeks back
@@ -29,14 +32,14 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, FindingClass, Need
+from pipeline.detect.common.fixed_coordinators import FIX_PROOFS, WITHOUT_FIX, list_fix_proofs
 from pipeline.detect.common.rows import COMMIT_ORDER, UNUSUAL_COMMITS, UNUSUAL_TXNS, CommittedOffset
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, SUSPICION, Finding, Place
 from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_count, format_value, plural
-from pipeline.replay.columns import NONE
-from pipeline.replay.known_defects import find_fixed_leaders, get_defect, is_fixed
+from pipeline.replay.known_defects import advise_upgrade, get_defect, is_fixed
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.version_bounds import parse_version
 from pipeline.silver import broker_versions
@@ -70,7 +73,7 @@ REGRESSION = FindingClass(
     "regression",
     (INFO,),
     CONSISTENT_WITH,
-    "After a commit in a window, the group got a new generation and committed a lower offset.",
+    "After a commit that the race could affect, the group got a new generation and committed a lower offset.",
 )
 HEALED = FindingClass(
     CODE,
@@ -88,31 +91,14 @@ _FIXED_RELEASES = f"{get_defect(_RACE).fixed_in} or later"
 _ADVICE = Advice(
     "The logs do not prove that anything went wrong. They show only that the race KAFKA-17507 was possible, which "
     "can give a consumer a wrong offset. The race affects only the memory of the group's coordinator, not the log.",
-    Step(f"If the brokers do not have the fix, upgrade them to {_FIXED_RELEASES}."),
+    Step(f"If the brokers do not have the fix, upgrade them. {advise_upgrade(get_defect(_RACE))}"),
     Step(
-        "If a group seems to have resumed too early or too late, compare its position with the committed offsets "
-        "in this audit."
+        "To see whether a coordinator serves a wrong offset now, look for findings of served_offset in an audit of "
+        "the running cluster."
     ),
-    Step("If they differ, restart the group's coordinator. It then reads the log again."),
 )
 
-_PROOFS = {
-    "fixed_spans": "copy int, from_ms bigint, until_ms bigint",
-    "fixed_leaders": "copy int, partition int, leader_epoch int, from_offset bigint",
-}
-_WITHOUT_PROOF = f"""
-    LEFT ANTI JOIN {{fixed_spans}} AS span
-        ON span.copy = record.copy AND record.append_ms >= from_ms AND record.append_ms < until_ms
-    LEFT ANTI JOIN {{fixed_leaders}} AS leader
-        ON leader.copy = record.copy AND leader.partition = offsets_partition
-        AND leader.leader_epoch = coalesce(record.leader_epoch, {NONE})
-        AND (record.leader_epoch IS NOT NULL OR record_offset >= from_offset)"""
-"""Drops each `record` whose broker is proven to have the fix, or for which the proof may be gone.
-
-A proof covers all brokers for some time, or one leader for its leader epoch. An exported topic has no leader epochs:
-there a proof covers the offsets after it.
-"""
-_EXPOSED = f"(SELECT * FROM {{committed_offset}} AS record {_WITHOUT_PROOF} WHERE is_transactional)"
+_EXPOSED = f"(SELECT * FROM {{committed_offset}} AS record {WITHOUT_FIX} WHERE is_transactional)"
 _IS_IN_WINDOW = "race_ms >= 0 AND race_ms < :window_ms"
 
 
@@ -148,7 +134,7 @@ _WINDOWS = Query(
     FROM (SELECT *, if({_IS_IN_WINDOW}, race_ms, NULL) AS gap_ms FROM {_EXPOSED})
     WHERE gap_ms IS NOT NULL OR is_before_marker GROUP BY copy, offsets_partition, group_id, producer_id""",
     needs=("committed_offset",),
-    inputs=_PROOFS,
+    inputs=FIX_PROOFS,
     limit=RowLimit(
         "producers that committed offsets soon after a marker",
         kinds="if(commit_count > 0, 'window', NULL), if(has_bypass, 'bypass', NULL)",
@@ -161,12 +147,12 @@ _BYPASSES = Query(
     f"SELECT * FROM {_EXPOSED} WHERE is_before_marker",
     needs=("committed_offset",),
     limit=RowLimit("offset commits that overtook a marker", kinds="outcome", order=COMMIT_ORDER),
-    inputs=_PROOFS,
+    inputs=FIX_PROOFS,
 )
 
 
 class _Rewind(NamedTuple):
-    """The commit at `record_offset` went back after one in a window, and the group had a new generation between."""
+    """The commit at `record_offset` went back in a new generation. The one before it followed a marker."""
 
     copy: int
     offsets_partition: int
@@ -182,7 +168,7 @@ _REWINDS = Query(
     WITH after_window AS (
         SELECT /*+ BROADCAST(lower) */ lower.*, race_ms AS window_ms, leader_epoch AS window_leader_epoch
         FROM {{rewinds}} AS lower JOIN {_EXPOSED} AS higher USING (copy, offsets_partition)
-        WHERE higher.record_offset = lower.previous_record_offset AND {_IS_IN_WINDOW}
+        WHERE higher.record_offset = lower.previous_record_offset AND race_ms >= 0
     ), generation AS (
         SELECT /*+ BROADCAST(log) */ copy, partition AS offsets_partition, group_id, base_offset
         FROM {{group_metadata}} JOIN {{replica}} AS log USING (replica_id)
@@ -192,7 +178,7 @@ _REWINDS = Query(
     FROM after_window JOIN generation USING (copy, offsets_partition, group_id)
     WHERE base_offset BETWEEN previous_record_offset AND record_offset GROUP BY ALL""",
     needs=("rewinds", "group_metadata"),
-    inputs=_PROOFS
+    inputs=FIX_PROOFS
     | {
         "rewinds": "copy int, offsets_partition int, record_offset bigint, group_id string, previous_record_offset "
         "bigint"
@@ -208,9 +194,9 @@ class _Marker(NamedTuple):
 
 _EXPOSED_MARKERS = Query(
     _Marker,
-    f"SELECT * FROM {{markers}} AS record {_WITHOUT_PROOF}",
+    f"SELECT * FROM {{markers}} AS record {WITHOUT_FIX}",
     needs=("markers",),
-    inputs=_PROOFS
+    inputs=FIX_PROOFS
     | {
         "markers": "copy int, offsets_partition int, record_offset bigint, leader_epoch int, append_ms bigint"
     },
@@ -235,33 +221,15 @@ def find(facts: Facts) -> Iterator[Finding]:
     """Yields the windows of each group and producer, and each record or marker that shows more than a window."""
     version = parse_version(facts.config.kafka_version)
     if not is_fixed(_RACE, version):
-        proofs = _list_proofs(facts, _RACE)
+        proofs = list_fix_proofs(facts, _RACE, with_unknown=True)
         totals = list(facts.select(_WINDOWS, window_ms=facts.config.race_window_ms, **proofs))
         windows = [row for row in totals if row.commit_count]
         yield from map(_describe_windows, windows)
         if any(row.has_bypass for row in totals):
             yield from map(_describe_bypass, facts.select(_BYPASSES, **proofs))
-        if windows:
-            yield from _find_regressions(facts, proofs)
+        yield from _find_regressions(facts, proofs)
     if not is_fixed(_EARLY_ANSWER, version):
         yield from _find_early_completions(facts)
-
-
-def _list_proofs(facts: Facts, issue: int) -> dict[str, list[tuple[int, ...]]]:
-    """Returns the rows of `_PROOFS` for a defect."""
-    leaders = find_fixed_leaders(broker_versions.find_formats(facts), OFFSETS_TOPIC, issue)
-    return {
-        "fixed_spans": [
-            (copy, *span)
-            for copy, brokers in broker_versions.find_known(facts).items()
-            for span in [(NEVER, brokers.unknown_until_ms), *brokers.spans(get_defect(issue).since)]
-            if span[0] < span[1]
-        ],
-        "fixed_leaders": [
-            (copy, partition, leader_epoch, offset)
-            for (copy, _, partition, leader_epoch), offset in leaders.items()
-        ],
-    }
 
 
 def _describe_windows(windows: _Windows) -> Finding:
@@ -320,7 +288,9 @@ def _find_early_completions(facts: Facts) -> Iterator[Finding]:
     }
     markers = ((*place, txn.marker_leader_epoch, txn.marker_ms) for place, txn in early.items())
     for marker in facts.select(
-        _EXPOSED_MARKERS, markers=markers, **_list_proofs(facts, _EARLY_ANSWER)
+        _EXPOSED_MARKERS,
+        markers=markers,
+        **list_fix_proofs(facts, _EARLY_ANSWER, with_unknown=True),
     ):
         txn = early[marker]
         yield txn.describe_marker(
@@ -336,8 +306,8 @@ def _find_early_completions(facts: Facts) -> Iterator[Finding]:
                     "Compare the clocks of the two brokers. A difference between them can explain this finding."
                 ),
                 Step(
-                    "If the clocks agree, and the brokers run a preview of the new group coordinator, upgrade to "
-                    f"{get_defect(_EARLY_ANSWER).fixed_in}. That coordinator could confirm a marker too early."
+                    "If the clocks agree, and the brokers run a preview of the new group coordinator, upgrade them. "
+                    f"That coordinator could confirm a marker too early. {advise_upgrade(get_defect(_EARLY_ANSWER))}"
                 ),
             ),
             refuted_by="clocks that differ by more than clock_skew_ms",
@@ -359,9 +329,7 @@ def _find_regressions(
     rewinds = (
         (*place, commit.group_id, commit.previous_record_offset) for place, commit in lower.items()
     )
-    for rewind in facts.select(
-        _REWINDS, rewinds=rewinds, window_ms=facts.config.race_window_ms, **proofs
-    ):
+    for rewind in facts.select(_REWINDS, rewinds=rewinds, **proofs):
         commit = lower[rewind.copy, rewind.offsets_partition, rewind.record_offset]
         yield _describe_regression(commit, rewind)
 
@@ -376,7 +344,7 @@ def _describe_regression(commit: CommittedOffset, rewind: _Rewind) -> Finding:
         if now is not None and before is not None and now > before
         else REGRESSION.name,
         title=f"The offset of group {commit.group_id} for {commit.name} went back from {higher} to {lower} after a "
-        "race window",
+        "rebalance",
         explanation=f"The commit of {higher} (offset {commit.previous_record_offset} of "
         f"{OFFSETS_TOPIC}-{commit.offsets_partition}) came {rewind.window_ms} ms after its producer's previous "
         f"marker, under leader epoch {format_value(before)}. Then the group got a new generation (offset "
@@ -387,7 +355,7 @@ def _describe_regression(commit: CommittedOffset, rewind: _Rewind) -> Finding:
         advice=_ADVICE,
         refuted_by=f"brokers at {_FIXED_RELEASES}, the new group coordinator, or a client that sought back",
         places=[
-            commit.cite(commit.previous_record_offset, "higher commit, in the window"),
+            commit.cite(commit.previous_record_offset, "higher commit"),
             commit.cite(rewind.generation_offset, "new generation of the group"),
             commit.cite(commit.record_offset, "lower commit"),
         ],

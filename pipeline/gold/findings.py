@@ -19,6 +19,7 @@ from pipeline.detect import (
     replica_divergence,
     visibility,
 )
+from pipeline.detect.applications.race_damage import name_offset_race
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Ending
 from pipeline.detect.replicas.elections import Elections, find_unclean_elections
@@ -105,6 +106,7 @@ def detect(
     detectors = [detector for detector in DETECTORS if attempted.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
     findings = [finding for of_detector in by_detector for finding in of_detector]
+    findings = name_offset_race(facts, findings)
     findings = visibility.name_as_cause(replica_divergence.share_advice(findings))
     return complete_findings(facts, findings, previous)
 

@@ -21,26 +21,27 @@ def _locate_recording(bundled: str, name: str) -> Path:
     return _BUNDLED / bundled if IS_WHEEL else ROOT / "tests/recordings" / name
 
 
-def _locate_shop(name: str) -> Path:
+def _locate_sample(name: str) -> Path:
     return _BUNDLED / name.replace("-", "_") if IS_WHEEL else ROOT / "samples" / name
 
 
-DEFAULT_SAMPLE = _locate_shop("shop")
+DEFAULT_SAMPLE = _locate_sample("shop")
 """The command audits this recording if it gets no input. The folder holds `logs` and `expect.json`."""
 
 _SERVICES = "tests/applications/sample"
 SAMPLE = _locate_recording("sample", "06-hanging-transaction-3.9")
 SAMPLES = {
     "shop": DEFAULT_SAMPLE / "logs",
-    "shop-after-abort": _locate_shop("shop-after-abort") / "logs",
+    "shop-after-abort": _locate_sample("shop-after-abort") / "logs",
+    "offset-race": _locate_sample("offset-race") / "logs",
     "hanging": SAMPLE / "logs",
     "aborted": _locate_recording("aborted", "07-hanging-transaction-aborted-3.9") / "logs",
     "groups": _locate_recording("groups", "16a-group-offsets-3.9") / "logs",
     "services": (_BUNDLED / "services" if IS_WHEEL else ROOT / _SERVICES) / "logs.tar.gz",
 }
 """Copies of real brokers. `shop` has one fault of each common kind, and `shop-after-abort` is a later copy of it.
-The others have hanging transactions, the same after an abort, consumer groups, and services that duplicate or lose
-records."""
+The others have KAFKA-17507, hanging transactions, the same after an abort, consumer groups, and services that duplicate
+or lose records."""
 
 DISTRIBUTION = "kafka-transaction-audit"
 PROGRAM = DISTRIBUTION if IS_WHEEL else "spark-submit.sh"

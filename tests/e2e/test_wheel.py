@@ -55,6 +55,7 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
     folders |= {f"pipeline/bundled/{name}/logs": SAMPLES[name] for name in ("aborted", "groups")}
     folders["pipeline/bundled/shop/logs"] = SAMPLES["shop"]
     folders["pipeline/bundled/shop_after_abort/logs"] = SAMPLES["shop-after-abort"]
+    folders["pipeline/bundled/offset_race/logs"] = SAMPLES["offset-race"]
     folders["pipeline/bundled/notebooks"] = NOTEBOOKS
     folders["pytest_kafka_audit"] = ROOT / "kafka_transaction_audit" / "pytest_plugin"
     expected = {

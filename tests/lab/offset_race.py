@@ -59,14 +59,14 @@ def create_delays(folder: Path) -> RaceDelays:
         ),
         Delay(
             folder / "follower",
-            "kafka.server.ReplicaFetcherThread",
-            "processPartitionData",
-            condition='$1.topic().equals("__consumer_offsets") && $3.records().sizeInBytes() > 0',
+            "kafka.cluster.Partition",
+            "appendRecordsToFollowerOrFutureReplica",
+            condition='$0.topic().equals("__consumer_offsets") && $1.sizeInBytes() > 0',
         ),
     )
 
 
-def hold_until(condition: Callable[[], object]) -> None:
+def _hold_until(condition: Callable[[], object]) -> None:
     """Waits for what only a broker without the fix allows, or for `HOLD_S`."""
     deadline = time.monotonic() + HOLD_S
     while not condition() and time.monotonic() < deadline:
@@ -106,7 +106,7 @@ class Relay:
                 time.sleep(APPLY_S)
                 instance.copy_batch(commits=True)
             else:
-                _race(instance, case, delays)
+                provoke_race(instance.copy_batch, case, delays)
         time.sleep(APPLY_S)
         return instance.committed_offset
 
@@ -167,15 +167,16 @@ class _Instance:
             self._consumer.seek(TopicPartition(self._relay.input, 0, records[0].offset()))
 
 
-def _race(instance: _Instance, case: Case, delays: RaceDelays) -> None:
+def provoke_race(transact: Callable[..., None], case: Case, delays: RaceDelays) -> None:
+    """Calls `transact(commits=...)` for each of the two transactions, and applies the first marker late."""
     with ThreadPoolExecutor(1) as pool:
         with delays.scheduler.holding():
-            instance.copy_batch(commits=case is not Case.COMMIT_DROPPED)
+            transact(commits=case is not Case.COMMIT_DROPPED)
             delays.scheduler.wait_for_threads()
             if case is Case.BOTH_DROPPED:
                 delays.follower.switch_on()
-            second = pool.submit(instance.copy_batch, commits=case is not Case.ABORT_APPLIED)
-            hold_until(delays.follower.count_threads if case is Case.BOTH_DROPPED else second.done)
+            second = pool.submit(transact, commits=case is not Case.ABORT_APPLIED)
+            _hold_until(delays.follower.count_threads if case is Case.BOTH_DROPPED else second.done)
         if case is Case.BOTH_DROPPED:
             delays.follower.wait_for_threads()
             time.sleep(APPLY_S)

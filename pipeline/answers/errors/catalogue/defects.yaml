@@ -322,14 +322,23 @@
   only_with: the old group coordinator
   needs_old_coordinator: true
   fixed: [3.9.1, 4.0.0]
-  classes: [offset_race/window, offset_race/bypass, offset_race/regression, offset_race/healed]
+  classes: [served_offset/ahead, served_offset/behind, served_offset/forgotten, application_offsets/short_at_restart,
+    application_offsets/repeated_output, declared_application/missing_output, declared_application/extra_output,
+    delivery/lost, delivery/repeated, committed_offset/regressed, offset_race/window, offset_race/bypass,
+    offset_race/regression, offset_race/healed]
   log_lines:
     - "Trying to complete a transactional offset commit for producerId"
     - "even though the offset commit record itself hasn't been appended to the log"
   audit: finds
-  audit_note: The wrong offset is only in the broker's memory. The logs show that the race was possible, and whether the
-    group's offset then went back. Recording 15a in tests/recordings shows the race on 3.9.0. It does not count as
-    reproduced, because no scenario compares that release with a fixed one.
+  audit_note: The wrong offset is only in the broker's memory. An audit of the running cluster proves it until the group
+    commits again. After that, the finding about the lost or repeated records names the race as an unproven cause.
+  reproduced:
+    affected: 3.9.0
+    fixed: 3.9.1
+    delay: the thread that applies markers, and for two commits in a row also the follower of __consumer_offsets
+    note: After a commit and an abort, the next member skipped the aborted input. After an abort and a commit, it
+      repeated one transaction. After two commits, it repeated both, and so did Kafka Streams. Recording 15a in
+      tests/recordings shows the race from load alone.
 
 - id: KAFKA-19163
   title: A new group is deleted while its first offsets are pending
