@@ -9,13 +9,16 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Any
 
-from pipeline.detect import get_class, get_detector, hanging_transaction
+from pipeline.detect import delivery, get_class, get_detector, hanging_transaction
+from pipeline.detect.applications.classes import REPEATED_OUTPUT
+from pipeline.detect.committed_offset import REGRESSED
+from pipeline.detect.declared_application import EXTRA_OUTPUT
 from pipeline.detect.marker_audit import MISSING
 from pipeline.detect.replicas.classes import (
     TRUNCATED_LOG,
 )
 from pipeline.detect.served_offset import POSSIBLY_USED, STILL_SERVED
-from pipeline.model.finding import MAJOR, Finding
+from pipeline.model.finding import MAJOR, MINOR, Finding
 from schemas.gold import CURRENT, SEVERITIES
 
 
@@ -25,11 +28,21 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
     root_by_effect: dict[str, str] = {}
     damage_by_group: dict[str | None, Finding] = {}
     truncations: set[Hashable] = set()
-    for finding, cause in _pair_with_causes(findings):
+    pairs = list(_pair_with_causes(findings))
+    repeat_by_group = {
+        finding.group_id: finding
+        for finding, _ in reversed(pairs)
+        if finding.is_of(REPEATED_OUTPUT, EXTRA_OUTPUT, delivery.REPEATED)
+        and finding.severity == MAJOR
+    }
+    for finding, cause in pairs:
         if get_detector(finding.code).is_about_applications and finding.severity == MAJOR:
             damage_by_group.setdefault(finding.group_id, finding)
         elif finding.is_of(POSSIBLY_USED):  # Its `cause_rank` puts it after these.
             cause = damage_by_group.get(finding.group_id)
+        elif finding.is_of(REGRESSED) and finding.severity == MINOR:
+            # A transaction that goes back repeats records, and the other finding counts them.
+            cause = cause or repeat_by_group.get(finding.group_id)
         key = get_cause_key(finding)
         if finding.is_of(TRUNCATED_LOG):
             if key in truncations:  # Another leader has truncated the log to the same offset.

@@ -110,3 +110,18 @@ def test_what_blocks_consumers_comes_before_an_equally_severe_fault() -> None:
     duplicate = _build("duplicate_batch/exact", partition=7)
     pinned, hanging = _build_pair(0)
     assert sort_findings([duplicate, pinned, hanging]) == [hanging, duplicate, pinned]
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "application_offsets/repeated_output",
+        "declared_application/extra_output",
+        "delivery/repeated",
+    ],
+)
+def test_a_lower_commit_belongs_to_the_repeats_of_its_group(name: str) -> None:
+    repeat = _build(name, severity="major", group_id="billing", partition=None)
+    own = _build("committed_offset/regressed", severity="minor", group_id="billing", partition=1)
+    other = _build("committed_offset/regressed", severity="minor", group_id="stock", partition=2)
+    assert find_effects([own, other, repeat]) == {own.finding_id: repeat.finding_id}
