@@ -235,7 +235,7 @@ _ASSIGN_OUTPUTS = """
 """A producer's markers lie between its commit and its next one. This matters only at the edges of a stretch."""
 
 _SUM_OUTPUTS = f"""
-    SELECT copy, number, night, collect_list(struct({", ".join(Written._fields)})) AS written
+    SELECT copy, number, night, collect_list(struct({", ".join(StretchOutput._fields)})) AS written
     FROM (
         SELECT copy, number, night, topic, partition, is_own, min(first_offset) AS first_offset,
             max(last_offset) AS last_offset, sum(record_count) AS records
