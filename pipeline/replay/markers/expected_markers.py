@@ -24,7 +24,7 @@ class ExpectedMarker(NamedTuple):
 
     Attributes:
         is_doubtful: An unmatched marker may be its own.
-        is_surely_marked: See `Partition.is_surely_marked`.
+        is_surely_marked: See `PartitionHistory.is_surely_marked`.
     """
 
     transactional_id: str
