@@ -20,8 +20,7 @@ from pipeline.storage import parquet, store
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN, Function
-from pipeline.tables import run_ranges
-from pipeline.tables import stored
+from pipeline.tables import run_ranges, stored
 from pipeline.tables.scan import Part, Scan, read_sources
 from pipeline.tables.search import Search
 from schemas import get_physical_table

@@ -9,7 +9,7 @@ from pipeline.detect import DETECTORS
 from tests.support.plant import QUICK_PLANTS
 
 COMMANDS = {
-    **dict.fromkeys(("audit", "ingest", "replay", "detect"), "run.test_steps"),
+    **dict.fromkeys(("audit", "ingest", "replay", "detect"), "run.steps.test_steps"),
     **dict.fromkeys(("gate", "report", "show"), "tables.test_lost_tables"),
     **dict.fromkeys(("doctor", "explain"), "e2e.test_command_line"),
     "blocked": "broker.test_blocked",

@@ -110,6 +110,6 @@ def test_work_grows_as_the_transactions_of_one_producer_do(kind, monkeypatch):
         monkeypatch.setattr(clock, name, 8)
     for name in ("CANDIDATES", "WIDE_CANDIDATES"):
         monkeypatch.setattr(marker_time, name, 8)
-    monkeypatch.setattr(alignment, "Partition", _CountedPartition)
+    monkeypatch.setattr(alignment, "PartitionHistory", _CountedPartition)
     monkeypatch.setattr(alignment, "to_longs", lambda *column: to_longs(*column).view(_Counted))
     assert _measure_work(kind, 400) < 1.5 * 4 * _measure_work(kind, 100)
