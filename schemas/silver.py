@@ -400,7 +400,7 @@ PARTITION_TXN = Table(
             "run_number",
             "long",
             "Numbers the rows of one producer in this partition. It is the number of its earlier markers that the "
-            "log still has.",
+            "audit has read, since it last read the partition in full. It is unrelated to `run_id`.",
         ),
         Column(
             "is_transactional", "boolean", "Whether at least one of the batches is transactional."

@@ -52,16 +52,6 @@ RESENT = FindingClass(
     CONSISTENT_WITH,
     "Equal records have the same CreateTime, but another producer id or epoch. This is minor if a producer has "
     "no id.",
-    advice=Advice(
-        "Consumers read these records twice. Idempotence prevents duplicates only within one producer id and epoch.",
-        Step(
-            "Look in the producer's log at that time for a new epoch, an expired batch or a restart."
-        ),
-        Step(
-            "Set delivery.timeout.ms above the longest failover. If a record must never be written twice, use "
-            "transactions."
-        ),
-    ),
 )
 REPEATED = FindingClass(
     CODE,
@@ -70,16 +60,24 @@ REPEATED = FindingClass(
     SUSPICION,
     "Two sessions wrote the same records in the same order at different times. This is info if the earlier "
     "session began with them.",
-    advice=Advice(
-        Step("Ask the application's team whether it sent the records again after a restart."),
-        Step(
-            "If it must not do that, commit its input offsets and its output in one transaction, with "
-            "transactional.id and sendOffsetsToTransaction. In Kafka Streams, set "
-            "processing.guarantee=exactly_once_v2."
-        ),
-    ),
 )
 CLASSES = (RESENT, REPEATED)
+_NEW_SESSION = Advice(
+    "Consumers read these records twice. Idempotence prevents duplicates only within one producer id and epoch.",
+    Step("Look in the producer's log at that time for a new epoch, an expired batch or a restart."),
+    Step(
+        "Set delivery.timeout.ms above the longest failover. If a record must never be written twice, use "
+        "transactions."
+    ),
+)
+_SENT_AGAIN = Advice(
+    Step("Ask the application's team whether it sent the records again after a restart."),
+    Step(
+        "If it must not do that, commit its input offsets and its output in one transaction, with "
+        "transactional.id and sendOffsetsToTransaction. In Kafka Streams, set "
+        "processing.guarantee=exactly_once_v2."
+    ),
+)
 _WITHOUT_IDEMPOTENCE = Advice(
     "Consumers read these records twice. Their batches have no producer id, so the broker cannot recognise a retry.",
     Step(
@@ -206,7 +204,7 @@ def _describe_batch(
         title = f"{records} from offset {later.offset} of {topic}-{partition} {verb} written before in the same order"
         when = "at another time" if times else "at times that are not known"
         order = " An application that starts again from the beginning can write the same records without any fault."
-        advice = REPEATED.advice
+        advice = _SENT_AGAIN
     return Finding(
         copy=copy,
         label=label,
@@ -242,7 +240,7 @@ def _advise_on_resent(earlier: WrittenRecord, later: WrittenRecord) -> Advice:
     producer_ids = {earlier.producer_id, later.producer_id}
     if producer_ids == {NO_PRODUCER_ID}:
         return _WITHOUT_IDEMPOTENCE
-    return _TWO_PRODUCERS if NO_PRODUCER_ID in producer_ids else RESENT.advice
+    return _TWO_PRODUCERS if NO_PRODUCER_ID in producer_ids else _NEW_SESSION
 
 
 def _name_writer(record: WrittenRecord) -> str:

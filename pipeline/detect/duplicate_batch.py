@@ -9,7 +9,7 @@ Both batches must be in the complete part of the log, and the sequences must not
 finding calls the other records (5 and 6) new only if the log holds every batch of that epoch from the first one on.
 
 Normal: The audit reports none of these cases:
-* One of the two batches was aborted.
+* One of the two batches was aborted before an audit read them. In an open transaction, a duplicate is reported.
 * Sequences restart in a new epoch, or wrap around at 2147483647.
 * Sequences restart in the same epoch. Brokers up to 2.3 forget a producer when DeleteRecords or retention removes its
   batches (KAFKA-7190). A batch at sequence 0 counts as such a restart if its checksum differs from that of the first

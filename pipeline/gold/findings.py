@@ -94,16 +94,16 @@ def compute_finding_id(finding: Finding) -> str:
 
 def detect(
     facts: Facts,
-    attempted: Mapping[str, str | None],
+    unmet_needs: Mapping[str, str | None],
     map_detectors: MapDetectors = map,
     previous: Iterable[Finding] = (),
 ) -> list[Finding]:
-    """Runs each detector for which `attempted` holds no reason against it. The findings have no status yet.
+    """Runs each detector for which `unmet_needs` holds no reason against it. The findings have no status yet.
 
     With the `map` of a thread pool, Spark works on the queries of several detectors at once. An incremental
     audit takes the evidence in old batches from the `previous` findings.
     """
-    detectors = [detector for detector in DETECTORS if attempted.get(detector.code) is None]
+    detectors = [detector for detector in DETECTORS if unmet_needs.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
     findings = [finding for of_detector in by_detector for finding in of_detector]
     findings = name_offset_race(facts, findings)

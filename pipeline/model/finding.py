@@ -93,7 +93,7 @@ class Finding:
     """The columns of `gold.finding`; `label` is the column `class`.
 
     A detector may leave out what its `Detector` and `FindingClass` declare. `pipeline.gold.findings` adds that, and the
-    id, the status and the evidence.
+    id and the evidence. `pipeline.gold.lifecycle` sets the status.
 
     Attributes:
         assumes: The assumptions that its evidence leaves open. These are stored as `open_assumptions`.

@@ -17,7 +17,7 @@ def _judge_nothing(*_: Any, **__: Any) -> Judgement:
 
 def no_duplicate() -> None:
     """A repeated sequence never counts as an exact duplicate."""
-    views = history.SEQUENCE_EVENTS
+    views = history.SEQUENCE_VIEWS
     views["event"] = views["event"].replace("'exact'", "'reset'")
 
 

@@ -17,6 +17,8 @@ has three partition transactions, of which the last two are open:
     7             1            6                  1              0                 null
     8             0            2                  1              0                 null
 
+These batches are transactional. Other producers get rows too, which are never open.
+
 The batch at offset 3 is *irregular*, because it repeats sequence numbers (`sequences.py`). Such batches are only
 counted and located here, so that `pipeline.silver.producers.sequence_windows` has to look at few producers.
 

@@ -1,7 +1,8 @@
 """Decides which records with the same content in one partition were probably sent twice.
 
 Sequence numbers reveal a retry only within one producer epoch. A client that raises its epoch, restarts or has no
-sequence numbers sends again whatever was not acknowledged (librdkafka #4953, KIP-360).
+sequence numbers sends again whatever was not acknowledged (librdkafka #4953, KIP-360). For repeated sequence
+numbers, see `sequences.py`.
 
 Most values that come again were never sent twice: prices, readings of sensors, heartbeats, counters. A record sent
 again keeps its CreateTime, or comes among others that come again in the same order.

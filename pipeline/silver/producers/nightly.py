@@ -25,6 +25,7 @@ outcome. C was committed after the horizon. D is still open, and is committed so
 So Monday's counts of A and B are final, and so are Tuesday's counts of C and D. Tuesday does not read the old batches
 of D again: it restores the row of D, and adds the new batches and the marker to it. It has A only as context for B.
 Every night writes B until retention removes it, so that the detectors keep finding it.
+If few transactions follow, Tuesday's horizon may still lie before C and D. Then they stay provisional.
 
 As in `settled.py`, `txns` are the rows of `silver.partition_txn`, and `expected` those of `transaction_partition`.
 """

@@ -1,6 +1,7 @@
 """Makes `silver.lso` and `silver.producer_epoch` from the partition transactions of one replica.
 
 The task that replays a replica holds all of these rows. A shuffle would only bring them back together.
+The table `silver.producer_state` is something else: the state that `nightly.py` saves.
 """
 
 from __future__ import annotations

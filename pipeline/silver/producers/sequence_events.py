@@ -1,4 +1,4 @@
-"""Makes `silver.sequence_event`: runs the window functions of `history` on the producers that have irregular steps.
+"""Makes `silver.sequence_event`: runs the SQL of `sequence_windows.py` on the producers that have irregular steps.
 
 The query never looks ahead, so it gets a producer's batches only up to its last irregular one. That matters after
 retention, where the first batch of nearly every producer is irregular.
@@ -10,7 +10,7 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.silver.facts import Facts
-from pipeline.silver.producers import sequence_windows as history
+from pipeline.silver.producers import sequence_windows
 from pipeline.silver.totals import PARTITION_TOTALS
 from pipeline.tables.queries import chain_views
 from schemas.codes import OFFSETS_TOPIC
@@ -63,10 +63,12 @@ def derive_sequence_event(
 
 
 def find_steps(batches: DataFrame) -> DataFrame:
-    """Runs `history.SEQUENCE_EVENTS` and collects what each step repeats into one list."""
-    columns = (*history.REPLICA_COLUMNS, *history.BATCH_COLUMNS)
-    rows = chain_views(history.SEQUENCE_EVENTS, batches=batches.select(*columns))
-    repeat = F.struct(*(F.col(column).alias(name) for name, column in history.REPEATED.items()))
+    """Runs `sequence_windows.SEQUENCE_VIEWS` and collects what each step repeats into one list."""
+    columns = (*sequence_windows.REPLICA_COLUMNS, *sequence_windows.BATCH_COLUMNS)
+    rows = chain_views(sequence_windows.SEQUENCE_VIEWS, batches=batches.select(*columns))
+    repeat = F.struct(
+        *(F.col(column).alias(name) for name, column in sequence_windows.REPEATED.items())
+    )
     repeats = F.collect_list(F.when(F.col("other_offset").isNotNull(), repeat))
-    step_columns = [name for name in rows.columns if name not in history.REPEATED.values()]
+    step_columns = [name for name in rows.columns if name not in sequence_windows.REPEATED.values()]
     return rows.groupBy(*step_columns).agg(F.sort_array(repeats).alias("repeated"))

@@ -49,7 +49,7 @@ REPEATED = {
 }
 """Fields of an item of `sequence_event.repeated`, and the columns of the query that hold them."""
 
-SEQUENCE_EVENTS = {
+SEQUENCE_VIEWS = {
     "with_epoch": f"""
         SELECT *,
             MAX(producer_epoch) OVER ({_PRODUCER} {_BEFORE}) AS previous_epoch,

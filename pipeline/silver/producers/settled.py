@@ -1,7 +1,8 @@
 """Decides which rows of a partition the next incremental audit needs. `select_rows` is the rule.
 
-A row is *provisional* if it is open, unusual or not certainly matched. The next run judges and writes it again, until
-retention removes it. Ordinary rows are *context* if the rules look at them when they judge a provisional or a new
+A row is *provisional* if it is open, recent, unusual or not certainly matched, or waits for such a row. The next run
+judges and writes it again, until it is settled or retention removes it.
+Ordinary rows are *context* if the rules look at them when they judge a provisional or a new
 row. The next run has them, but does not write them again. `nightly.py` follows some rows through two nights.
 
 A marker without its transaction would look unexpected, and a transaction without its marker would look unfinished. So
