@@ -40,7 +40,7 @@ def read_sidecar_rows(task: Task) -> Iterator[pa.RecordBatch]:
 def read_abort_list_rows(task: Task) -> Iterator[pa.RecordBatch]:
     """Yields the rows of an `.aborts` file, or one row that says why it cannot be read."""
     try:
-        lists = abort_lists.read(read_bounded(task.path))
+        lists = abort_lists.read(read_bounded(task.path), task.noted_checksum)
     except (WireError, OSError) as error:
         reason, detail = describe_error(error)
         row = build_unreadable_row(task.name, f"sidecar_{reason}", detail, is_tail=True)

@@ -37,6 +37,7 @@ class Task(NamedTuple):
         fetch_payloads: See `Plan.payload_readers`. Only the tasks that read records have it.
         stored_offset: In an incremental audit, rows below this offset are left out. Earlier runs have them.
         earlier_scan: The scan row of the bytes before `start`, as JSON, if an earlier run has read them.
+        noted_checksum: For an `.aborts` file, the checksum that `copy.json` has.
     """
 
     path: str
@@ -56,6 +57,7 @@ class Task(NamedTuple):
     fetch_payloads: Callable[[int], Iterator[bytes]] | None = None
     stored_offset: int = 0
     earlier_scan: str | None = None
+    noted_checksum: int | None = None
 
     @property
     def cost(self) -> int:
@@ -83,6 +85,7 @@ def list_tasks(
         elif file.kind in INDEX_LAYOUTS and not is_forward_only(file.path):
             indexes.setdefault((file.replica_id, file.base_offset), {})[file.kind] = file.path
     snapshots = _find_oldest_snapshots(plan)
+    checksums = _find_abort_checksums(plan)
     tasks: list[Task] = []
     large: list[Task] = []
     for file in plan.files:
@@ -102,6 +105,7 @@ def list_tasks(
             snapshot=snapshots.get(file.segment_id),
             is_active=file.base_offset >= newest.get(file.replica_id, 0),
             is_stripped=file.is_stripped,
+            noted_checksum=checksums.get(file.segment_id),
         )
         if (adjusted := adjust(task)) is not None:
             is_large = file.size - adjusted.start >= 2 * part_bytes and file.segment_id not in whole
@@ -116,6 +120,21 @@ def list_tasks(
     ):
         tasks += parts
     return sorted(tasks, key=lambda task: (task.name, task.path, task.start))
+
+
+def _find_abort_checksums(plan: Plan) -> dict[int, int]:
+    """Returns them by segment id. An `.aborts` file that the fetch did not write gets that of an empty one."""
+    replicas = {replica.replica_id: replica for replica in plan.replicas}
+    checksums = {}
+    for file in plan.files:
+        if file.kind != "aborts":
+            continue
+        replica = replicas[file.replica_id]
+        notes = plan.log_dir_by_path[replica.log_dir_path].fetch
+        log = notes.get_log(replica.topic, replica.partition) if notes else None
+        if log and log.abort_checksums is not None:
+            checksums[file.segment_id] = log.abort_checksums.get(file.base_offset, 0)
+    return checksums
 
 
 def _find_oldest_snapshots(plan: Plan) -> dict[int, tuple[str, int]]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import zlib
 from collections.abc import Callable
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BaseModel, Field, ValidationError
 
@@ -13,6 +15,8 @@ from pipeline.wire.errors import WireError
 
 LOG_STATE = "fetched.json"
 """The file in a partition's folder from which the next fetch continues."""
+_ANSWERS = "served_offsets"
+_ANSWERS_CHECKSUM = "served_offsets_checksum"
 Cut = Literal["since", "tiered"]
 Change = Literal["truncated", "re-created", "compacted", "doubled", "outdated"]
 _Text = Annotated[str, AfterValidator(sanitise)]
@@ -29,6 +33,7 @@ class FetchedLog(BaseModel, frozen=True):
         has_grown: Its high watermark moved before the fetch ended, or could not be asked for again.
         may_skip_offsets: The service may use an offset for each transaction without serving it, as Redpanda does.
         leader, leader_epoch, replicas, isr: The partition when the fetch began.
+        abort_checksums: The checksum of each `.aborts` file, by its base offset.
     """
 
     start_offset: int
@@ -41,6 +46,7 @@ class FetchedLog(BaseModel, frozen=True):
     leader_epoch: _Int32 = -1
     replicas: tuple[_Int32, ...] = ()
     isr: tuple[_Int32, ...] = ()
+    abort_checksums: dict[int, int] | None = None
 
 
 class Failure(BaseModel, frozen=True):
@@ -81,6 +87,13 @@ class FetchNotes(BaseModel, frozen=True):
     def get_log(self, topic: str, partition: int) -> FetchedLog | None:
         return self.logs.get(topic, {}).get(partition)
 
+    def to_stored(self) -> dict[str, Any]:
+        """Adds a checksum, because one changed letter in a group's name would prove that it was forgotten."""
+        stored = self.model_dump(mode="json", exclude_defaults=True)
+        if self.served_offsets:
+            stored[_ANSWERS_CHECKSUM] = _compute_checksum(stored[_ANSWERS])
+        return stored
+
     def redact(
         self, rename: Callable[[str], str], rename_group: Callable[[str], str]
     ) -> FetchNotes:
@@ -105,6 +118,20 @@ class FetchNotes(BaseModel, frozen=True):
                 for number, answers in self.served_offsets.items()
             },
         )
+
+
+def check_served_offsets(stored: dict[str, Any]) -> None:
+    """Raises `WireError` if the answers have changed since `FetchNotes.to_stored`."""
+    if stored.get(_ANSWERS_CHECKSUM) not in (None, _compute_checksum(stored[_ANSWERS])):
+        raise WireError(
+            f"fetch.{_ANSWERS} has a wrong checksum, so the file was changed after the fetch. Copy the file again, or "
+            "fetch into an empty folder",
+            "io",
+        )
+
+
+def _compute_checksum(value: object) -> int:
+    return zlib.crc32(json.dumps(value, sort_keys=True, separators=(",", ":")).encode())
 
 
 class _NotedEnd(BaseModel):

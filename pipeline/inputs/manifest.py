@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from pipeline.collect import MANIFEST, VERSION
-from pipeline.inputs.fetch_notes import FetchNotes
+from pipeline.inputs.fetch_notes import FetchNotes, check_served_offsets
 from pipeline.model.text import sanitise
 from pipeline.wire.errors import WireError
 
@@ -70,12 +71,15 @@ def read_manifest(data: bytes) -> Manifest:
                 "can read. Upgrade kafka-transaction-audit",
                 "bad_version",
             )
-        return Manifest.model_validate_json(data)
+        manifest = Manifest.model_validate_json(data)
     except ValidationError:
         raise WireError(
             "its content is not in the format that collect and fetch write. Copy the file again",
             "io",
         ) from None
+    if manifest.fetch and manifest.fetch.served_offsets:
+        check_served_offsets(json.loads(data)["fetch"])
+    return manifest
 
 
 def find_copy_started_ms(manifests: Iterable[Manifest | None]) -> int | None:

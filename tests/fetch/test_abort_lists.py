@@ -7,8 +7,11 @@ import pytest
 
 from pipeline.cluster.fetch import log as fetch_log
 from pipeline.cluster.fetch.again import FaultyLog, mark_outdated
+from pipeline.ingest.read_sidecar import read_abort_list_rows
+from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
+from pipeline.storage.files import read_bounded
 from pipeline.wire.errors import WireError
 from pipeline.wire.sidecars import abort_lists
 from tests.fetch.test_many_fetches import kill_after
@@ -22,8 +25,8 @@ def read_lists(root):
     assert plan.unread == plan.skipped == ()
     return [
         (row.broker_id, row.first_offset, row.last_offset, row.entries)
-        for file in sorted(root.rglob("*.aborts"))
-        for row in abort_lists.read(file.read_bytes())
+        for task in list_tasks(plan, [abort_lists.KIND])
+        for row in abort_lists.read(read_bounded(task.path), task.noted_checksum)
     ]
 
 
@@ -115,6 +118,26 @@ def test_a_lost_file_is_noticed_and_fetched_again(tmp_path):
     assert build_plan([str(tmp_path)]).unread
     served.fetch_into(tmp_path)
     assert read_lists(tmp_path) == [(1, 0, 1, [])]
+
+
+@pytest.mark.parametrize(("base_offset", "is_continued"), [(0, False), (0, True), (2, False)])
+def test_the_file_of_another_partition_is_no_evidence(tmp_path, base_offset, is_continued):
+    served = serve("a a- a a+", [("a", 0, 1)])
+    served["other", 0] = serve("a a+ a a-", [("a", 2, 3)])[ORDERS]
+    served.fetch_into(tmp_path)
+    own, other = sorted(tmp_path.rglob("*.aborts"))
+    misplaced = shutil.copy(other, own.with_stem(f"{base_offset:020d}"))
+    if is_continued:
+        write_log(served[ORDERS], "a a- a a+ a a+")
+        served.fetch_into(tmp_path)
+    tasks = {task.path: task for task in list_tasks(build_plan([str(tmp_path)]))}
+    (rows,) = read_abort_list_rows(tasks[str(misplaced)])
+    (detail,) = rows["detail"].to_pylist()
+    assert "not the lists of aborted transactions that fetch stored" in detail
+
+    misplaced.unlink()
+    served.fetch_into(tmp_path)
+    assert [row[3] for row in read_lists(tmp_path)] == [[(A, 0)], [(A, 2)]]
 
 
 def test_only_the_marked_logs_are_fetched_again(tmp_path):

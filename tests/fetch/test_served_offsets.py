@@ -10,6 +10,7 @@ from pipeline.detect import served_offset
 from pipeline.detect.served_offsets.comparison import count_uncompared_offsets
 from pipeline.detect.served_offsets.coordinators import count_unasked_logs
 from pipeline.gold.held_advice import hold_back_advice
+from pipeline.inputs.plan import build_plan
 from pipeline.model.advice import Advice, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
@@ -396,6 +397,16 @@ def test_groups_are_asked_in_batches(tmp_path):
     (notes,) = cluster.fetch_into(tmp_path).notes
     assert notes.served_offsets[0].groups["group-999"] == {"orders": {0: (999, 999, 999)}}
     assert len(cluster.requests) == 3 * 10 + 2
+
+
+def test_changed_answers_are_no_evidence(tmp_path):
+    Coordinated().fetch_into(tmp_path)
+    assert not build_plan([str(tmp_path)]).unread
+    (file,) = tmp_path.rglob("copy.json")
+    file.write_text(file.read_text().replace("billing", "cilling"))
+    plan = build_plan([str(tmp_path)])
+    assert "served_offsets has a wrong checksum" in plan.unread[0].detail
+    assert plan.log_dirs[0].fetch is None
 
 
 def make_finding(kind, **columns):

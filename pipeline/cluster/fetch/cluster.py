@@ -326,5 +326,6 @@ def _note_logs(
             leader_epoch=partition.leader_epoch,
             replicas=partition.replicas,
             isr=partition.in_sync_replicas,
+            abort_checksums=log.state.abort_checksums,
         )
     return dict(notes)

@@ -130,7 +130,7 @@ class CopyFolder:
             is_live=True,
             files=sizes,
             cluster_id=visit.cluster_id,
-            fetch=notes.model_dump(exclude_defaults=True),
+            fetch=notes.to_stored(),
         )
         for name, content in files.items():
             store.write_bytes(self._locate(broker, name), content)

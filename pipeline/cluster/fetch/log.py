@@ -97,6 +97,7 @@ class LogState(BaseModel):
         open_offset: The segments that begin below this offset will not change. Earlier releases joined no segments, so
             all of theirs are open.
         abort_sizes: The size of each segment's `.aborts` file by its base offset. Only one with transactions has it.
+        abort_checksums: The checksums of these files, from the responses themselves.
         may_have_transactions: Earlier releases did not note that a log has none.
         is_outdated: The next fetch reads the log from its start.
     """
@@ -112,6 +113,7 @@ class LogState(BaseModel):
     first_bytes: int | None = None
     open_offset: int = 0
     abort_sizes: dict[int, int] = {}
+    abort_checksums: dict[int, int] = {}
     may_have_transactions: bool = True
     is_outdated: bool = False
 
@@ -354,6 +356,7 @@ class _LogWriter:
         self._stripper = Stripper(topic, crc=google_crc32c.value, decompress=_decompress)
         self._content, self._base_offset = bytearray(), self._next_offset
         self._abort_lists = bytearray()
+        self._abort_checksum = 0
         self._due = time.monotonic() + self._interval_s
 
     def _add(self, piece: Piece) -> None:
@@ -377,13 +380,15 @@ class _LogWriter:
             self._content += self._stripper.take()
         if piece.has_transactions:
             log.state.may_have_transactions = True
-            self._abort_lists += abort_lists.AbortList(
+            encoded_list = abort_lists.AbortList(
                 broker_id=piece.broker,
                 fetched_ms=log.task.planned_ms,
                 first_offset=piece.batches[0].base_offset,
                 last_offset=piece.batches[-1].last_offset,
                 entries=piece.aborted_transactions,
             ).encode()
+            self._abort_lists += encoded_list
+            self._abort_checksum += abort_lists.get_checksum(encoded_list)
         kept_bytes = len(self._content) + len(self._abort_lists)
         is_full = kept_bytes >= _STORED_BYTES or self._stripper.position >= MAX_LOG_BYTES
         if is_full or time.monotonic() > self._due:
@@ -411,6 +416,11 @@ class _LogWriter:
             for segment in segments
             if (size := state.abort_sizes.get(segment.base_offset))
         }
+        state.abort_checksums = {
+            base_offset: checksum
+            for base_offset, checksum in state.abort_checksums.items()
+            if base_offset in state.abort_sizes
+        }
         state.open_offset = segments[-1].base_offset
         state.last_batch = self._last_batch
         self._write_state()
@@ -430,6 +440,9 @@ class _LogWriter:
         content = b"".join([*map(store.read_bytes, addresses), added])
         store.write_bytes(store.join(self._folder, _name_abort_file(joined[0])), content)
         sizes[joined[0].base_offset] = len(content)
+        checksums = self._log.state.abort_checksums
+        stored_checksum = sum(checksums.get(segment.base_offset, 0) for segment in stored)
+        checksums[joined[0].base_offset] = stored_checksum + (self._abort_checksum if added else 0)
 
     def _store_first(self, segments: Sequence[FetchedSegment]) -> tuple[FetchedSegment, int]:
         """Stores the first segment with those that can join it, and returns the result and their number.

@@ -21,6 +21,7 @@ _HEAD = struct.Struct(">iqqqi")
 _ENTRY = struct.Struct(">qq")
 _CRC = struct.Struct(">I")
 _ABSENT = -1
+_REMEDY = "Only the copy is damaged. Delete this file, and fetch again"
 
 
 class AbortList(NamedTuple):
@@ -46,9 +47,15 @@ class AbortList(NamedTuple):
         return data + _CRC.pack(zlib.crc32(data))
 
 
-def read(data: bytes) -> list[AbortList]:
-    """Decodes a whole file, or raises `WireError`."""
+def get_checksum(encoded_list: bytes) -> int:
+    """The checksum of a file is the sum of those of its lists, so that files can be joined."""
+    return int.from_bytes(encoded_list[-_CRC.size :], "big")
+
+
+def read(data: bytes, noted_checksum: int | None = None) -> list[AbortList]:
+    """Decodes a whole file, or raises `WireError`. Only `noted_checksum` tells it from the file of another log."""
     lists = []
+    checksum = 0
     at = 0
     while at < len(data):
         entries_at = at + _HEAD.size
@@ -63,12 +70,14 @@ def read(data: bytes) -> list[AbortList]:
         entries = None if count < 0 else list(_ENTRY.iter_unpack(data[entries_at:crc_at]))
         lists.append(AbortList(broker_id, fetched_ms, first_offset, last_offset, entries))
         at = crc_at + _CRC.size
+        checksum += get_checksum(data[crc_at:at])
+    if noted_checksum not in (None, checksum):
+        raise WireError(
+            f"these are not the lists of aborted transactions that fetch stored for this segment. {_REMEDY}",
+            "io",
+        )
     return lists
 
 
 def _describe_damage(position: int, flaw: str) -> WireError:
-    return WireError(
-        f"the list of aborted transactions at byte {position} {flaw}. Only the copy is damaged. Delete this file, "
-        "and fetch again",
-        "io",
-    )
+    return WireError(f"the list of aborted transactions at byte {position} {flaw}. {_REMEDY}", "io")
