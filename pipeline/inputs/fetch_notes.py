@@ -21,6 +21,7 @@ Cut = Literal["since", "tiered"]
 Change = Literal["truncated", "re-created", "compacted", "doubled", "outdated"]
 _Text = Annotated[str, AfterValidator(sanitise)]
 _Int32 = Annotated[int, Field(ge=-1, lt=1 << 31)]
+_Offset = Annotated[int, Field(ge=-1, lt=1 << 63)]
 
 
 class FetchedLog(BaseModel, frozen=True):
@@ -36,8 +37,8 @@ class FetchedLog(BaseModel, frozen=True):
         abort_checksums: The checksum of each `.aborts` file, by its base offset.
     """
 
-    start_offset: int
-    end_offset: int | None = None
+    start_offset: _Offset
+    end_offset: _Offset | None = None
     cut: Cut | None = None
     change: Change | None = None
     has_grown: bool = False

@@ -76,7 +76,7 @@ def _read_directory(files: Files) -> tuple[dict[str, Any], list[Skipped]]:
         data = b""
         try:
             data = read_bounded(file.path) if file.data is None else file.data
-            if data:
+            if data or name == MANIFEST:  # Only a broker leaves files empty.
                 contents[name] = _DECODERS[name](data)
         except (WireError, OSError) as error:
             cause = find_cause_in_text(data) if data else None

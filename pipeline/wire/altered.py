@@ -61,6 +61,7 @@ _SUFFIXES = (
     (".icloud", "an iCloud placeholder. Download the real file first"),
     (".dvc", "a DVC pointer. Download the content with: dvc pull"),
     ((".gpg", ".enc", ".age", ".asc"), _ENCRYPTED),
+    (".headers.tmp", "left by a fetch or collect that has not finished. Run that command again"),
     ((".part", ".partial", ".filepart", ".crdownload", ".download"), "an unfinished copy. Copy it again"),
 )  # fmt: skip
 _TRIED_BYTES = 16 << 20

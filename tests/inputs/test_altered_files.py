@@ -101,6 +101,7 @@ def test_zeros_in_place_of_an_older_segment(logs):
         (f".{LOG}.icloud", "iCloud"),
         (f"{LOG}.dvc", "dvc pull"),
         (f"{LOG}.filepart", ".filepart"),
+        (f".{LOG}.headers.tmp", "Run that command again"),
     ],
 )
 def test_a_renamed_segment_is_reported_unless_the_original_is_there(tmp_path, name, advice):
