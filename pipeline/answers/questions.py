@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from pipeline.answers.answer import Answer, Fact, Part
 from pipeline.answers.consumers.groups import answer_group
 from pipeline.answers.consumers.spark_jobs import answer_spark_job
+from pipeline.answers.consumers.wrong_offsets import warn_of_wrong_offsets
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.partitions import answer_partition, answer_topic
 from pipeline.answers.logs.record_findings import name_findings
@@ -36,7 +37,9 @@ _PRODUCER = re.compile(r"(?:producer )?(\d{1,18})", re.ASCII)
 
 def answer(copies: Sequence[CopyTables], question: str) -> list[Answer]:
     """Returns the answer of each copy that holds the subject."""
-    answers = _ask_each(copies, lambda copy: _answer_from(copy, question))
+    answers = _ask_each(
+        copies, lambda copy: warn_of_wrong_offsets(copy, question, _answer_from(copy, question))
+    )
     exact, related = match_findings(copies[0].findings if answers else (), question)
     loss_ids = {finding.finding_id for finding in copies[0].possible_losses} if answers else set()
     has_fault = any(

@@ -222,6 +222,10 @@ _COMPARE = Advice(
         f"{get_defect(21349).cite()}."
     ),
 )
+_REPAIR_TORN = Step(
+    "If the application's log shows that this partition has the wrong outcome, repair only its records, as "
+    "docs/guides/repair.md describes."
+)
 _CHECK_FOR_LOSS = Step(
     "Check with the application's log whether the partition has all records that the transaction wrote to it. Some may "
     "have been lost together with the marker. Records that retention or compaction has removed do not count."
@@ -452,6 +456,8 @@ def _describe_vanished(marker: TransactionPartition) -> Finding:
 def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
     is_foreign = txn.reason_code in (Reason.LATE_COPY, Reason.SKIPPED, Reason.ABORTED_BY_HAND)
     advice = _choose_foreign_advice(txn, label) if is_foreign else _COMPARE
+    if label == TORN.name and not is_foreign and txn.topic != OFFSETS_TOPIC:
+        advice = Advice(advice, _REPAIR_TORN)
     what = (
         _EARLY if (label, txn.reason_code) == ("unexpected", Reason.LATE_COPY) else _TITLES[label]
     )

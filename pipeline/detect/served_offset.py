@@ -215,7 +215,9 @@ def _cite_last_record(ranges: Sequence[AffectedRange]) -> list[Place]:
 def _list_assumptions(
     facts: Facts, row: ComparedOffset, coordinator: Coordinator, version: Version | None
 ) -> list[Assumption]:
-    is_new_coordinator = version is not None and version >= _ONLY_NEW_COORDINATOR_SINCE
+    visit = facts.plan.log_dir_by_path[coordinator.log.log_dir].visit
+    has_kafka_4_feature = visit is not None and visit.transaction_version > 0
+    is_new_coordinator = has_kafka_4_feature or (version or ()) >= _ONLY_NEW_COORDINATOR_SINCE
     return [
         *Assumption.COMMIT_WAS_CONFIRMED.unless(row.is_transactional or is_new_coordinator),
         *Assumption.LEADER_HOLDS_COMMIT.unless(_is_last_record(facts, row, coordinator)),

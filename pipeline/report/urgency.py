@@ -26,8 +26,6 @@ def rate_urgency(finding: Finding) -> Urgency:
     is_hang = finding.code in (hanging_transaction.CODE, lso_pinned.CODE)
     if is_hang or finding.is_of(committed_offset.BLOCKED, committed_offset.UNSTABLE):
         return Urgency.BLOCKS_CONSUMERS
-    if finding.is_of(*STILL_SERVED) or (
-        finding.is_of(MISSED_MARKER) and finding.certainty == PROVEN
-    ):
+    if finding.is_of(*STILL_SERVED, MISSED_MARKER) and finding.certainty == PROVEN:
         return Urgency.SERVED_WRONGLY
     return Urgency.NONE

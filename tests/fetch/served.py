@@ -73,6 +73,7 @@ class Served(dict):
     answer_bytes = 1 << 20
     hidden_topics = frozenset()
     visit_notes = ()
+    transaction_version = 0
     may_miss_denied_topics = False
     broker_settings = MappingProxyType({})
     settings_refusal = None
@@ -88,6 +89,7 @@ class Served(dict):
         visit = Visit(
             self.cluster_id,
             tuple(self.read_metadata().brokers),
+            transaction_version=self.transaction_version,
             notes=self.visit_notes,
             may_miss_denied_topics=self.may_miss_denied_topics,
         )

@@ -60,6 +60,11 @@ def one_commit_lost(cluster):
     cluster.serve(70)
 
 
+def plain_commit_lost_on_kafka_4(cluster):
+    cluster.transaction_version = 2
+    cluster.write_commit(80)
+
+
 def invented(cluster):
     cluster.abort(85)
     cluster.serve(90)
@@ -108,6 +113,7 @@ EITHER_END = [(0, 74, None), (75, 99, None)]
         (commit_dropped, "behind", [(75, 79, 5)], True),
         (dropped_in_busy_compacted_log, "behind", [(75, 79, 5)], True),
         (one_commit_lost, "behind", [(70, 74, 5)], False),
+        (plain_commit_lost_on_kafka_4, "behind", [(75, 79, 5)], False),
         (invented, "ahead", [(75, 89, 15)], False),
         (offset_forgotten, "forgotten", EITHER_END, False),
         (group_forgotten, "forgotten", EITHER_END, False),

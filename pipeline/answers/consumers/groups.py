@@ -63,7 +63,6 @@ from pipeline.detect.common.detector import FindingClass
 from pipeline.detect.consumers.classes import NO_COMMIT, POSSIBLE_SKIP, SKIPPED, WAIT_CLASSES
 from pipeline.detect.consumers.skips import divide_offsets
 from pipeline.detect.served_offset import STILL_SERVED
-from pipeline.gold.held_advice import list_wrong_offsets, refer_to
 from pipeline.model.advice import Step
 from pipeline.model.finding import Finding
 from pipeline.model.group_tool import GroupTool
@@ -83,7 +82,7 @@ _DESCRIBED_CLASSES = (
     *REWIND_CLASSES,
     *STILL_SERVED,
 )
-"""The answer describes these faults from the rows, so it does not cite their findings as warnings."""
+"""The answer describes these faults elsewhere, so it does not cite their findings among its warnings."""
 _PAST_BLOCKER_CAUSES: tuple[Cause[None], ...] = (
     Cause(
         "read_uncommitted", "The group uses read_uncommitted, so open transactions do not block it."
@@ -159,16 +158,6 @@ def answer_group(copy: CopyTables, name: str) -> Iterator[Part]:
     """Begins with all that speaks against the group's progress. Only without any is it CLEAR."""
     if (group := _read_group(copy, name)) is None:
         return
-    parts = _describe_group(copy, group)
-    if wrong_offsets := [row for row in list_wrong_offsets(copy.findings) if row.group_id == name]:
-        yield from (cite_finding("WARNING", finding) for finding in wrong_offsets[:MAX_NAMED])
-        yield refer_to(wrong_offsets[0])
-        # Any other step could start the consumers.
-        parts = (part for part in parts if isinstance(part, Fact) and part.label != "CLEAR")
-    yield from parts
-
-
-def _describe_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
     parts = list(_check_group(copy, group))
     objections = [part for part in parts if isinstance(part, Fact) and part.label.isupper()]
     yield from objections or [_describe_unhindered(group)]

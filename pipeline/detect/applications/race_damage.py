@@ -149,5 +149,5 @@ def _advise_check(wrong: WrongStart) -> Advice:
         ),
         Case("You cannot tell: upgrade brokers that lack the fix, and also check the application."),
         "If the broker was wrong, skip the checks of the application below, unless other records are affected too. "
-        "The steps about the records apply in each case.",
+        "In each case, confirm the damage in the output, and repair it as docs/guides/repair.md describes.",
     )
