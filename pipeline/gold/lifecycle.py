@@ -10,7 +10,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import NamedTuple
 
-from pipeline.detect import get_class, get_detector, hanging_transaction, served_offset
+from pipeline.detect import get_class, get_detector, hanging_transaction
 from pipeline.detect.applications.classes import OVERTAKEN
 from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.hangs.open_transactions import ENDS_WITH_MARKER
@@ -132,8 +132,6 @@ class _Comparison:
         valid = list(filter(self._is_valid, absent))
         all_findings = [proof.finding for proof in (*self._current.values(), *valid)]
         reasons, torn = find_endings(self._logs, valid, all_findings)
-        unused = served_offset.list_repaired(self._facts, (proof.finding for proof in valid))
-        reasons |= dict.fromkeys(unused, EndReason.REPAIRED)
         corrected = [proof for proof in absent if proof.is_corrected]
         for proof in (*corrected, *(state for state, _ in pair_with_hangs(absent, corrected))):
             reasons[proof.finding_id] = EndReason.RULE_CORRECTED

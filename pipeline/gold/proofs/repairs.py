@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from pipeline.coverage.fetched_copies import is_fetched
-from pipeline.detect import get_detector, visibility
+from pipeline.detect import get_detector, served_offset, visibility
 from pipeline.detect.applications.counting.profiles import read_profiles
 from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.served_aborts import extent as served_extent
@@ -29,14 +29,18 @@ def find_repaired(
     facts = logs.facts
     repaired = set()
     served = []
+    wrong_offsets = []
     for proof in proofs:
         finding = proof.finding
         if unmet_needs.get(finding.code, "unknown") or logs.as_of_ms < proof.as_of_ms or facts.cuts:
             continue
         if visibility.is_served(finding):
             served.append(finding)
+        elif finding.code == served_offset.CODE:
+            wrong_offsets.append(finding)
         elif _is_repaired(logs, proof):
             repaired.add(finding.finding_id)
+    repaired.update(served_offset.list_repaired(facts, wrong_offsets))
     return repaired | served_extent.find_repaired(facts, served) if served else repaired
 
 
