@@ -193,7 +193,7 @@ def serve_disks(audit):
         log = served[replica.topic, replica.partition] = Log(replica.broker_id)
         log.local_start = segments[0][0]
         log.start = (
-            log.local_start if replica.log_start_offset is None else replica.log_start_offset
+            log.local_start if replica.listed_start_offset is None else replica.listed_start_offset
         )
         if replica.topic_id:
             log.topic_id = uuid.UUID(bytes=base64.urlsafe_b64decode(replica.topic_id + "=="))

@@ -62,6 +62,15 @@ class Replica:
         """The entries of a producer snapshot that have an open transaction."""
         return [entry for entry in producer_state(self.rows)[0] if entry[-1] >= 0]
 
+    @cached_property
+    def _aborted(self) -> list[tuple[int, ...]]:
+        return producer_state(self.rows)[1]
+
+    def list_aborts(self, offset: int) -> list[tuple[int, int]]:
+        """Returns the aborted transactions of a Fetch response. The cleaner drops an entry before its marker."""
+        kept = {row[0] for row in self.kept if row[0] >= offset and not row[1].is_emptied}
+        return [(producer, first) for producer, first, marker, _ in self._aborted if marker in kept]
+
     @property
     def stable_offset(self) -> int:
         return max(self.start, min((entry[-1] for entry in self.open_producers), default=self.end))

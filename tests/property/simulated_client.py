@@ -62,9 +62,13 @@ class SimulatedClient:
     # -- the jobs -----------------------------------------------------------------------------
 
     def run_fetch(self, root: Path) -> int:
-        """Returns the exit code."""
+        """Returns the exit code. The model has no memory of the group coordinators, so they are not asked."""
         config = self._configure({"output": str(root)})
-        with self._stand_in(fetch), mock.patch("os.fsync"):
+        with (
+            self._stand_in(fetch),
+            mock.patch("os.fsync"),
+            mock.patch.object(fetch.ServedOffsets, "ask_before_reading"),
+        ):
             return fetch_job.run(config, "json", wait_s=0)
 
     def run_blocked(self, *, read_markers: bool) -> dict:
@@ -168,14 +172,15 @@ class SimulatedClient:
         partition_max_bytes=1 << 20,
         read_committed=False,
     ):
-        assert not read_committed, "a visit reads beyond the last stable offset"
-
         def read(partition, log):
             if not log.start <= offsets[partition] <= log.end:
                 return Refusal("OFFSET_OUT_OF_RANGE", is_retriable=False)
             size = min(max_bytes, partition_max_bytes, self._answer_bytes)
-            records = self._read_log(partition.key, log, offsets[partition], size)
-            return Fetched(records, log.start, log.stable_offset, log.end)
+            offset = offsets[partition]
+            end = log.stable_offset if read_committed else log.end
+            records = self._read_log(partition.key, log, offset, end, size)
+            aborts = log.list_aborts(offset) if read_committed else None
+            return Fetched(records, log.start, log.stable_offset, log.end, None, aborts)
 
         return self._ask_replicas(broker, offsets, read)
 
@@ -286,9 +291,9 @@ class SimulatedClient:
 
         return {partition.key: ask(partition) for partition in partitions}
 
-    def _read_log(self, name, log, offset: int, size: int) -> bytes:
+    def _read_log(self, name, log, offset: int, end: int, size: int) -> bytes:
         """The first batch is whole, and the last one may be cut. An answer ends where the empty answers begin."""
-        rows = [row for row in log.batches if row[0] + row[1].count > offset]
+        rows = [row for row in log.batches if row[0] + row[1].count > offset and row[0] < end]
         slow_offset, count = self._cluster.empty_answers.get(name, (0, 0))
         if self._empty_counts[name] < count:
             rows = [row for row in rows if row[0] < slow_offset]

@@ -59,6 +59,9 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     ]
     for table in silver.TABLES:
         rows = RunTables(str(tmp_path / "out"), result.run_id).read(table).to_pylist()
+        if "read_by" in table.names:
+            assert {row["read_by"] for row in rows} <= {result.run_id}
+            rows = [row | {"read_by": in_memory.tables.run.run_id} for row in rows]
         assert sorted(map(repr, rows)) == sorted(map(repr, in_memory.read_rows(table))), table.name
 
 
