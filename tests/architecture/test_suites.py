@@ -18,7 +18,7 @@ MODULES = [str(file.relative_to(ROOT)) for file in ROOT.glob("tests/**/test_*.py
 
 
 def collect(*arguments):
-    process = run_module("pytest", "--collect-only", *arguments)
+    process = run_module("pytest", "--collect-only", "--verbosity=-1", *arguments)
     assert process.returncode == 0, process.stdout
     return [line for line in process.stdout.splitlines() if "::" in line]
 
@@ -44,6 +44,7 @@ def test_ci_and_the_parts_select_each_test_once():
     selected = collect(*modules, "-m", "not full")
     for part in map(find_part, modules):
         selected += collect(*modules, f"--part={part}")
+    assert selected
     assert sorted(selected) == sorted(collect(*modules))
 
 

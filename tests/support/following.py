@@ -14,7 +14,7 @@ def follow(*audits, memory=None, codes=None):
         needs = (
             find_unmet_needs(audit)
             if codes is None
-            else dict.fromkeys(BY_CODE.keys() - codes, "not tested")
+            else dict.fromkeys(BY_CODE, "not tested") | dict.fromkeys(codes)
         )
         result = follow_findings(audit, needs, memory, f"n{number}")
         rows = (dict(zip(gold.PROOF.names, proof.to_row("", 0))) for proof in result.proofs)
