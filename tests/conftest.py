@@ -8,7 +8,7 @@ from contextlib import nullcontext
 import pytest
 
 from tests.support.no_jvm import forbid_jvm, is_fast
-from tests.support.parts import PARTS, find_part
+from tests.support.parts import PARTS, find_part, may_hold
 from tests.support.recordings import recording
 from tests.support.shared_audits import build_once
 from tests.support.shared_fixtures import build_values
@@ -21,6 +21,14 @@ os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of 
 
 def pytest_addoption(parser):
     parser.addoption("--part", choices=list(PARTS), help="run one part of `make test-full`")
+
+
+def pytest_ignore_collect(collection_path, config):
+    """A part does not import the modules of the other parts. None leaves the decision to pytest."""
+    part = config.getoption("part")
+    if not part or not collection_path.match("test_*.py"):
+        return None
+    return None if may_hold(part, str(collection_path.relative_to(config.rootpath))) else True
 
 
 @pytest.hookimpl(wrapper=True)

@@ -10,7 +10,7 @@ from tests.e2e.processes import run_module
 from tests.lab import artifacts
 from tests.support import downloads
 from tests.support.no_jvm import forbid_jvm
-from tests.support.parts import PARTS, find_part
+from tests.support.parts import PARTS, find_part, may_hold
 from tests.support.shared_spark import get_spark
 
 TESTED = ROOT / "docs/reference/tested.md"
@@ -36,6 +36,16 @@ def test_a_new_module_is_in_the_part_of_its_folder():
     assert find_part("tests/broker/test_new.py::test_it") == "brokers"
     assert find_part("tests/broker/test_nights.py::test_it") == "nights"
     assert find_part("tests/new/test_new.py::test_it") == "others"
+
+
+def test_a_module_is_collected_by_the_parts_of_its_tests():
+    def list_parts(module):
+        return [part for part in PARTS if may_hold(part, f"tests/{module}")]
+
+    assert list_parts("broker/test_nights.py") == ["nights"]
+    assert list_parts("defects/test_live_defects.py") == [
+        part for part in PARTS if part.startswith("defects")
+    ]
 
 
 @pytest.mark.slow

@@ -59,5 +59,11 @@ def find_part(test_id: str) -> str:
     return matches[max(matches, key=len)]
 
 
+def may_hold(part: str, module: str) -> bool:
+    """Whether some tests of a module, such as `tests/broker/test_show.py`, can belong to a part."""
+    is_divided = any(f"tests/{prefix}".startswith(f"{module}::") for prefix in PARTS[part])
+    return is_divided or find_part(module) == part
+
+
 if __name__ == "__main__":
     print(*PARTS)
