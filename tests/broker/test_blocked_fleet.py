@@ -24,9 +24,10 @@ from tests.lab.fleet import run_fleet
 from tests.lab.lab import COORDINATORS, wait_until
 from tests.lab.raw import RawProducer
 from tests.support import harness
+from tests.support.counts import choose_count
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
-LEADER_CHANGES = 8
+LEADER_CHANGES = choose_count(usual=4, large=8)
 
 
 def _list_outcomes(findings):

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 from pyspark.sql import SparkSession
@@ -24,12 +25,18 @@ from tests.lab.questions import find_commands
 from tests.spark.audits import list_findings, run_audit
 from tests.support import harness
 from tests.support.doubts import list_doubts
+from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark]
 
 WAYS = ("doc", "cp", "tar")
 SETTLED_S = 35
 Place = tuple[str, int, int]
+
+
+class Outcome(NamedTuple):
+    aborts: set[Place]
+    doubts: str
 
 
 @pytest.fixture(scope="module", params=VERSION_PARAMS, ids=lambda version: f"kafka-{version}")
@@ -69,13 +76,24 @@ def list_hangs(fleet: Fleet) -> set[Place]:
     return {hang.place for hang in fleet.hangs.values()}
 
 
+@pytest.fixture(scope="module")
+def outcomes(fleet: Fleet, starts: dict[str, int | None]) -> dict[str, Outcome]:
+    """Audits the first copy of each way, and both of its copies together."""
+
+    def judge(name: str) -> Outcome:
+        result = audit(fleet, name, starts[name])
+        return Outcome(set(select_aborts(result.findings)), " ".join(list_doubts(result)))
+
+    names = [*WAYS, *(f"{way}/1" for way in WAYS)]
+    return dict(zip(names, map_together(judge, names), strict=True))
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("way", WAYS)
 def test_one_copy_finds_or_names_each_hang(
-    fleet: Fleet, starts: dict[str, int | None], way: str
+    fleet: Fleet, outcomes: dict[str, Outcome], way: str
 ) -> None:
-    result = audit(fleet, f"{way}/1", starts[f"{way}/1"])
-    aborts, doubts = set(select_aborts(result.findings)), " ".join(list_doubts(result))
+    aborts, doubts = outcomes[f"{way}/1"]
     assert aborts <= list_hangs(fleet)
     for place in list_hangs(fleet) - aborts:
         assert "{}-{}@{}".format(*place) in doubts
@@ -85,8 +103,8 @@ def test_one_copy_finds_or_names_each_hang(
 
 @pytest.mark.full
 @pytest.mark.parametrize("way", WAYS)
-def test_two_copies_find_all(fleet: Fleet, starts: dict[str, int | None], way: str) -> None:
-    assert set(select_aborts(audit(fleet, way, starts[way]).findings)) == list_hangs(fleet)
+def test_two_copies_find_all(fleet: Fleet, outcomes: dict[str, Outcome], way: str) -> None:
+    assert outcomes[way].aborts == list_hangs(fleet)
 
 
 def test_the_advice_of_two_plain_copies_frees_every_consumer(
