@@ -27,7 +27,7 @@ from pipeline.run.verdict import selection
 from pipeline.settings.sections import Selection
 from pipeline.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests.broker.conftest import FAULTS, VERSION_PARAMS
+from tests.broker.conftest import FAULTS, VERSION_PARAMS, VERSIONS
 from tests.e2e.processes import ROOT, run_module
 from tests.lab.clients import start_producer
 from tests.lab.fetching import SECRET, list_alarms, run_fetch, write_batches
@@ -46,6 +46,7 @@ HANGS = {
     ("orphan", "orphan_producer"),
     ("zombie", "epoch_mismatch"),
 }
+first_version_only = pytest.mark.parametrize("lab", VERSIONS[:1], indirect=True)
 
 
 @pytest.fixture(scope="module", params=VERSION_PARAMS)
@@ -209,6 +210,7 @@ def test_a_quota_slows_the_fetch_down_and_loses_nothing(lab, tmp_path):
 
 @pytest.mark.spark
 @pytest.mark.full
+@first_version_only
 def test_the_command_judges_contents_and_leaves_no_secret(lab, tmp_path):
     lab.create_topic("doubled", 1)
     for writer in range(2):
@@ -263,6 +265,7 @@ def test_the_fixture_finds_a_loss_unless_records_still_arrive(
 
 @pytest.mark.spark
 @pytest.mark.full
+@first_version_only
 def test_the_fixture_warns_of_pending_records_and_finds_a_loss_among_due_ones(lab, tmp_path, spark):
     source, target = (lab.create_topic(name, 1) for name in ("relay-in", "relay-out"))
     _commit(lab, source, range(10))

@@ -38,6 +38,7 @@ from tests.lab.lab import AUDIT_SETTINGS, SETTLED_S, Finding, Lab, wait_until
 from tests.lab.raw import RawProducer
 from tests.spark.audits import kill_at, list_findings
 from tests.support import harness
+from tests.support.counts import choose_count
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 SETTINGS = {**FAULTS, "auto.leader.rebalance.enable": "false", "log.cleaner.backoff.ms": 500}
@@ -45,7 +46,7 @@ LONG_MS = 900_000
 PREFERRED = 0
 
 
-@pytest.fixture(params=VERSIONS)
+@pytest.fixture(params=VERSIONS[: choose_count(usual=1, large=len(VERSIONS))])
 def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lab]:
     yield from run_lab(request.param, tmp_path / "lab", SETTINGS, nodes=2)
 

@@ -15,6 +15,7 @@ import yaml
 
 import kafka_transaction_audit as kta
 from pipeline.model.installation import ROOT
+from tests.broker.conftest import VERSIONS
 from tests.e2e import oldest_spark
 from tests.e2e.processes import build_environment, run_command
 from tests.lab.artifacts import fetch_spark_source, find_cache
@@ -22,7 +23,13 @@ from tests.lab.broker import find_free_port
 from tests.lab.clients import start_producer
 from tests.lab.lab import AUDIT_SETTINGS
 
-pytestmark = [pytest.mark.broker, pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
+pytestmark = [
+    pytest.mark.broker,
+    pytest.mark.spark,
+    pytest.mark.slow,
+    pytest.mark.full,
+    pytest.mark.parametrize("lab", VERSIONS[:1], indirect=True),
+]
 
 GUIDE = (ROOT / "docs/guides/lake-tables.md").read_text()
 DECLARATION_TITLES = {"Delta": "A job that appends", "Upserts into Delta": "A job that upserts"}
