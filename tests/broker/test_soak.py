@@ -1,6 +1,6 @@
 """Copies of a cluster under random load and failures raise no false alarm.
 
-BROKER_SOAK_SECONDS: how long it runs; 120 by default, 600 for a thorough check.
+BROKER_SOAK_SECONDS: how long it runs; 60 by default, 600 in `make reliability`.
 BROKER_SOAK_SEED: repeats the choices of a run (not its timing); each run prints its own.
 """
 
@@ -28,16 +28,18 @@ from tests.lab.crash_losses import (
     read_decisions,
     read_skipped_markers,
 )
-from tests.lab.lab import Lab
+from tests.lab.lab import Finding, Lab
 from tests.lab.raw import RawProducer, Refused
 from tests.lab.routed import Routed
 from tests.support import harness
+from tests.support.counts import choose_count
 from tests.support.score import is_alarm
+from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(1800)]
 
-SECONDS = int(os.environ.get("BROKER_SOAK_SECONDS", "120"))
-COPIES = 12
+SECONDS = choose_count(usual=60, large=600, variable="BROKER_SOAK_SECONDS")
+COPIES = choose_count(usual=6, large=12)
 SETTINGS = {"log.cleaner.backoff.ms": 500, "leader.imbalance.check.interval.seconds": 5}
 Copy = tuple[Path, int | None]
 
@@ -128,16 +130,25 @@ def test_random_load_and_failures_raise_no_false_alarm(lab: Lab) -> None:
     _judge([*copier.copies, (last, None)])
 
 
+def _find_alarms(taken: Copy) -> list[Finding]:
+    folder, started_ms = taken
+    config = Config(copy_started_ms=started_ms, abort_scan_ms=500)
+    return [row for row in harness.find(folder / "logs", config) if is_alarm(row)]
+
+
 def _judge(copies: list[Copy]) -> None:
     """Checks that only lost decisions and skipped markers are reported, and that no replicated batch disappears."""
     before: dict[tuple[str, int], set[tuple[int, int, int]]] = {}
-    crashed = copies[0][0].parent.glob("crashed-*/broker-*")
+    unread_brokers = list(copies[0][0].parent.glob("crashed-*/broker-*"))
     skipped = read_skipped_markers(copies[0][0].parent)
-    crashed_decisions: set[Decision] = set().union(*map(read_decisions, crashed))
-    for folder, started_ms in copies:
-        config = Config(copy_started_ms=started_ms, abort_scan_ms=500)
-        alarms = [row for row in harness.find(folder / "logs", config) if is_alarm(row)]
-        crashed_decisions |= set().union(*map(read_decisions, (folder / "logs").glob("broker-*")))
+    crashed_decisions: set[Decision] = set()
+    for (folder, started_ms), alarms in zip(
+        copies, map_together(_find_alarms, copies), strict=True
+    ):
+        unread_brokers += (folder / "logs").glob("broker-*")
+        if alarms:
+            crashed_decisions.update(*map_together(read_decisions, unread_brokers))
+            unread_brokers.clear()
         lost = [row for row in alarms if is_lost_decision(row, folder / "logs", crashed_decisions)]
         lost += [row for row in alarms if is_skipped_marker(row, skipped)]
         assert [row for row in alarms if row not in lost] == [], (folder, started_ms)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 import shutil
 import subprocess
@@ -20,12 +21,13 @@ from tests.lab.clients import consume_offsets, start_producer
 from tests.lab.fetching import run_fetch
 from tests.lab.lab import AuditedCopy, Lab, predict_hang, wait_until
 from tests.support import harness
+from tests.support.counts import choose_count
 from tests.support.doubts import extract_facts, list_doubts
 from tests.support.texts import has_facts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
-LOAD_SECONDS = 40
+LOAD_SECONDS = choose_count(usual=20, large=40)
 STORAGE = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage"
 SLOW_STORAGE = Path(__file__).parents[1] / "faults/slow-tiered-read-ends-log/SlowTieredStorage.java"
 TIERED = {
@@ -182,13 +184,15 @@ def _move_under_load(lab: Lab, places: list[tuple[str, int]]) -> None:
         worker.start()
     rng = random.Random(LOAD_SECONDS)
     end = time.monotonic() + LOAD_SECONDS
-    while time.monotonic() < end:
+    for number in itertools.count():
         place = rng.choice(places)
         lab.ask.reassign({place: rng.sample([1, 2, 3], rng.choice([2, 3]))})
-        if rng.random() < 0.2:
+        if number % 5 == 2:
             lab.ask.delete_records(*place)
         time.sleep(rng.random() * 2)
         lab.take_live_copy()
+        if time.monotonic() >= end:
+            break
     workload.finish(workers)
     lab.wait_for_reassignments()
     lab.disconnect()  # the admin asks the coordinators that it found once
