@@ -30,12 +30,13 @@ FILTERS = ("tolls", "screening", "metering")
 
 @pytest.fixture(scope="module")
 def root(tmp_path_factory):
-    return tmp_path_factory.mktemp("frameworks")
+    folder = tmp_path_factory.mktemp("frameworks")
+    unpack_archive(FOLDER / "logs.tar.xz", folder)
+    return folder
 
 
 @pytest.fixture(scope="module")
 def result(spark, root):
-    unpack_archive(FOLDER / "logs.tar.xz", root)
     declarations = [
         {
             "group": group,
@@ -100,7 +101,7 @@ def test_a_wrong_count_names_its_records_and_its_cause(result, root):
 
 
 @pytest.mark.full
-def test_exactly_the_faulty_applications_are_found_without_a_declaration(result, root):
+def test_exactly_the_faulty_applications_are_found_without_a_declaration(root):
     alarms = judge(harness.read(root / "logs")).list_alarms()
     assert sorted((row.group_id, row.label, row.record_count) for row in alarms) == [
         ("bookings", "beside_transaction", 4),

@@ -1,7 +1,6 @@
 """Every planted fault is found, and nothing else causes an alarm."""
 
 import shutil
-from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -19,8 +18,6 @@ from tests.support.plant import OLD, PLANTS, QUICK_PLANTS, plant
 from tests.support.recordings import recording
 from tests.support.score import format_finding, is_alarm, matches
 from tests.support.shared_fixtures import shared_fixture
-from tests.support.shared_spark import map_together
-from tests.support.tally import Tally
 
 pytestmark = pytest.mark.spark
 
@@ -32,8 +29,8 @@ _expected = {}
 """What has to be found of each fault that was planted so far."""
 
 
-@cache
-def audit_plant(name):
+@shared_fixture
+def audited_plant(name):
     """Returns the findings, what one of them must match, and what each alarm must match."""
     with TemporaryDirectory() as root:
         logs = Path(root, "logs")
@@ -47,11 +44,6 @@ def audit_plant(name):
         findings = harness.find(logs, Config(deep=deep))
     wanted = [planted.must, *OTHER.get(name, [])]
     return findings, wanted, [*wanted, *planted.may, SHORTER]
-
-
-@shared_fixture
-def audited_plant(name):
-    return audit_plant(name)
 
 
 @pytest.mark.parametrize(
@@ -150,25 +142,6 @@ def test_each_class_has_a_plant(tmp_path):
     # It needs two runs, which `tests/replicas/test_truncations.py` has.
     recorded.add(("replica_divergence", "truncated_log"))
     assert has_plant == listed - recorded
-
-
-@pytest.fixture(scope="module")
-def tally():
-    """The counts for all planted faults that must raise an alarm."""
-    counts = Tally()
-    for findings, wanted, allowed in map_together(audit_plant, sorted(PLANTS)):
-        if wanted[0].get("severity") != "info" and wanted[0]["code"] != "manual_abort":
-            counts.add(str(wanted[0]["code"]), wanted, findings, allowed)
-    return counts
-
-
-@pytest.mark.full
-def test_recall_and_precision_of_each_detector(tally):
-    """Prints the sums of what `test_a_planted_fault` checks."""
-    print("\n".join(["", *tally.lines()]))
-    assert tally.planted
-    assert not tally.false
-    assert tally.detected == tally.planted
 
 
 @shared_fixture

@@ -6,6 +6,7 @@ offset commit of version 4, which is proof of the one broker that led the partit
 
 import shutil
 import struct
+from functools import partial
 
 import pytest
 
@@ -22,6 +23,7 @@ from tests.support.plant import PLANTS, plant
 from tests.support.recordings import recording
 from tests.support.score import matches
 from tests.support.shared_fixtures import shared_fixture
+from tests.support.shared_spark import run_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 MINUTE = 60_000
@@ -204,14 +206,18 @@ def races_by_version(root):
         planted = _plant(name, root / name)
         logs[name], wanted = root / name, wanted | {planted.must["class"]}
         twins[name] = _prove_cluster(logs[name], root / f"proven-{name}")
-    old, proven = _find_races(logs, root / "old"), _find_races(twins, root / "proven")
-    some = _find_races(logs, root / "given-some", kafka_version="3.9.1")
-    given = _find_races(logs, root / "given", kafka_version="4.0.0")
     one_broker = {
         name: _prove_leader(logs[name], root / f"led-{name}", is_same=name != "bypass")
         for name in ("bypass", "early_answer", "race_regression")
     }
-    return wanted, old, proven, some, given, _find_races(one_broker, root / "led")
+    audits = [
+        partial(_find_races, logs, root / "old"),
+        partial(_find_races, twins, root / "proven"),
+        partial(_find_races, logs, root / "given-some", kafka_version="3.9.1"),
+        partial(_find_races, logs, root / "given", kafka_version="4.0.0"),
+        partial(_find_races, one_broker, root / "led"),
+    ]
+    return wanted, *run_together(audits)
 
 
 @pytest.mark.full
