@@ -1,7 +1,7 @@
 """Recordings audited end to end; `tests.support.harness` has to give the same rows and findings.
 
 Recordings of one kind lie side by side as copies of one cluster: one audit judges each by itself.
-`make test-full` audits every recording alone as well.
+`make test-full` audits some recordings alone as well, and `make reliability` all.
 """
 
 from __future__ import annotations
@@ -13,15 +13,19 @@ from typing import Any
 import pytest
 from pyspark.sql import SparkSession
 
+from pipeline.gate.policy import is_failing
+from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from tests.spark.audits import copy_side_by_side, list_findings, run_audit
 from tests.support import harness
 from tests.support.counts import IS_LARGE
+from tests.support.doubts import list_doubts
 from tests.support.following import follow
 from tests.support.recordings import all_recordings, recording
 from tests.support.score import find_mismatches, read_expectation
+from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 GROUPS = {
@@ -31,6 +35,8 @@ GROUPS = {
     "version 2": ("05c", "14a", "53a"),
     "wrapped": ("12a", "05c"),
 }  # fmt: skip
+ALONE = all_recordings() if IS_LARGE else list(map(recording, ("20a", "30", "45a", "52a", "64a")))
+"""A dead broker, the oldest Kafka, a live copy with Kafka Streams, two disks, and Flink."""
 _ONE_OF_MANY = re.compile(
     r"(?<![\w.-])1 (?:\w+ )?(?:batch|record|commit|marker|transaction|id|time|byte|entri)e?s\b"
 )
@@ -81,8 +87,29 @@ def _find_bad_texts(finding: dict[str, Any]) -> list[str]:
     return [text for text in texts if _ONE_OF_MANY.search(text) or _NOTHING.search(text)]
 
 
+@shared_fixture
+def failures_and_doubts(folder: Path) -> tuple[list[str], list[str]]:
+    audit = harness.read(folder / read_expectation(folder).get("input", "logs"))
+    findings = map(Finding.from_row, audit.findings)
+    failures = [row.title for row in findings if is_failing(row, audit.config.gate)]
+    return failures, list_doubts(audit)
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
+def test_failures_and_doubts_fit_the_expected_exit_code(
+    failures_and_doubts: tuple[list[str], list[str]], folder: Path
+) -> None:
+    failures, doubts = failures_and_doubts
+    exit_codes = read_expectation(folder)["exit"]
+    if failures:
+        assert 1 in exit_codes, failures
+    else:
+        assert (3 if doubts else 0) in exit_codes, doubts
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("folder", ALONE, ids=lambda folder: folder.name)
 def test_a_recording_alone(spark: SparkSession, folder: Path, tmp_path: Path) -> None:
     expect = read_expectation(folder)
     result = run_audit(spark, folder / expect.get("input", "logs"), tmp_path)
