@@ -15,8 +15,9 @@ from pipeline.model.detector_state import Extent
 from pipeline.settings.config import Config
 from tests.collect.collecting import LOG, copy_recording, run
 from tests.support import harness
+from tests.support.counts import IS_LARGE
 from tests.support.doubts import list_doubts
-from tests.support.plant import PLANTS, plant
+from tests.support.plant import PLANTS, QUICK_PLANTS, plant
 from tests.support.recordings import all_recordings, recording
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
@@ -24,6 +25,14 @@ from tests.support.shared_spark import map_together
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 QUICK = ("06", "10a", "16a", "30", "52a", "torn_tail", "index_mismatch")
 NEED_PAYLOADS = ("crc", "resent", "resent_without_id", "repeated")
+IN_FILES = (
+    "torn_tail", "zero_tail", "zeroed_block", "unreadable", "segment_overlap", "gap_between_segments",
+    "index_mismatch", "timeindex_mismatch", "snapshot_mismatch", "leader_epoch_mismatch", "snapshot_only",
+    "committed_hidden", "index_wrong", "index_misplaced", "lost_tail", "uncommitted_tail", "other_incarnation",
+    "unclean_election", "missed_marker", "records_on_one_replica", "vanished",
+)  # fmt: skip
+"""Faults whose proof needs more than the batches: damaged bytes, the files beside a segment, or other replicas."""
+FAULTS = set(PLANTS) if IS_LARGE else {*QUICK_PLANTS.values(), *IN_FILES}
 
 
 def read_with_results(root):
@@ -61,7 +70,7 @@ def collected_and_whole_summary(root, name):
     return map_together(summarise, (run(root / "logs", root / "copy"), root / "logs"))
 
 
-@pytest.mark.parametrize("name", mark_full(sorted(PLANTS.keys() - NEED_PAYLOADS)))
+@pytest.mark.parametrize("name", mark_full(sorted(FAULTS.difference(NEED_PAYLOADS))))
 def test_a_planted_fault(collected_and_whole_summary):
     collected, whole = collected_and_whole_summary
     assert collected == whole

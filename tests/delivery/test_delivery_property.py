@@ -123,7 +123,7 @@ def change_topic(job, *, is_faulty):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("seed", range(choose_count(usual=2, large=20)))
+@pytest.mark.parametrize("seed", range(choose_count(usual=1, large=20)))
 def test_lost_and_removed_rows_are_told_apart(spark, tmp_path, seed):
     broker = Broker(random.Random(seed))
     rng = broker.rng

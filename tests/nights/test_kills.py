@@ -29,13 +29,23 @@ from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, nights, silver
 from tests.stages.test_audit_redacted import KEY, read_everything, read_ids
 from tests.support import cuts
+from tests.support.counts import IS_LARGE, choose_count
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.usefixtures("spark")]
 TABLES = (
     bronze.ENTRY, bronze.SEGMENT, *silver.TABLES, nights.PROGRESS, *nights.STATE_TABLES, *gold.TABLES
 )  # fmt: skip
 LAST_STATE = "after silver.producer_state"
-SHARES = 10
+MAIN_POINTS = (
+    "after bronze.entry",
+    "after silver.log_outline",
+    "after silver.progress",
+    "after gold.proof",
+    "after gold.run",
+    "before gold.run",
+)
+"""Commits of what a later run reads back. `make reliability` takes every commit point."""
+SHARES = choose_count(usual=1, large=10)
 """The commit points are divided among so many tests."""
 with_hangs = pytest.mark.parametrize(
     "inputs", [("hanging", "aborted")], ids="-".join, indirect=True
@@ -157,8 +167,10 @@ def test_a_kill_after_the_new_state_was_committed(
 def test_a_kill_at_any_commit(
     inputs: list[Path], outputs: Path, three_nights: Path, tmp_path: Path, share: int
 ) -> None:
-    points = sorted(copy.name for copy in (outputs / "killed").iterdir())[share::SHARES]
-    *_, output = (repeat_night(inputs, outputs, point, tmp_path) for point in points)
+    all_points = sorted(copy.name for copy in (outputs / "killed").iterdir())
+    points = all_points if IS_LARGE else MAIN_POINTS
+    for point in points[share::SHARES]:
+        output = repeat_night(inputs, outputs, point, tmp_path)
     run_night(inputs[2], output)
     assert_same_tables(output, three_nights)
 
@@ -196,10 +208,11 @@ def test_the_next_night_covers_a_killed_one_that_nobody_repeats(
 
 @pytest.mark.full
 @with_shop
-@pytest.mark.parametrize("keep_runs", [2, 1])
+@pytest.mark.parametrize("keep_runs", [2, 1] if IS_LARGE else [1])
 def test_a_kill_while_runs_expire(
     inputs: list[Path], outputs: Path, tmp_path: Path, keep_runs: int
 ) -> None:
+    """Both values keep two nights."""
     whole, killed = shutil.copytree(outputs / "two", tmp_path / "whole"), tmp_path / "killed"
     vacuum = commits.vacuum
 

@@ -35,7 +35,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.spark]
 QUICK_SEEDS = (2,)
 SEEDS = [
     pytest.param(seed, marks=[] if seed in QUICK_SEEDS else [pytest.mark.full])
-    for seed in range(choose_count(usual=8, large=50, variable="AUDIT_NIGHTS"))
+    for seed in range(choose_count(usual=4, large=50, variable="AUDIT_NIGHTS"))
 ]
 NIGHT_COUNT, SEGMENT_MS = 5, 40_000
 SETTINGS = {"marker_grace_ms": 2_000, "transaction_state_partitions": PARTITIONS}

@@ -17,7 +17,7 @@ from tests.support.doubts import list_doubts
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
-CLUSTERS = choose_count(usual=40, large=800, variable="AUDIT_OUTCOMES")
+CLUSTERS = choose_count(usual=20, large=800, variable="AUDIT_OUTCOMES")
 KNOWN_FAULTS = {
     **dict.fromkeys(
         (233, 248),

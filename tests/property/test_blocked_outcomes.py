@@ -11,7 +11,7 @@ from tests.property.simulated_client import SimulatedClient
 from tests.support.counts import choose_count
 
 pytestmark = pytest.mark.slow
-CLUSTERS = choose_count(usual=200, large=800, variable="AUDIT_OUTCOMES")
+CLUSTERS = choose_count(usual=100, large=800, variable="AUDIT_OUTCOMES")
 
 
 @pytest.mark.parametrize("seed", list_seeds(QUICK_VISITS, CLUSTERS))

@@ -20,8 +20,8 @@ from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 HISTORIES = 6
-FULL = choose_count(usual=48, large=10_000, variable="AUDIT_HISTORIES")
-FULL_MOVING = choose_count(usual=24, large=100)
+FULL = choose_count(usual=24, large=10_000, variable="AUDIT_HISTORIES")
+FULL_MOVING = choose_count(usual=12, large=100)
 AFTER_LOSS = [
     {"code": "committed_offset", "class": ["beyond_end", "regressed"]},
     {"code": "sequence_gap", "class": "lost"},
