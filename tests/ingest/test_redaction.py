@@ -25,8 +25,7 @@ pytestmark = [pytest.mark.spark, pytest.mark.slow]
 NAMES = Pseudonyms(b"a key of the tests, long enough", None, (4,))
 SAME = ("code", "class", "severity", "topic", "partition", "producer_id", "first_offset")
 PLANTED = ("unbounded_ids", "torn", "orphan_producer")
-ONLY_FULL = ("storm", "idle_expired", "regressed", "producer_id_shared", "wrong_partition")
-"""In CI, `tests/stages/test_audit_redacted.py` checks these faults with a whole audit."""
+"""`tests/stages/test_audit_redacted.py` checks five more faults with a whole audit."""
 
 
 def count_alarms(result):
@@ -49,9 +48,7 @@ def plain_and_redacted(root, name):
     return plain, other, ids | {row["group_id"] for row in plain.offsets}
 
 
-@pytest.mark.parametrize(
-    "name", [*PLANTED, *(pytest.param(name, marks=pytest.mark.full) for name in ONLY_FULL)]
-)
+@pytest.mark.parametrize("name", PLANTED)
 def test_the_findings_are_the_same_without_names(plain_and_redacted):
     plain, other, ids = plain_and_redacted
     assert count_alarms(other) == count_alarms(plain)
