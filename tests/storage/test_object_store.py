@@ -31,6 +31,7 @@ from tests.reliability.kills import POINTS
 from tests.storage import released
 from tests.storage.servers import KEY, SECRET, make_bucket, start_proxy, start_seaweedfs, use_server
 from tests.support import s3_server
+from tests.support.counts import IS_LARGE
 from tests.support.recordings import recording
 
 pytestmark = pytest.mark.slow
@@ -42,6 +43,11 @@ THING = Table(
     ("name",),
     (1, 0),
     OneRun.INDEPENDENT,
+)
+KILL_POINTS = (
+    [point for point in POINTS if point.startswith("after")]
+    if IS_LARGE
+    else ["after bronze.entry", "after silver.transaction", "after gold.run"]
 )
 Capture = pytest.CaptureFixture[str]
 on_seaweedfs = pytest.mark.parametrize(
@@ -270,12 +276,11 @@ def test_the_sample_is_audited_into_a_bucket_and_asked_in_sql(output: str) -> No
 
 @on_seaweedfs
 @pytest.mark.spark
-@pytest.mark.parametrize("half", [0, 1])
-def test_the_next_night_is_killed_after_each_commit(output: str, tmp_path: Path, half: int) -> None:
+def test_the_next_night_is_killed_in_each_layer(output: str, tmp_path: Path) -> None:
     released.upload(tmp_path, output)
     earlier = rejudge.load(output, "wednesday")
     earlier.summary["has_unfinished_audit"] = True  # So `gate` cannot pass after the kill.
-    for point in [point for point in POINTS if point.startswith("after")][half::2]:
+    for point in KILL_POINTS:
         killed = run_audit(output, killed_at=point)
         assert killed.returncode == -signal.SIGKILL, (point, killed.stderr)
         assert rejudge.load(output, "wednesday")._replace(tables=earlier.tables) == earlier
