@@ -82,6 +82,15 @@ def test_a_failed_download_skips_unless_it_is_required(tmp_path, monkeypatch, re
     assert raised.type is outcome.Exception
 
 
+@pytest.mark.parametrize(("required", "outcome"), [("", pytest.skip), ("1", pytest.fail)])
+def test_a_missing_program_skips_unless_it_is_required(tmp_path, monkeypatch, required, outcome):
+    monkeypatch.setenv(downloads.REQUIRED, required)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises((pytest.skip.Exception, pytest.fail.Exception), match="`npm`") as raised:
+        downloads.find_program("npm")
+    assert raised.type is outcome.Exception
+
+
 def test_ci_requires_downloads():
     assert f"\nexport {downloads.REQUIRED}=1\n" in (ROOT / ".ci/run").read_text()
 

@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import signal
 import sqlite3
 import subprocess
@@ -16,6 +15,7 @@ from pipeline.model.installation import ROOT, SAMPLES
 from tests.e2e.processes import build_environment, run_command
 from tests.lab import artifacts
 from tests.lab.broker import find_free_port
+from tests.support.downloads import find_program
 
 pytestmark = [pytest.mark.full, pytest.mark.slow, pytest.mark.spark, pytest.mark.timeout(2400)]
 
@@ -100,8 +100,8 @@ class Airflow:
             return database.execute(sql).fetchall()
 
 
-@pytest.mark.skipif(not shutil.which("jq"), reason="the example needs jq")
 def test_a_scheduled_run_and_one_by_hand(launcher, tmp_path):
+    find_program("jq")
     (tmp_path / "kafka-transaction-audit").symlink_to(launcher)
     write_dag(tmp_path)
     airflow = Airflow(tmp_path)

@@ -19,13 +19,12 @@ from pathlib import Path
 from xml.sax.saxutils import quoteattr
 
 import pyspark
-import pytest
 from filelock import FileLock
 
 from jobs.set_up import ROOT, build_ivy_command
 from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.spark import java
-from tests.support.downloads import report_failed_download
+from tests.support.downloads import report_failed_download, report_missing
 
 REPOSITORY = "BROKER_MAVEN_URL"
 CACHE = "BROKER_CACHE"
@@ -161,7 +160,7 @@ def find_java() -> str:
     try:
         return java.find()
     except UnsupportedEnvironment as error:
-        pytest.skip(str(error))
+        report_missing(str(error))
 
 
 def _fetch(version: str, wanted: Mapping[str, bool], artifact: str, scratch: Path) -> None:

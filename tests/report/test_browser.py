@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -11,6 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from selenium import webdriver
+from selenium.webdriver.common.action_chains import ActionChains
+from selenium.webdriver.common.keys import Keys
 
 from pipeline.gold.figure_queries import compute_figures
 from pipeline.gold.figures import read_figures, store_figures
@@ -22,11 +24,11 @@ from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from tests.report.hostile import corpus
 from tests.support import stored_output
+from tests.support.downloads import find_program
 from tests.support.shared_spark import get_spark
 from tests.support.stored_output import RUN_ID, finding, summary
 from tests.support.texts import find_numbers
 
-webdriver = pytest.importorskip("selenium.webdriver")
 pytestmark = pytest.mark.slow
 CODES = ("hanging_transaction", "duplicate_batch", "zombie_write")
 OPEN_ALL = "document.querySelectorAll('details').forEach(element => { element.open = true })"
@@ -34,13 +36,8 @@ OPEN_ALL = "document.querySelectorAll('details').forEach(element => { element.op
 
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Any]:
-    """A headless Chromium; skips when the machine has none."""
-    binary = shutil.which("chromium") or shutil.which("chromium-browser")
-    driver = shutil.which("chromedriver")
-    if binary is None or driver is None:
-        reason = "no chromium and chromedriver on PATH: the page was not opened in a browser"
-        print(reason)
-        pytest.skip(reason)
+    """A headless Chromium."""
+    binary, driver = find_program("chromium", "chromium-browser"), find_program("chromedriver")
     options = webdriver.ChromeOptions()
     options.binary_location = binary
     for argument in (
@@ -149,9 +146,6 @@ def test_filters_and_order(browser: Any, tmp_path: Path) -> None:
 
 
 def test_everything_is_reached_by_keyboard(browser: Any, tmp_path: Path) -> None:
-    from selenium.webdriver.common.action_chains import ActionChains
-    from selenium.webdriver.common.keys import Keys
-
     browser.get(_write_page(tmp_path, _build_findings(2)).as_uri())
     reached = []
     for _ in range(40):
@@ -261,6 +255,7 @@ def test_ten_thousand_findings_fit_one_page(browser: Any, tmp_path: Path) -> Non
     assert _count(browser) > 0
 
 
+@pytest.mark.spark
 def test_five_thousand_partitions_fit_one_page(browser: Any, tmp_path: Path) -> None:
     """Each partition has a long topic name, an open transaction, a doubt, and two findings."""
     rows = stored_output.tables()

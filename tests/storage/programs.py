@@ -1,7 +1,4 @@
-"""Installs the servers of stores into the tests' cache, once. `python -m tests.storage.programs` does that for CI.
-
-A test is skipped if the machine lacks the installer.
-"""
+"""Installs the servers of stores into the tests' cache, once. `python -m tests.storage.programs` does that for CI."""
 
 from __future__ import annotations
 
@@ -13,13 +10,12 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
 from filelock import FileLock
 
 from jobs.set_up import fetch_jar
 from tests.e2e.processes import SPARK_HOME
 from tests.lab import artifacts
-from tests.support.downloads import report_failed_download
+from tests.support.downloads import find_program, report_failed_download
 
 SEAWEEDFS_VERSION = "4.18"
 AZURITE_VERSION = "3.35.0"
@@ -68,7 +64,7 @@ def find_hdfs_jars() -> Path:
 
 
 def find_jdk() -> Path:
-    return Path(_find_program("javac")).resolve().parents[1]
+    return Path(find_program("javac")).resolve().parents[1]
 
 
 def find_libhdfs() -> Path:
@@ -110,12 +106,8 @@ def _install_once(name: str, install: Callable[[Path], None]) -> Path:
     return folder
 
 
-def _find_program(name: str) -> str:
-    return shutil.which(name) or pytest.skip(f"`{name}` is needed to install the test's server")
-
-
 def _run(program: str, *arguments: str | Path, **variables: str) -> None:
-    command = [_find_program(program), *arguments]
+    command = [find_program(program), *arguments]
     process = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True)
     if process.returncode != 0:
         report_failed_download(f"{program} could not install the server: {process.stderr[-1000:]}")

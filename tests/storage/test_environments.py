@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 import ssl
 import subprocess
 import sys
@@ -22,6 +21,7 @@ from schemas import cluster
 from tests.lab.secured import write_stores
 from tests.storage.servers import HOST, make_bucket, start_proxy, use_server
 from tests.support import s3_server
+from tests.support.downloads import find_program
 
 pytestmark = pytest.mark.slow
 ROW = (0, 1, 2, False, 1, 0, 999)
@@ -65,12 +65,15 @@ def test_a_refused_certificate_is_named(tmp_path, monkeypatch):
 
 
 def test_tables_are_written_without_hard_links(tmp_path):
-    if sys.platform != "linux" or not shutil.which("cc"):
-        pytest.skip("Linux and a C compiler are needed to take hard links away")
+    if sys.platform != "linux":
+        pytest.skip("Linux is needed to take hard links away")
     refusals = (f"int {name}(void) {{ errno = EPERM; return -1; }}" for name in ("link", "linkat"))
     source, library = "\n".join(["#include <errno.h>", *refusals]), str(tmp_path / "no_links.so")
     subprocess.run(
-        ["cc", "-shared", "-fPIC", "-o", library, "-xc", "-"], input=source, text=True, check=True
+        [find_program("cc"), "-shared", "-fPIC", "-o", library, "-xc", "-"],
+        input=source,
+        text=True,
+        check=True,
     )
     output = str(tmp_path / "out")
     program = f"""
