@@ -47,6 +47,7 @@ def build_environment(**changes: str) -> dict[str, str]:
     dropped = (
         "PYTHONPATH",
         "PYTHONSAFEPATH",
+        "PYTEST_ADDOPTS",
         "VIRTUAL_ENV",
         "AUDIT_JARS",
         "PYSPARK_",
@@ -95,7 +96,7 @@ def run_module(*arguments: str | Path, **variables: str) -> subprocess.Completed
     return subprocess.run(
         [sys.executable, "-m", *arguments],
         cwd=ROOT,
-        env=os.environ | {"PYTHONPATH": str(ROOT)} | variables,
+        env=os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": ""} | variables,
         start_new_session=True,
         capture_output=True,
         text=True,
