@@ -1,4 +1,4 @@
-"""A segment of 16 KB cut at every byte and with every bit flipped, one at a time."""
+"""A segment of 16 KB cut at every byte and with one bit of each byte flipped in turn. `make reliability` flips all."""
 
 from __future__ import annotations
 
@@ -9,12 +9,14 @@ from typing import NamedTuple
 import pytest
 
 from tests.support import builders
+from tests.support.counts import choose_count
 from tests.support.segments import read_and_split
 
 pytestmark = pytest.mark.slow
 # The end and the name of each field that the checksum does not cover.
 FIELDS = ((8, "base offset"), (12, "length"), (16, "leader epoch"))
 SEED = 20261128
+BITS_PER_BYTE = choose_count(usual=1, large=8)
 
 
 class Read(NamedTuple):
@@ -67,6 +69,7 @@ def test_flipped_bits() -> None:
     """A flip under the checksum loses only its own batch. Other flips may go unnoticed, but never invent a batch."""
     data = bytearray(build_segment())
     whole = read(bytes(data)).batches
+    rng = random.Random(SEED)
     flips: Counter[str] = Counter()
     unseen: Counter[str] = Counter()
     for batch in whole:
@@ -74,7 +77,7 @@ def test_flipped_bits() -> None:
         others = {intact for intact in whole if intact != batch}
         for at in range(size):
             field = next((name for end, name in FIELDS if at < end), "covered")
-            for bit in range(8):
+            for bit in rng.sample(range(8), BITS_PER_BYTE):
                 data[position + at] ^= 1 << bit
                 result = read(bytes(data))
                 data[position + at] ^= 1 << bit

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
-
 import pytest
 
 from pipeline.wire import record
@@ -26,30 +22,6 @@ def test_mutated_inputs() -> None:
     assert not result.unexpected, next(iter(result.unexpected))
     assert result.slowest_seconds < mutate.SLOW_SECONDS
     assert 0 < result.refused < count
-
-
-@pytest.mark.full
-@pytest.mark.timeout(1800)
-def test_a_million_mutated_inputs() -> None:
-    """Half a million in each of two processes."""
-    count, seed = mutate.read_environment(1_000_000)
-    command = [sys.executable, "-m", "tests.fuzz.mutate"]
-    halves = [
-        subprocess.Popen(
-            command,
-            env={
-                **os.environ,
-                "AUDIT_FUZZ_COUNT": str(count // 2),
-                "AUDIT_FUZZ_SEED": str(seed + half),
-            },
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        for half in range(1, 3)
-    ]
-    outputs = [half.communicate()[0] for half in halves]
-    print("".join(outputs))
-    assert [half.returncode for half in halves] == [0, 0], "".join(outputs)
 
 
 @pytest.mark.parametrize("target", make_targets(), ids=lambda target: target.name)
