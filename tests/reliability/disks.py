@@ -17,7 +17,9 @@ from tests.support.texts import has_parts
 
 _PROLOGUE = """
 set -u; cd /; disk="$1/disk"; result="$1/result"; source="$2"; step=0; mkdir "$disk" "$result"
-mount_disk() { mount -t tmpfs -o size=12m tmpfs "$disk"; cp -r "$source"/. "$disk"; }
+mount_disk() {
+  if ! mountpoint -q "$disk"; then mount -t tmpfs -o size=12m tmpfs "$disk"; cp -r "$source"/. "$disk"; fi
+}
 fill() { dd if=/dev/zero of="$1/fill" bs=4k 2>/dev/null; truncate -s "-$2" "$1/fill"; }
 job() {
   "$PYTHON" -P -m jobs "$@" --output "$disk" >"$result/$step.out" 2>"$result/$step.err"; echo $?
@@ -47,7 +49,7 @@ class Step(NamedTuple):
 def run_script(folder: Path, source: Path, script: str) -> list[Step]:
     """Runs a shell script that can use three functions.
 
-    `mount_disk` puts a copy of the output `source` on `$disk`. `fill FOLDER SIZE` leaves only that much room.
+    `mount_disk` puts a copy of the output `source` on `$disk`, once. `fill FOLDER SIZE` leaves only that much room.
     `job ARGUMENTS` runs the command line on `$disk`, and then frees what `fill` took there.
     """
     unshare = ["unshare", "-Urm", "bash", "-c"]

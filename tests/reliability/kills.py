@@ -18,6 +18,8 @@ import sys
 import time
 from pathlib import Path
 
+from pyspark.sql import SparkSession
+
 from pipeline.model.installation import ROOT
 from pipeline.spark import session
 from tests.reliability.stored import (
@@ -50,6 +52,12 @@ def run_process(output: Path, run_id: str) -> None:
     process = start_audit(output, run_id)
     stderr = process.communicate()[1]
     assert process.returncode == 1, stderr
+
+
+def run_in_session(spark: SparkSession, output: Path, run_id: str) -> None:
+    """Runs the audit of `run_process` without a new JVM."""
+    now_ms = time.time_ns() // 1_000_000
+    run_audit(spark, recording("06") / "logs", output, run_id=run_id, now_ms=now_ms)
 
 
 def list_committed(before: dict[str, list[int]], output: Path) -> list[str]:
@@ -123,7 +131,7 @@ def main() -> None:
         return
     with session.build(input_bytes=0, log=arguments.folder / "spark.log") as spark:
         for copy in sorted(arguments.folder.glob("after-round-*")):
-            run_audit(spark, recording("06") / "logs", copy, run_id=RUN)
+            run_in_session(spark, copy, RUN)
             assert_undisturbed(copy, reference, earlier_files)
             shutil.rmtree(copy)
     run_process(output, RUN)

@@ -8,13 +8,13 @@ from pathlib import Path
 
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
-from schemas import applications, bronze, gold, silver, streams
+from schemas import applications, bronze, gold, silver, streams, truncations
 
 EARLIER, RUN = "earlier", "night"
 PHYSICAL = (
     bronze.ENTRY, bronze.SEGMENT, silver.REPLICA, silver.COORDINATOR_STEP, silver.TRANSACTION, silver.OWNER,
     silver.PARTITION_TXN, silver.TRANSACTION_PARTITION, silver.LSO, silver.PRODUCER_EPOCH,
-    silver.COMMITTED_OFFSET, applications.TRANSACTION_INPUT, applications.GROUP_TOPIC,
+    silver.COMMITTED_OFFSET, applications.TRANSACTION_INPUT, applications.GROUP_TOPIC, truncations.LOG_OUTLINE,
     gold.FINDING, gold.METRIC, gold.FIGURE, gold.RUN,
 )  # fmt: skip
 _OUTPUT_OPTION = re.compile(rb"--output ('[^']*'|[^\s`<]+)")

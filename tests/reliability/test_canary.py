@@ -25,15 +25,19 @@ GUARDS = {
     "every_step_illegal": f"{AUDITED}[01-happy-path-4.1-tv2]",
     "no_illegal_step": f"{PLANTED}[illegal_transition]",
 }
+PYTEST = ("pytest", "-p", "tests.reliability.broken")
+
+
+@pytest.mark.full
+def test_the_guards_pass_while_no_rule_is_broken() -> None:
+    whole = run_module(*PYTEST, *GUARDS.values(), AUDIT_BREAK="")
+    assert whole.returncode == 0, whole.stdout
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("broken", BREAKS)
 def test_a_broken_rule_turns_the_suite_red(broken: str) -> None:
-    command = ("pytest", "-p", "tests.reliability.broken", GUARDS[broken])
-    whole = run_module(*command, AUDIT_BREAK="")
-    assert whole.returncode == 0, whole.stdout
-    red = run_module(*command, AUDIT_BREAK=broken)
+    red = run_module(*PYTEST, GUARDS[broken], AUDIT_BREAK=broken)
     assert red.returncode == 1, red.stdout
     assert "FAILED" in red.stdout
 

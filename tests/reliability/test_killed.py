@@ -2,7 +2,7 @@
 
 One test uses a real `kill -9`. The others copy the output before and after each commit, which is what a kill there
 would leave. `python -m tests.reliability.kills FOLDER` uses real kills throughout.
-`make test-full` takes every fifth of these copies, and `make reliability` all.
+`make test-full` takes three of these copies, and `make reliability` all.
 """
 
 from __future__ import annotations
@@ -15,29 +15,25 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.storage import commits
-from tests.reliability.kills import POINTS, assert_undisturbed, start_audit
+from tests.reliability.kills import POINTS, assert_undisturbed, run_in_session, start_audit
 from tests.reliability.stored import EARLIER, RUN, assert_same_run, read_files
-from tests.spark.audits import run_audit
 from tests.support.counts import IS_LARGE
-from tests.support.recordings import recording
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
+USUAL_POINTS = ["after bronze.entry", "after silver.log_outline", "after gold.run"]
 
 
 @pytest.mark.full
-def test_a_real_kill(spark: SparkSession, tmp_path: Path) -> None:
-    source, killed, whole = recording("06") / "logs", tmp_path / "killed", tmp_path / "whole"
-    run_audit(spark, source, whole, run_id=EARLIER)
-    shutil.copytree(whole, killed)
-    run_audit(spark, source, whole, run_id=RUN)
+def test_a_real_kill(spark: SparkSession, outputs: Path, tmp_path: Path) -> None:
+    killed = shutil.copytree(outputs / EARLIER, tmp_path / "killed")
     earlier = read_files(killed, EARLIER)
     process = start_audit(killed, RUN, "before gold.finding")
     stderr = process.communicate()[1]
     assert process.returncode == -signal.SIGKILL, stderr
     assert read_files(killed, EARLIER) == earlier
     assert not (killed / "runs" / RUN / "summary.json").exists()
-    run_audit(spark, source, killed, run_id=RUN)
-    assert_undisturbed(killed, whole, earlier)
+    run_in_session(spark, killed, RUN)
+    assert_undisturbed(killed, outputs / RUN, earlier)
 
 
 @pytest.fixture(scope="module")
@@ -47,12 +43,13 @@ def copies(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Pat
     whole = folder / "whole"
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(commits, "COMMIT_HOOK", lambda point: shutil.copytree(whole, folder / point))
-        run_audit(spark, recording("06") / "logs", whole, run_id=RUN)
+        run_in_session(spark, whole, RUN)
     return folder
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("point", POINTS if IS_LARGE else POINTS[::5])
+@pytest.mark.parametrize("point", POINTS if IS_LARGE else USUAL_POINTS)
 def test_a_kill_at_any_commit(spark: SparkSession, copies: Path, point: str) -> None:
-    run_audit(spark, recording("06") / "logs", copies / point, run_id=RUN)
+    assert (copies / point).is_dir()
+    run_in_session(spark, copies / point, RUN)
     assert_same_run(copies / point, copies / "whole")

@@ -20,7 +20,8 @@ from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
 from pipeline.wire.batch import Batch
 from tests.e2e.processes import run_module
-from tests.reliability.stored import RUN, read_tables
+from tests.reliability.kills import run_in_session
+from tests.reliability.stored import EARLIER, read_tables
 from tests.spark.audits import run_audit
 from tests.support import builders, harness
 from tests.support.counts import choose_count
@@ -60,10 +61,10 @@ def test_hash_seed_time_zone_and_locale() -> None:
             env={**os.environ, **place, "PYTHONPATH": str(ROOT)},
             check=True, capture_output=True, text=True,
         ).stdout
-        for place in PLACES
+        for place in PLACES[: choose_count(usual=2, large=3)]
     ]  # fmt: skip
     assert outputs[0].count("\n") == len(folders)
-    assert outputs[0] == outputs[1] == outputs[2]
+    assert set(outputs) == {outputs[0]}
 
 
 def test_the_order_of_a_listing(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -117,32 +118,26 @@ def test_odd_times_are_read(findings_with_odd_times):
 
 
 @pytest.mark.full
-def test_tables_of_another_process_and_place(spark: SparkSession, tmp_path: Path) -> None:
+def test_tables_of_another_process_and_place(outputs: Path, tmp_path: Path) -> None:
     """A process of its own, with another hash seed, time zone and locale."""
-    source = recording("06") / "logs"
-    run_audit(spark, source, tmp_path / "here", run_id=RUN, now_ms=time.time_ns() // 1_000_000)
-    arguments = ("--input", source, "--run-id", RUN, "--output", tmp_path / "there")
+    arguments = ("--input", recording("06") / "logs", "--run-id", EARLIER, "--output", tmp_path)
     process = run_module("jobs", *arguments, **PLACES[1])
     assert process.returncode == 1, process.stderr
-    assert read_tables(tmp_path / "there") == read_tables(tmp_path / "here")
+    assert read_tables(tmp_path, EARLIER) == read_tables(outputs / EARLIER, EARLIER)
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("moved_ms", [-TEN_YEARS_MS, TEN_YEARS_MS], ids=["behind", "ahead"])
 def test_tables_of_other_clocks(
-    spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    spark: SparkSession, outputs: Path, tmp_path: Path, moved_ms: int
 ) -> None:
-    """Clocks of the driver that are ten years off."""
-    source = recording("06") / "logs"
-    contents, time_ns = [], time.time_ns
-    for moved_ms in (0, -TEN_YEARS_MS, TEN_YEARS_MS):
-        output = tmp_path / str(moved_ms)
-        moved_ns = moved_ms * 1_000_000
-        monkeypatch.setattr(time, "time_ns", lambda moved=moved_ns: time_ns() + moved)
-        monkeypatch.setattr(time, "time", lambda moved=moved_ns: (time_ns() + moved) / 1e9)
-        run_audit(spark, source, output, run_id=RUN, now_ms=time.time_ns() // 1_000_000)
-        monkeypatch.undo()
-        contents.append(read_tables(output))
-    assert contents[0] == contents[1] == contents[2]
+    """The driver's clock is ten years off."""
+    time_ns, moved_ns = time.time_ns, moved_ms * 1_000_000
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(time, "time_ns", lambda: time_ns() + moved_ns)
+        patch.setattr(time, "time", lambda: (time_ns() + moved_ns) / 1e9)
+        run_in_session(spark, tmp_path, EARLIER)
+    assert read_tables(tmp_path, EARLIER) == read_tables(outputs / EARLIER, EARLIER)
 
 
 def test_an_audit_of_odd_times(spark: SparkSession, tmp_path: Path) -> None:
