@@ -10,6 +10,7 @@ import os
 import shutil
 import sys
 import venv
+from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -18,6 +19,7 @@ import pytest
 from pipeline.model.installation import ROOT
 from tests.e2e.processes import run_command
 from tests.storage.released import unpack
+from tests.support.counts import IS_LARGE
 from tests.support.recordings import recording
 from tests.support.texts import has_parts
 
@@ -28,6 +30,8 @@ PLATFORMS = {
     "4.0": ("pyspark==4.0.5", "delta-spark==4.0.1"),
     "4.1": ("pyspark==4.1.4", "delta-spark==4.4.0"),
 }
+IN_DETAIL = list(PLATFORMS) if IS_LARGE else ["3.5", "4.0"]
+"""The releases whose `spark-submit` and Delta are tested too."""
 CASES = {
     "06": {},  # Hanging transactions.
     "16a": {},  # Healthy, with consumer groups.
@@ -74,19 +78,20 @@ class Platform(NamedTuple):
 TESTED = Platform(Path(sys.executable), "4.2", {"PYTHONPATH": str(ROOT)})
 
 
-@pytest.fixture(scope="module", params=PLATFORMS)
-def platform(
-    request: pytest.FixtureRequest, wheel: Path, tmp_path_factory: pytest.TempPathFactory
-) -> Platform:
+@pytest.fixture
+def platform(release: str, wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Platform:
+    root = os.environ.get("AUDIT_PLATFORMS") or tmp_path_factory.getbasetemp() / "platforms"
+    return _install_platform(Path(root).absolute(), release, wheel)
+
+
+@cache
+def _install_platform(root: Path, release: str, wheel: Path) -> Platform:
     """Installs the platform's Spark first, and then the wheel as a user would."""
-    root = Path(
-        os.environ.get("AUDIT_PLATFORMS") or tmp_path_factory.mktemp("platforms")
-    ).absolute()
-    platform = Platform(root / request.param / "bin" / "python", request.param, {})
+    platform = Platform(root / release / "bin" / "python", release, {})
     if not platform.python.exists():
-        venv.create(root / request.param, symlinks=True, with_pip=True)
-    install = (platform.python, "-m", "pip", "install", "--quiet")
-    packages = list(PLATFORMS[request.param])
+        venv.create(root / release, symlinks=True, with_pip=True)
+    install = (platform.python, "-m", "pip", "install", "--quiet", "--no-compile")
+    packages = list(PLATFORMS[release])
     if sys.version_info >= (3, 12):
         packages.append("setuptools")  # Spark 3.5 needs its distutils.
     platform.run(root, *install, *packages)
@@ -118,6 +123,7 @@ def test_the_tested_spark_finds_the_faults(expected: dict[str, Any]) -> None:
     assert expected["source_batches"] > expected["batches"] > 0
 
 
+@pytest.mark.parametrize("release", PLATFORMS)
 def test_pip_keeps_the_spark_and_doctor_accepts_it(platform: Platform, tmp_path: Path) -> None:
     installed = platform.run(tmp_path, platform.python, "-m", "pip", "freeze").replace("_", "-")
     assert set(PLATFORMS[platform.release]) <= set(installed.split())
@@ -125,12 +131,14 @@ def test_pip_keeps_the_spark_and_doctor_accepts_it(platform: Platform, tmp_path:
     assert f"ok     Spark {platform.release}." in platform.run(tmp_path, command, "doctor")
 
 
+@pytest.mark.parametrize("release", PLATFORMS)
 def test_the_command_passes_its_self_check(platform: Platform, tmp_path: Path) -> None:
     command = platform.python.with_name("kafka-transaction-audit")
     platform.run(tmp_path, command)  # It exits with 0 only if the findings are the expected ones.
     assert list(tmp_path.glob("audit-output/self-check/runs/*/summary.json"))
 
 
+@pytest.mark.parametrize("release", PLATFORMS)
 def test_a_running_session_gives_the_same_results(
     platform: Platform, expected: dict[str, Any], tmp_path: Path
 ) -> None:
@@ -146,6 +154,7 @@ def test_a_running_session_gives_the_same_results(
         assert results["source_batches"] == expected["source_batches"]
 
 
+@pytest.mark.parametrize("release", IN_DETAIL)
 def test_its_spark_submit_needs_few_tasks(platform: Platform, tmp_path: Path) -> None:
     (home,) = platform.python.parents[1].glob("lib/*/site-packages/pyspark")
     events = tmp_path / "events"
@@ -180,6 +189,7 @@ def test_the_tested_spark_publishes(tmp_path: Path) -> None:
     _check_publishing(TESTED, tmp_path)
 
 
+@pytest.mark.parametrize("release", IN_DETAIL)
 def test_its_delta_publishes(platform: Platform, tmp_path: Path) -> None:
     platform.run(tmp_path, platform.python.with_name("kafka-transaction-audit"), "set-up")
     _check_publishing(platform, tmp_path)
