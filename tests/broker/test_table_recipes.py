@@ -22,6 +22,7 @@ from tests.lab.artifacts import fetch_spark_source, find_cache
 from tests.lab.broker import find_free_port
 from tests.lab.clients import start_producer
 from tests.lab.lab import AUDIT_SETTINGS
+from tests.support.downloads import report_missing
 
 pytestmark = [
     pytest.mark.broker,
@@ -164,7 +165,7 @@ def postgres_port():
         Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None
     )
     if not initdb:
-        pytest.skip("PostgreSQL's server is not installed")
+        report_missing("PostgreSQL's server is not installed")
     port = find_free_port()
     user = None if os.getuid() else "nobody"  # PostgreSQL does not run as root.
     with tempfile.TemporaryDirectory() as folder:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import random
-import shutil
 import subprocess
 import threading
 import time
@@ -23,6 +22,7 @@ from tests.lab.lab import AuditedCopy, Lab, predict_hang, wait_until
 from tests.support import harness
 from tests.support.counts import choose_count
 from tests.support.doubts import extract_facts, list_doubts
+from tests.support.downloads import find_program
 from tests.support.texts import has_facts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
@@ -127,8 +127,7 @@ def test_replicas_begin_where_the_leader_does(brokers: Lab) -> None:
 @pytest.fixture
 def slow_lab(version: str, tmp_path: Path) -> Iterator[Lab]:
     """A broker whose remote reads take as many milliseconds as the file `delay-ms` says."""
-    if not (compiler := shutil.which("javac")):
-        pytest.skip("the slow remote storage needs javac")
+    compiler = find_program("javac")
     jars, classes = artifacts.fetch_tiered_storage(version), tmp_path / "classes"
     class_path = f"{jars}/*:{artifacts.fetch_broker(version)}/*"
     subprocess.run([compiler, "-cp", class_path, "-d", classes, SLOW_STORAGE], check=True)

@@ -75,7 +75,11 @@ def printed(tmp_path_factory):
     for verdict in ("passed", "failed", "unknown"):
         write_run(root, verdict)
     Path(root, "test_shop.py").write_text(USERS_TESTS)
-    variables = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    variables = {
+        "PYTHONPATH": str(ROOT),
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+        "PYTEST_ADDOPTS": "",
+    }
     # This is the name of the plugin in earlier releases, which leads to today's.
     command = [sys.executable, "-m", "pytest", "-p", "pipeline.api.pytest_plugin", "--tb=short"]
     done = subprocess.run(
