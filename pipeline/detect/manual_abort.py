@@ -16,7 +16,7 @@ from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, FindingClass, Need
 from pipeline.detect.common.rows import UNUSUAL_TXNS
-from pipeline.detect.marker_audit import TORN, WRONG_OUTCOME
+from pipeline.detect.markers.classes import TORN, WRONG_OUTCOME
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.text import format_value

@@ -53,152 +53,47 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.detect.common.detector import CausedBy, Detector, Ending, FindingClass, Lifetime, Need
+from pipeline.detect.common.detector import CausedBy, Detector, Need
 from pipeline.detect.common.rows import (
     UNUSUAL_MARKERS,
     UNUSUAL_TXNS,
     PartitionTxn,
-    TransactionPartition,
 )
 from pipeline.detect.hangs.open_transactions import SKIPPED_PARTITION, is_same_partition
+from pipeline.detect.markers.classes import (
+    CLASSES,
+    CODE,
+    DUPLICATE,
+    MISSING,
+    TORN,
+    UNEXPECTED,
+    VANISHED,
+    WRONG_OUTCOME,
+)
+from pipeline.detect.markers.missing_markers import describe_missing, describe_vanished
 from pipeline.detect.markers.split_transactions import find_split_transactions
+from pipeline.detect.markers.unjudged_markers import (
+    describe_unjudged,
+    list_untimed,
+    select_unjudged,
+)
 from pipeline.detect.markers.vanished_transactions import select_vanished
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import (
-    CONSISTENT_WITH,
     CRITICAL,
-    INFO,
-    MAJOR,
-    MINOR,
-    PROVEN,
-    SUSPICION,
     Finding,
-    Place,
 )
-from pipeline.model.query import Query, Span, format_list
-from pipeline.model.text import format_count, format_utc, format_value, plural
+from pipeline.model.query import Query, Span
+from pipeline.model.text import format_value
 from pipeline.replay.known_defects import advise_upgrade, get_defect
 from pipeline.replay.markers.reasons import Reason
-from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.totals import PARTITION_TOTALS, UNJUDGED_ALIGNMENTS
+from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
-from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import Effect
 
-CODE = "marker_audit"
-TORN = FindingClass(
-    CODE, "torn", (CRITICAL,), PROVEN, "One transaction was partly committed and partly aborted."
-)
-WRONG_OUTCOME = FindingClass(
-    CODE,
-    "wrong_outcome",
-    (CRITICAL,),
-    PROVEN,
-    "The marker has the opposite outcome of the coordinator's decision.",
-    replaced_by=[TORN],
-)
-_ENDS_IF_PRESENT = Ending(
-    silver.TRANSACTION_PARTITION,
-    "status = 'present'",
-    key=("topic", "partition", "transactional_id"),
-    offset="prepare_offset",
-)
-VANISHED = FindingClass(
-    CODE,
-    "vanished",
-    (MAJOR, MINOR),
-    PROVEN,
-    "A committed transaction has neither records nor a marker in one of its partitions. This is minor for the aborted "
-    "transactions that the same partition lacks.",
-    lifetime=_ENDS_IF_PRESENT,
-    can_follow_lost_tail=True,
-    has_coordinator_offset=True,
-)
-MISSING = FindingClass(
-    CODE,
-    "missing",
-    (MAJOR,),
-    PROVEN,
-    "The transaction is complete, but one of its partitions has no marker.",
-    lifetime=_ENDS_IF_PRESENT,
-    replaced_by=[VANISHED],
-    can_follow_lost_tail=True,
-    has_coordinator_offset=True,
-)
-WRONG_EPOCH = FindingClass(
-    CODE,
-    "wrong_epoch",
-    (MAJOR,),
-    PROVEN,
-    "The marker has another producer epoch than the decision.",
-    replaced_by=[TORN],
-)
-DUPLICATE = FindingClass(
-    CODE,
-    "duplicate",
-    (INFO,),
-    PROVEN,
-    "The marker was sent again, which Kafka allows.",
-    replaced_by=[TORN],
-)
-UNEXPECTED = FindingClass(
-    CODE,
-    "unexpected",
-    (MAJOR,),
-    PROVEN,
-    "A COMMIT marker belongs to no transaction of the coordinator.",
-    replaced_by=[TORN, WRONG_OUTCOME, WRONG_EPOCH, DUPLICATE],
-)
-EARLY_COMPLETION = FindingClass(
-    CODE,
-    "early_completion",
-    (MAJOR,),
-    CONSISTENT_WITH,
-    "The marker arrived after the coordinator had recorded the transaction as complete.",
-    replaced_by=[TORN],
-)
-SPLIT = FindingClass(
-    CODE,
-    "split",
-    (MAJOR, INFO),
-    SUSPICION,
-    "Two transactions with opposite outcomes look like the halves of one. This is info if the committed half has "
-    "only offsets, because an application that gives up on its input does the same.",
-    has_coordinator_offset=True,
-)
-OTHER_CLOCK = FindingClass(
-    CODE,
-    "other_clock",
-    (INFO,),
-    CONSISTENT_WITH,
-    "Markers were not checked, because the brokers' clocks seem to differ by more than `clock_skew_ms`.",
-    lifetime=Lifetime.RUN,
-)
-AMBIGUOUS = FindingClass(
-    CODE,
-    "ambiguous",
-    (INFO,),
-    CONSISTENT_WITH,
-    "Markers were not checked, because each of them fits two transactions.",
-    lifetime=Lifetime.RUN,
-)
-CLASSES = (
-    TORN,
-    WRONG_OUTCOME,
-    VANISHED,
-    MISSING,
-    UNEXPECTED,
-    WRONG_EPOCH,
-    EARLY_COMPLETION,
-    SPLIT,
-    DUPLICATE,
-    OTHER_CLOCK,
-    AMBIGUOUS,
-)
 _TITLES = {
     "torn": "A transaction was partly committed and partly aborted",
     "wrong_outcome": "A marker has the opposite outcome of the coordinator's decision",
@@ -225,10 +120,6 @@ _COMPARE = Advice(
 _REPAIR_TORN = Step(
     "If the application's log shows that this partition has the wrong outcome, repair only its records, as "
     "docs/guides/repair.md describes."
-)
-_CHECK_FOR_LOSS = Step(
-    "Check with the application's log whether the partition has all records that the transaction wrote to it. Some may "
-    "have been lost together with the marker. Records that retention or compaction has removed do not count."
 )
 _LATE = (
     "Under transaction.version 2, brokers with the fix of KAFKA-19446 refuse a marker that arrives so late. "
@@ -264,66 +155,6 @@ _REMEDIES = {
 """By whether the wrong marker is a COMMIT."""
 
 
-class _Obstacle(NamedTuple):
-    """Why markers were not judged."""
-
-    why: str
-    detail: str
-    advice: Advice
-    refuted_by: str
-
-
-_OBSTACLES = {
-    "other_clock": _Obstacle(
-        "the brokers' clocks seem to differ",
-        "Their times, and the times of the markers next to them, fit no transaction. The clocks of this "
-        "partition's leader and of the transaction coordinator may differ by more than clock_skew_ms, or one of "
-        "the clocks may have jumped",
-        Advice(
-            Step("Compare the brokers' clocks, and synchronise them if they differ."),
-            Step("Set clock_skew_ms above the difference, and run the audit again."),
-        ),
-        "measurements which show that the brokers' clocks agreed within clock_skew_ms and did not jump",
-    ),
-    "ambiguous": _Obstacle(
-        "each fits two transactions",
-        "Each marker fits two consecutive transactions of its producer, within the tolerance for the clocks. So "
-        "neither transaction is reported as missing its marker",
-        Advice(
-            "There is nothing to do. If the brokers' clocks agree closely, a smaller clock_skew_ms lets the audit "
-            "check more of these markers."
-        ),
-        "an audit in which each marker fits only one transaction, with a smaller clock_skew_ms that still covers "
-        "the real difference between the brokers' clocks",
-    ),
-}
-
-
-class _UnjudgedMarkers(NamedTuple):
-    copy: int
-    topic: str
-    partition: int
-    alignment: str
-    marker_count: int
-    first_offset: int
-    last_offset: int
-    first_ms: int | None
-    last_ms: int | None
-
-
-_UNJUDGED_MARKERS = Query(
-    _UnjudgedMarkers,
-    f"""SELECT copy, topic, partition, alignment, count(*) AS marker_count, min(marker_offset) AS first_offset,
-        max(marker_offset) AS last_offset, min(marker_ms) AS first_ms, max(marker_ms) AS last_ms
-    FROM {{partition_txn}} LEFT JOIN (SELECT replica_id, history_start_offset FROM {{replica}}) USING (replica_id)
-    WHERE alignment IN {format_list(UNJUDGED_ALIGNMENTS)}
-        -- No marker in a compacted part is checked, however many transactions it fits.
-        AND (alignment = 'ambiguous' AND marker_offset < history_start_offset) IS NOT TRUE
-    GROUP BY ALL""",
-    needs=("partition_txn",),
-)
-
-
 class _Transaction(NamedTuple):
     copy: int
     coordinator_partition: int | None
@@ -349,7 +180,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     missing = [marker for marker in facts.select(UNUSUAL_MARKERS) if marker.status == "missing"]
     vanished = select_vanished(facts, missing)
     for marker in missing:
-        yield _describe_vanished(marker) if marker in vanished else _describe_missing(marker)
+        yield describe_vanished(marker) if marker in vanished else describe_missing(marker)
     txns = list(facts.select(UNUSUAL_TXNS))
     wrong = (_get_transaction(txn) for txn in txns if txn.alignment == "wrong_outcome")
     right_elsewhere = set(facts.select(_RIGHT_ELSEWHERE, wrong=wrong))
@@ -360,97 +191,7 @@ def find(facts: Facts) -> Iterator[Finding]:
         if label in _TITLES:
             yield _describe_marker(txn, label)
     yield from find_split_transactions(facts)
-    yield from map(_describe_unjudged, _select_unjudged(facts))
-
-
-def _select_unjudged(facts: Facts) -> Iterator[_UnjudgedMarkers]:
-    if any(totals.has_unjudged_markers for totals in facts.select(PARTITION_TOTALS)):
-        yield from facts.select(_UNJUDGED_MARKERS)
-
-
-def _describe_missing(marker: TransactionPartition) -> Finding:
-    name = f"{marker.topic}-{marker.partition}"
-    decided = "COMMIT" if marker.outcome == CONTROL_COMMIT else "ABORT"
-    return Finding(
-        copy=marker.copy,
-        label=MISSING.name,
-        title=f"The {decided} marker of a completed transaction is missing in {name}",
-        explanation=f"The coordinator of transactional id {marker.transactional_id} decided {decided} at offset "
-        f"{format_value(marker.prepare_offset)} of {TXN_TOPIC}-{marker.coordinator_partition}, and then recorded "
-        f"the transaction as complete. But {name} has no marker for it.",
-        advice=Advice(
-            Step(f"Check whether the records of the transaction in {name} are still open."),
-            Case(
-                "If they are, follow the steps of the hanging_transaction or lso_pinned finding for that partition."
-            ),
-            Case("If a later marker has ended them with the same outcome, they need no repair."),
-            Case("If it had the opposite outcome, follow the steps of the torn finding."),
-            _CHECK_FOR_LOSS
-            if marker.outcome == CONTROL_COMMIT and marker.topic != OFFSETS_TOPIC
-            else "",
-            "The logs do not show why the marker is missing. The coordinator may have skipped the partition while "
-            f"it had no leader, which is {get_defect(20734).cite()}. An unclean leader election can also "
-            "remove a marker, and so can the log cleaner if the topic is compacted.",
-        ),
-        refuted_by="the marker, in a segment that is not in the copy",
-        places=[marker.cite_decision("decision")],
-        topic=marker.topic,
-        partition=marker.partition,
-        producer_id=marker.producer_id,
-        producer_epoch=marker.prepare_epoch,
-        transactional_id=marker.transactional_id,
-        first_offset=marker.prepare_offset,
-        first_timestamp_ms=marker.prepare_ms,
-        last_timestamp_ms=marker.complete_ms,
-    )
-
-
-def _describe_vanished(marker: TransactionPartition) -> Finding:
-    """The logs prove that the partition has no record of the transaction, but not that it ever had one."""
-    assert marker.prepare_ms is not None  # `select_vanished` requires it.
-    name = f"{marker.topic}-{marker.partition}"
-    finding = _describe_missing(marker)
-    finding = replace(
-        finding,
-        label=VANISHED.name,
-        explanation=f"{finding.explanation} It has no record of that transaction either, although that part of the "
-        "log is whole and not compacted.",
-    )
-    if marker.outcome != CONTROL_COMMIT:
-        return replace(
-            finding,
-            severity=MINOR,
-            title=f"An aborted transaction has neither records nor a marker in {name}",
-            advice=Advice("This transaction needs no repair, because it was aborted."),
-        )
-    return replace(
-        finding,
-        title=f"A committed transaction is gone from {name}, so any records that it wrote there are lost",
-        advice=Advice(
-            "Each transaction that is gone from this partition has its own finding. Follow these steps for each "
-            "committed one.",
-            Step(
-                f"If a former leader of {name} is still stopped, copy its log before you start it. It may hold the "
-                "records, and deletes them when it joins the cluster."
-            ),
-            Step(
-                f"Find out what {marker.transactional_id} wrote to {name} in the transaction that it committed at "
-                f"{format_utc(marker.prepare_ms)}. Use that copy, or the application's log or input."
-            ),
-            Case(
-                "If it added the partition and never wrote to it, nothing is lost. Skip the next step."
-            ),
-            Step(
-                f"Send only the records of {name} again, unless someone has already done so. Do not repeat the whole "
-                "transaction, because that would duplicate its records in other partitions. A consumer that read "
-                "the records before they were lost gets them twice."
-            ),
-            Step(
-                "Look for an unclean leader election of this partition in the controller's log, and for a broker "
-                "that lost data on its disk. Either can remove committed records."
-            ),
-        ),
-    )
+    yield from map(describe_unjudged, select_unjudged(facts))
 
 
 def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
@@ -560,49 +301,6 @@ def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) 
     return replace(finding, code=CODE, severity=CRITICAL)
 
 
-def _describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
-    """What could not be judged must not look clean."""
-    count = markers.marker_count
-    obstacle = _OBSTACLES[markers.alignment]
-    subject = f"{count} {plural(count, 'marker')} of {markers.topic}-{markers.partition}"
-    return Finding(
-        copy=markers.copy,
-        label=markers.alignment,
-        title=f"{subject} could not be checked, because {obstacle.why}",
-        explanation=f"The audit could not check {subject}, at offsets "
-        f"{markers.first_offset}..{markers.last_offset}. {obstacle.detail}.",
-        advice=Advice(obstacle.advice),
-        refuted_by=obstacle.refuted_by,
-        places=[
-            Place(
-                markers.topic,
-                markers.partition,
-                markers.first_offset,
-                "first marker that was not checked",
-            )
-        ],
-        topic=markers.topic,
-        partition=markers.partition,
-        first_offset=markers.first_offset,
-        last_offset=markers.last_offset,
-        first_timestamp_ms=markers.first_ms,
-        last_timestamp_ms=markers.last_ms,
-    )
-
-
-def _list_untimed(facts: Facts) -> Iterator[Doubt]:
-    """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
-    untimed = (row for row in _select_unjudged(facts) if row.alignment == "other_clock")
-    for topic, rows in sorted(group_rows(untimed, attrgetter("topic")).items()):
-        count = sum(row.marker_count for row in rows)
-        yield Doubt(
-            DoubtKind.CLOCKS_DIFFER,
-            f"{format_count(count, 'marker')} of {topic} could not be checked, because the brokers' clocks seem to "
-            "differ by more than clock_skew_ms",
-            frozenset((topic, row.partition) for row in rows),
-        )
-
-
 def _get_cause_key(finding: Finding) -> Hashable | None:
     """All markers that are missing for one decision have one cause, and so has all that vanished from one partition."""
     if finding.is_of(VANISHED):
@@ -625,7 +323,7 @@ DETECTOR = Detector(
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
     classes=CLASSES,
-    list_doubts=_list_untimed,
+    list_doubts=list_untimed,
     cause_rank=3,
     caused_by=CausedBy("hanging_transaction", lacks_marker),
     get_cause_key=_get_cause_key,

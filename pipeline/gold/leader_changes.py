@@ -17,7 +17,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect import get_class, hanging_transaction
-from pipeline.detect.marker_audit import MISSING, TORN, VANISHED, lacks_marker
+from pipeline.detect.marker_audit import lacks_marker
+from pipeline.detect.markers.classes import MISSING, TORN, VANISHED
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts, group_rows

@@ -13,7 +13,7 @@ from pipeline.detect import delivery, get_class, get_detector, hanging_transacti
 from pipeline.detect.applications.classes import REPEATED_OUTPUT
 from pipeline.detect.committed_offset import REGRESSED
 from pipeline.detect.declared_application import EXTRA_OUTPUT
-from pipeline.detect.marker_audit import MISSING
+from pipeline.detect.markers.classes import MISSING
 from pipeline.detect.replicas.classes import (
     TRUNCATED_LOG,
 )

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.doubts import read_doubts
 from pipeline.detect import declared_application, delivery, get_class, get_detector, streams_state
-from pipeline.detect.marker_audit import VANISHED
+from pipeline.detect.markers.classes import VANISHED
 from pipeline.gate.policy import is_failing
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.affected_range import AffectedRange, join_ranges

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect import visibility
+from pipeline.detect.served_aborts.findings import is_served
 from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs.proof import LogRange, Proof
 from pipeline.ingest.redaction import ONE_RUN_KEY, get_key_name
@@ -148,13 +149,13 @@ def list_wrongly_served(output: str, runs: Sequence[dict[str, Any]]) -> list[Log
         if not all(parquet.is_readable(file.address) for file in files):
             return []  # `StoredProofs` reports the loss.
     tables = RunTables(output, run_id).allow_lost()
-    wanted = {"code": [visibility.CODE], "status": [*gold.CURRENT, "not_seen"]}
+    wanted = {"code": [visibility.DETECTOR.code], "status": [*gold.CURRENT, "not_seen"]}
     ids = tables.read(gold.FINDING, ("finding_id",), wanted)["finding_id"].to_pylist()
     rows = tables.read(gold.PROOF, only={"finding_id": ids}).to_pylist() if ids else []
     return [
         records
         for proof in map(Proof.from_row, rows)
-        if visibility.is_served(proof.finding)
+        if is_served(proof.finding)
         for records in proof.records
     ]
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.detect import visibility
+from pipeline.detect.files import txn_index_check
 from pipeline.detect.files.broker_files import LogPlace
 from pipeline.wire.batch import Batch
 from tests.detect.handmade import make_facts
@@ -220,7 +220,7 @@ def judge_index(left: Left, history: History, start: int) -> list[str]:
     select = make_facts(sidecar=entries, partition_txn=runs).select
     return [
         (finding.label, *find_numbers(finding.title))
-        for finding in visibility.judge(select, {replica_id: (place, [(0, True)])})
+        for finding in txn_index_check.judge(select, {replica_id: (place, [(0, True)])})
     ]
 
 

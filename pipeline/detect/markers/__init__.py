@@ -1,1 +1,1 @@
-"""The rules of the detector `marker_audit` that have queries of their own."""
+"""The parts of the detector `marker_audit`."""

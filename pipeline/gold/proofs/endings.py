@@ -11,6 +11,7 @@ from pipeline.detect import get_class, get_detector, hanging_transaction, marker
 from pipeline.detect.common.detector import Ending
 from pipeline.detect.common.rows import PartitionTxn
 from pipeline.detect.hangs.open_transactions import ENDS_WITH_MARKER
+from pipeline.detect.markers.classes import TORN, WRONG_OUTCOME
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import Proof
 from pipeline.model.finding import Finding
@@ -97,7 +98,7 @@ def find_settled_markers(
     current: Sequence[Proof], earlier: Sequence[Proof]
 ) -> Iterator[tuple[Proof, EndReason]]:
     """Yields the missing markers whose records a later marker has ended, with the reason of their hang's end."""
-    missing = [proof for proof in current if proof.finding.code == marker_audit.CODE]
+    missing = [proof for proof in current if proof.finding.code == marker_audit.DETECTOR.code]
     still_hanging = {proof.finding_id for proof, _ in pair_with_hangs(missing, current)}
     for proof, hang in pair_with_hangs(missing, earlier):
         reason = hang.finding.end_reason
@@ -151,8 +152,7 @@ def _compare(proof: Proof, marker: PartitionTxn | None, related: Sequence[Findin
 
 def _is_reported(marker: PartitionTxn, related: Sequence[Finding]) -> bool:
     return any(
-        finding.is_of(marker_audit.TORN, marker_audit.WRONG_OUTCOME)
-        and finding.first_offset == marker.marker_offset
+        finding.is_of(TORN, WRONG_OUTCOME) and finding.first_offset == marker.marker_offset
         for finding in related
     )
 

@@ -9,6 +9,7 @@ from pipeline.detect import get_detector, served_offset, visibility
 from pipeline.detect.applications.counting.profiles import read_profiles
 from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.served_aborts import extent as served_extent
+from pipeline.detect.served_aborts.findings import is_served
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import InputKind, LogRange, Proof
 from pipeline.gold.proofs.records import is_about_group_records
@@ -34,7 +35,7 @@ def find_repaired(
         finding = proof.finding
         if unmet_needs.get(finding.code, "unknown") or logs.as_of_ms < proof.as_of_ms or facts.cuts:
             continue
-        if visibility.is_served(finding):
+        if is_served(finding):
             served.append(finding)
         elif finding.code == served_offset.CODE:
             wrong_offsets.append(finding)
@@ -47,7 +48,7 @@ def find_repaired(
 def _is_repaired(logs: PresentLogs, proof: Proof) -> bool:
     facts = logs.facts
     finding = proof.finding
-    if finding.code == visibility.CODE and is_fetched(facts.plan):
+    if finding.code == visibility.DETECTOR.code and is_fetched(facts.plan):
         return False  # A fetch does not see the file, and need not have asked for these records.
     if is_checked := get_detector(finding.code).is_repaired:
         return is_checked(facts, finding)
@@ -75,7 +76,7 @@ def list_absent_brokers(logs: PresentLogs, proof: Proof) -> list[int]:
     if log is None or proof.lifetime is not Lifetime.FILES:
         return []
     brokers = {item.broker for item in finding.evidence if item.broker is not None}
-    if visibility.is_served(finding):
+    if is_served(finding):
         brokers = served_extent.list_serving_brokers(finding)
     return sorted(logs.find_absent_brokers(log, brokers))
 

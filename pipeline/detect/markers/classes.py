@@ -1,0 +1,126 @@
+"""The classes of the detector `marker_audit`."""
+
+from __future__ import annotations
+
+from pipeline.detect.common.detector import Ending, FindingClass, Lifetime
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    CRITICAL,
+    INFO,
+    MAJOR,
+    MINOR,
+    PROVEN,
+    SUSPICION,
+)
+from schemas import silver
+
+CODE = "marker_audit"
+TORN = FindingClass(
+    CODE, "torn", (CRITICAL,), PROVEN, "One transaction was partly committed and partly aborted."
+)
+WRONG_OUTCOME = FindingClass(
+    CODE,
+    "wrong_outcome",
+    (CRITICAL,),
+    PROVEN,
+    "The marker has the opposite outcome of the coordinator's decision.",
+    replaced_by=[TORN],
+)
+_ENDS_IF_PRESENT = Ending(
+    silver.TRANSACTION_PARTITION,
+    "status = 'present'",
+    key=("topic", "partition", "transactional_id"),
+    offset="prepare_offset",
+)
+VANISHED = FindingClass(
+    CODE,
+    "vanished",
+    (MAJOR, MINOR),
+    PROVEN,
+    "A committed transaction has neither records nor a marker in one of its partitions. This is minor for the aborted "
+    "transactions that the same partition lacks.",
+    lifetime=_ENDS_IF_PRESENT,
+    can_follow_lost_tail=True,
+    has_coordinator_offset=True,
+)
+MISSING = FindingClass(
+    CODE,
+    "missing",
+    (MAJOR,),
+    PROVEN,
+    "The transaction is complete, but one of its partitions has no marker.",
+    lifetime=_ENDS_IF_PRESENT,
+    replaced_by=[VANISHED],
+    can_follow_lost_tail=True,
+    has_coordinator_offset=True,
+)
+WRONG_EPOCH = FindingClass(
+    CODE,
+    "wrong_epoch",
+    (MAJOR,),
+    PROVEN,
+    "The marker has another producer epoch than the decision.",
+    replaced_by=[TORN],
+)
+DUPLICATE = FindingClass(
+    CODE,
+    "duplicate",
+    (INFO,),
+    PROVEN,
+    "The marker was sent again, which Kafka allows.",
+    replaced_by=[TORN],
+)
+UNEXPECTED = FindingClass(
+    CODE,
+    "unexpected",
+    (MAJOR,),
+    PROVEN,
+    "A COMMIT marker belongs to no transaction of the coordinator.",
+    replaced_by=[TORN, WRONG_OUTCOME, WRONG_EPOCH, DUPLICATE],
+)
+EARLY_COMPLETION = FindingClass(
+    CODE,
+    "early_completion",
+    (MAJOR,),
+    CONSISTENT_WITH,
+    "The marker arrived after the coordinator had recorded the transaction as complete.",
+    replaced_by=[TORN],
+)
+SPLIT = FindingClass(
+    CODE,
+    "split",
+    (MAJOR, INFO),
+    SUSPICION,
+    "Two transactions with opposite outcomes look like the halves of one. This is info if the committed half has "
+    "only offsets, because an application that gives up on its input does the same.",
+    has_coordinator_offset=True,
+)
+OTHER_CLOCK = FindingClass(
+    CODE,
+    "other_clock",
+    (INFO,),
+    CONSISTENT_WITH,
+    "Markers were not checked, because the brokers' clocks seem to differ by more than `clock_skew_ms`.",
+    lifetime=Lifetime.RUN,
+)
+AMBIGUOUS = FindingClass(
+    CODE,
+    "ambiguous",
+    (INFO,),
+    CONSISTENT_WITH,
+    "Markers were not checked, because each of them fits two transactions.",
+    lifetime=Lifetime.RUN,
+)
+CLASSES = (
+    TORN,
+    WRONG_OUTCOME,
+    VANISHED,
+    MISSING,
+    UNEXPECTED,
+    WRONG_EPOCH,
+    EARLY_COMPLETION,
+    SPLIT,
+    DUPLICATE,
+    OTHER_CLOCK,
+    AMBIGUOUS,
+)

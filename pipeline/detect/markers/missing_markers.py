@@ -1,0 +1,112 @@
+"""Makes the findings about a completed transaction that has no marker in one of its partitions."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from pipeline.detect.common.rows import (
+    TransactionPartition,
+)
+from pipeline.detect.markers.classes import (
+    MISSING,
+    VANISHED,
+)
+from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.finding import (
+    MINOR,
+    Finding,
+)
+from pipeline.model.text import format_utc, format_value
+from pipeline.replay.known_defects import get_defect
+from pipeline.wire.batch import CONTROL_COMMIT
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+
+_CHECK_FOR_LOSS = Step(
+    "Check with the application's log whether the partition has all records that the transaction wrote to it. Some may "
+    "have been lost together with the marker. Records that retention or compaction has removed do not count."
+)
+
+
+def describe_missing(marker: TransactionPartition) -> Finding:
+    name = f"{marker.topic}-{marker.partition}"
+    decided = "COMMIT" if marker.outcome == CONTROL_COMMIT else "ABORT"
+    return Finding(
+        copy=marker.copy,
+        label=MISSING.name,
+        title=f"The {decided} marker of a completed transaction is missing in {name}",
+        explanation=f"The coordinator of transactional id {marker.transactional_id} decided {decided} at offset "
+        f"{format_value(marker.prepare_offset)} of {TXN_TOPIC}-{marker.coordinator_partition}, and then recorded "
+        f"the transaction as complete. But {name} has no marker for it.",
+        advice=Advice(
+            Step(f"Check whether the records of the transaction in {name} are still open."),
+            Case(
+                "If they are, follow the steps of the hanging_transaction or lso_pinned finding for that partition."
+            ),
+            Case("If a later marker has ended them with the same outcome, they need no repair."),
+            Case("If it had the opposite outcome, follow the steps of the torn finding."),
+            _CHECK_FOR_LOSS
+            if marker.outcome == CONTROL_COMMIT and marker.topic != OFFSETS_TOPIC
+            else "",
+            "The logs do not show why the marker is missing. The coordinator may have skipped the partition while "
+            f"it had no leader, which is {get_defect(20734).cite()}. An unclean leader election can also "
+            "remove a marker, and so can the log cleaner if the topic is compacted.",
+        ),
+        refuted_by="the marker, in a segment that is not in the copy",
+        places=[marker.cite_decision("decision")],
+        topic=marker.topic,
+        partition=marker.partition,
+        producer_id=marker.producer_id,
+        producer_epoch=marker.prepare_epoch,
+        transactional_id=marker.transactional_id,
+        first_offset=marker.prepare_offset,
+        first_timestamp_ms=marker.prepare_ms,
+        last_timestamp_ms=marker.complete_ms,
+    )
+
+
+def describe_vanished(marker: TransactionPartition) -> Finding:
+    """The logs prove that the partition has no record of the transaction, but not that it ever had one."""
+    assert marker.prepare_ms is not None  # `select_vanished` requires it.
+    name = f"{marker.topic}-{marker.partition}"
+    finding = describe_missing(marker)
+    finding = replace(
+        finding,
+        label=VANISHED.name,
+        explanation=f"{finding.explanation} It has no record of that transaction either, although that part of the "
+        "log is whole and not compacted.",
+    )
+    if marker.outcome != CONTROL_COMMIT:
+        return replace(
+            finding,
+            severity=MINOR,
+            title=f"An aborted transaction has neither records nor a marker in {name}",
+            advice=Advice("This transaction needs no repair, because it was aborted."),
+        )
+    return replace(
+        finding,
+        title=f"A committed transaction is gone from {name}, so any records that it wrote there are lost",
+        advice=Advice(
+            "Each transaction that is gone from this partition has its own finding. Follow these steps for each "
+            "committed one.",
+            Step(
+                f"If a former leader of {name} is still stopped, copy its log before you start it. It may hold the "
+                "records, and deletes them when it joins the cluster."
+            ),
+            Step(
+                f"Find out what {marker.transactional_id} wrote to {name} in the transaction that it committed at "
+                f"{format_utc(marker.prepare_ms)}. Use that copy, or the application's log or input."
+            ),
+            Case(
+                "If it added the partition and never wrote to it, nothing is lost. Skip the next step."
+            ),
+            Step(
+                f"Send only the records of {name} again, unless someone has already done so. Do not repeat the whole "
+                "transaction, because that would duplicate its records in other partitions. A consumer that read "
+                "the records before they were lost gets them twice."
+            ),
+            Step(
+                "Look for an unclean leader election of this partition in the controller's log, and for a broker "
+                "that lost data on its disk. Either can remove committed records."
+            ),
+        ),
+    )

@@ -1,0 +1,126 @@
+"""Reports the markers that could not be matched with a transaction of the coordinator."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import NamedTuple
+
+from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.model.advice import Advice, Step
+from pipeline.model.finding import (
+    Finding,
+    Place,
+)
+from pipeline.model.query import Query, format_list
+from pipeline.model.text import format_count, plural
+from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.totals import PARTITION_TOTALS, UNJUDGED_ALIGNMENTS
+
+
+class _Obstacle(NamedTuple):
+    """Why markers were not judged."""
+
+    why: str
+    detail: str
+    advice: Advice
+    refuted_by: str
+
+
+_OBSTACLES = {
+    "other_clock": _Obstacle(
+        "the brokers' clocks seem to differ",
+        "Their times, and the times of the markers next to them, fit no transaction. The clocks of this "
+        "partition's leader and of the transaction coordinator may differ by more than clock_skew_ms, or one of "
+        "the clocks may have jumped",
+        Advice(
+            Step("Compare the brokers' clocks, and synchronise them if they differ."),
+            Step("Set clock_skew_ms above the difference, and run the audit again."),
+        ),
+        "measurements which show that the brokers' clocks agreed within clock_skew_ms and did not jump",
+    ),
+    "ambiguous": _Obstacle(
+        "each fits two transactions",
+        "Each marker fits two consecutive transactions of its producer, within the tolerance for the clocks. So "
+        "neither transaction is reported as missing its marker",
+        Advice(
+            "There is nothing to do. If the brokers' clocks agree closely, a smaller clock_skew_ms lets the audit "
+            "check more of these markers."
+        ),
+        "an audit in which each marker fits only one transaction, with a smaller clock_skew_ms that still covers "
+        "the real difference between the brokers' clocks",
+    ),
+}
+
+
+class _UnjudgedMarkers(NamedTuple):
+    copy: int
+    topic: str
+    partition: int
+    alignment: str
+    marker_count: int
+    first_offset: int
+    last_offset: int
+    first_ms: int | None
+    last_ms: int | None
+
+
+_UNJUDGED_MARKERS = Query(
+    _UnjudgedMarkers,
+    f"""SELECT copy, topic, partition, alignment, count(*) AS marker_count, min(marker_offset) AS first_offset,
+        max(marker_offset) AS last_offset, min(marker_ms) AS first_ms, max(marker_ms) AS last_ms
+    FROM {{partition_txn}} LEFT JOIN (SELECT replica_id, history_start_offset FROM {{replica}}) USING (replica_id)
+    WHERE alignment IN {format_list(UNJUDGED_ALIGNMENTS)}
+        -- No marker in a compacted part is checked, however many transactions it fits.
+        AND (alignment = 'ambiguous' AND marker_offset < history_start_offset) IS NOT TRUE
+    GROUP BY ALL""",
+    needs=("partition_txn",),
+)
+
+
+def select_unjudged(facts: Facts) -> Iterator[_UnjudgedMarkers]:
+    if any(totals.has_unjudged_markers for totals in facts.select(PARTITION_TOTALS)):
+        yield from facts.select(_UNJUDGED_MARKERS)
+
+
+def describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
+    """What could not be judged must not look clean."""
+    count = markers.marker_count
+    obstacle = _OBSTACLES[markers.alignment]
+    subject = f"{count} {plural(count, 'marker')} of {markers.topic}-{markers.partition}"
+    return Finding(
+        copy=markers.copy,
+        label=markers.alignment,
+        title=f"{subject} could not be checked, because {obstacle.why}",
+        explanation=f"The audit could not check {subject}, at offsets "
+        f"{markers.first_offset}..{markers.last_offset}. {obstacle.detail}.",
+        advice=Advice(obstacle.advice),
+        refuted_by=obstacle.refuted_by,
+        places=[
+            Place(
+                markers.topic,
+                markers.partition,
+                markers.first_offset,
+                "first marker that was not checked",
+            )
+        ],
+        topic=markers.topic,
+        partition=markers.partition,
+        first_offset=markers.first_offset,
+        last_offset=markers.last_offset,
+        first_timestamp_ms=markers.first_ms,
+        last_timestamp_ms=markers.last_ms,
+    )
+
+
+def list_untimed(facts: Facts) -> Iterator[Doubt]:
+    """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
+    untimed = (row for row in select_unjudged(facts) if row.alignment == "other_clock")
+    for topic, rows in sorted(group_rows(untimed, attrgetter("topic")).items()):
+        count = sum(row.marker_count for row in rows)
+        yield Doubt(
+            DoubtKind.CLOCKS_DIFFER,
+            f"{format_count(count, 'marker')} of {topic} could not be checked, because the brokers' clocks seem to "
+            "differ by more than clock_skew_ms",
+            frozenset((topic, row.partition) for row in rows),
+        )
