@@ -244,13 +244,13 @@ def test_a_partition_without_a_leader(lab: Lab) -> None:
     assert ((name, ALONE, AWAY - 1) in read_skipped_markers(lab.cluster.folder)) == bool(lost)
     hanging = [transaction for transaction in lab.ask.find_hanging() if transaction.topic == ALONE]
     assert len(hanging) == len(lost)
-    expected = set(lost)
+    expected, at_risk = set(lost), set(lost)
     for fault in hanging:
-        expected.update(
-            predict_hang(ALONE, fault.partition, fault.start_offset, "not_in_transaction")
-        )
+        place = (ALONE, fault.partition, fault.start_offset)
+        expected.update(predict_hang(*place, "not_in_transaction"))
+        at_risk.add(Fault("hanging_transaction", "lost_commit", *place))
     # Nothing follows the open records yet. Only under version 2 does their epoch name the transaction.
-    assert standing.faults == (expected if lab.cluster.bumps else set(lost))
+    assert standing.faults == (expected if lab.cluster.bumps else at_risk)
     copied = lab.check(ALONE, expected)
     if hanging:
         hang = copied.find("hanging_transaction")
