@@ -5,10 +5,11 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 
-from confluent_kafka import Consumer, KafkaError, Producer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from tests.lab.lab import Lab, wait_until
 
+COORDINATOR_NOT_READY = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
 SEGMENT_MS = 10_000
 COMPACTED = {
     "log.cleanup.policy": "compact",
@@ -51,7 +52,8 @@ def send_transaction(
 
 
 def start_consumer(lab: Lab, group: str, reset: str) -> Consumer:
-    return Consumer(
+    """Waits for the group's coordinator. A new one may refuse the first request for offsets, which `poll` reports."""
+    consumer = Consumer(
         {
             "bootstrap.servers": lab.cluster.bootstrap,
             "group.id": group,
@@ -62,6 +64,18 @@ def start_consumer(lab: Lab, group: str, reset: str) -> Consumer:
             "log_level": 0,
         }
     )
+    wait_until(lambda: _has_coordinator(consumer))
+    return consumer
+
+
+def _has_coordinator(consumer: Consumer) -> bool:
+    try:
+        consumer.committed([TopicPartition("never-read", 0)], 60)
+    except KafkaException as error:
+        if error.args[0].code() not in COORDINATOR_NOT_READY:
+            raise
+        return False
+    return True
 
 
 def receive(consumer: Consumer, timeout_s: int = 60) -> list[int]:

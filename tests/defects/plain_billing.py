@@ -2,10 +2,10 @@
 
 from contextlib import closing
 
-from confluent_kafka import KafkaError, KafkaException, TopicPartition
+from confluent_kafka import KafkaException, TopicPartition
 
 from tests.defects.billing import ORDERS
-from tests.defects.consuming import receive, start_consumer
+from tests.defects.consuming import COORDINATOR_NOT_READY, receive, start_consumer
 from tests.lab.lab import wait_until
 
 
@@ -35,8 +35,7 @@ def commit(consumer, offset):
         try:
             consumer.commit(offsets=[TopicPartition(ORDERS, 0, offset)], asynchronous=False)
         except KafkaException as error:
-            moving = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
-            if error.args[0].code() not in moving:
+            if error.args[0].code() not in COORDINATOR_NOT_READY:
                 raise
             return False
         return True
