@@ -189,6 +189,8 @@ def _prepare_streams(folder: Path, bootstrap: str) -> Program:
     settings = {
         "application.id": STREAMS, "bootstrap.servers": bootstrap, "state.dir": folder / "state",
         "processing.guarantee": "exactly_once_v2", "group.instance.id": STREAMS,
+        # The restart after the kill can take longer than the default of 10 s, and the audit reports a timeout.
+        "transaction.timeout.ms": 300_000,
     }  # fmt: skip
     main = "org.apache.kafka.streams.examples.wordcount.WordCountDemo"
     file = write_properties(folder / "streams.properties", settings)
