@@ -155,7 +155,9 @@ def test_a_real_snapshot_stands_for_its_log_and_no_secret_is_stored(version, tmp
     compare_with_dump([log, *snapshots])
     assert SECRET.encode() in log.read_bytes()
     audit = harness.read(copied.folder)
-    rows = [audit.read_rows(table) for table in (bronze.ENTRY, *cluster.TABLES)]
+    entries = audit.tables.stored.read(bronze.ENTRY).to_pylist()
+    assert entries
+    rows = [entries, *map(audit.read_rows, cluster.TABLES)]
     assert not re.search(f"{SECRET}|alice|password|127.0.0.1", repr([rows, audit.findings]))
     log.unlink()
     whole, from_snapshots = audit.plan.histories[0], build_plan([str(copied.folder)]).histories[0]
