@@ -1,6 +1,6 @@
 """Copies of a cluster under random load and failures raise no false alarm.
 
-BROKER_SOAK_SECONDS: how long it runs; 60 by default, 600 in `make reliability`.
+BROKER_SOAK_SECONDS: how long it runs; 120 by default, 600 in `make reliability`.
 BROKER_SOAK_SEED: repeats the choices of a run (not its timing); each run prints its own.
 """
 
@@ -28,7 +28,7 @@ from tests.lab.crash_losses import (
     read_decisions,
     read_skipped_markers,
 )
-from tests.lab.lab import Finding, Lab
+from tests.lab.lab import Finding, Lab, wait_until
 from tests.lab.raw import RawProducer, Refused
 from tests.lab.routed import Routed
 from tests.support import harness
@@ -38,7 +38,7 @@ from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(1800)]
 
-SECONDS = choose_count(usual=60, large=600, variable="BROKER_SOAK_SECONDS")
+SECONDS = choose_count(usual=120, large=600, variable="BROKER_SOAK_SECONDS")
 COPIES = choose_count(usual=6, large=12)
 SETTINGS = {"log.cleaner.backoff.ms": 500, "leader.imbalance.check.interval.seconds": 5}
 Copy = tuple[Path, int | None]
@@ -101,6 +101,16 @@ def _use_and_delete_topic(lab: Lab, topic: str, rng: random.Random) -> None:
         routed.close()
 
 
+def _wait_for_next(outcome: str, workers: list[workload.Worker]) -> None:
+    """On a slow machine, the failures could follow each other so closely that no transaction ends."""
+
+    def count() -> int:
+        return sum(worker.counts[outcome] for worker in workers)
+
+    before = count()
+    wait_until(lambda: count() > before)
+
+
 def test_random_load_and_failures_raise_no_false_alarm(lab: Lab) -> None:
     seed = int(os.environ.get("BROKER_SOAK_SEED", random.randrange(1 << 32)))
     print(f"BROKER_SOAK_SEED={seed} BROKER_SOAK_SECONDS={SECONDS}")
@@ -108,12 +118,15 @@ def test_random_load_and_failures_raise_no_false_alarm(lab: Lab) -> None:
     lab.create_topic(workload.TOPICS[0], workload.PARTITIONS)
     lab.create_topic(workload.TOPICS[1], workload.PARTITIONS, **workload.COMPACTED)
     workers = workload.make_workers(lab.cluster, seed)
+    for worker in workers:
+        worker.start()
+    _wait_for_next("abort", workers)
     copier = Copier(lab, rng)
+    copier.start()
     counts: Counter[str] = Counter()
     end = time.monotonic() + SECONDS
-    for thread in (*workers, copier):
-        thread.start()
     while time.monotonic() < end:
+        _wait_for_next("commit", workers)
         time.sleep(rng.random() * 4)
         counts[disturb(lab, rng, counts.total())] += 1
         if counts.total() == 1:
@@ -126,7 +139,6 @@ def test_random_load_and_failures_raise_no_false_alarm(lab: Lab) -> None:
     for thread in workers:
         counts += thread.counts
     print(dict(counts))
-    assert min(counts["commit"], counts["abort"]) > 0
     _judge([*copier.copies, (last, None)])
 
 
