@@ -31,9 +31,10 @@ class Worker(threading.Thread, ABC):
         failure: An unexpected exception that ended it.
     """
 
-    def __init__(self, cluster: Cluster, number: int, seed: int) -> None:
+    def __init__(self, cluster: Cluster, number: int, seed: int, input_topic: str) -> None:
         super().__init__(name=f"worker-{number}", daemon=True)
         self.cluster, self.number = cluster, number
+        self.input_topic = input_topic
         self.random = random.Random(seed + number)
         self.counts: Counter[str] = Counter()
         self.failure: BaseException | None = None
@@ -101,7 +102,9 @@ class LibrdkafkaWorker(Worker):
                 topic, b"v" * self.random.randint(0, 600), self._choose_key(), partition
             )
         if self.random.random() < 0.4:
-            committed = TopicPartition(TOPICS[0], self.number % PARTITIONS, self.counts["commit"])
+            committed = TopicPartition(
+                self.input_topic, self.number % PARTITIONS, self.counts["commit"]
+            )
             producer.send_offsets_to_transaction([committed], group.consumer_group_metadata(), 20)
         if fate == "commit":
             producer.commit_transaction(30)
@@ -148,10 +151,10 @@ class RawWorker(Worker):
         producer.add_and_produce(topic, partition, self.random.randint(1, 4))
 
 
-def make_workers(cluster: Cluster, seed: int) -> list[Worker]:
-    """Returns four clients, two of either kind."""
+def make_workers(cluster: Cluster, seed: int, input_topic: str = TOPICS[0]) -> list[Worker]:
+    """Returns four clients, two of either kind. Their group commits offsets of `input_topic`, far behind its end."""
     kinds = (LibrdkafkaWorker, RawWorker)
-    return [kinds[number % 2](cluster, number, seed) for number in range(4)]
+    return [kinds[number % 2](cluster, number, seed, input_topic) for number in range(4)]
 
 
 def finish(workers: Sequence[Worker], *beside: threading.Thread) -> None:
