@@ -3,6 +3,7 @@
 _TICKET = "defects/test_live_defects.py::test_the_findings_agree_with_a_new_run[kafka-"
 PARTS = {
     "brokers": ("broker/",),
+    "broker-failovers": ("broker/test_prepared.py", "broker/test_fetch_cluster.py::test_load"),
     "broker-advice": (
         "broker/test_blocked",
         "broker/test_cluster_advice.py",
@@ -20,11 +21,10 @@ PARTS = {
     "broker-clients": (
         "broker/test_connect.py",
         "broker/test_eos_example.py",
-        "broker/test_running_pipelines.py",
         "broker/test_services.py",
         "broker/test_streams.py",
-        "broker/test_table_recipes.py",
     ),
+    "broker-pipelines": ("broker/test_running_pipelines.py", "broker/test_table_recipes.py"),
     "broker-changes": (
         "broker/test_controllers.py",
         "broker/test_moves.py",
@@ -33,16 +33,23 @@ PARTS = {
         "broker/test_tiered.py",
     ),
     "defects-old": tuple(f"{_TICKET}{start}" for start in (9, 13, 14, 15, 16)),
-    "defects-middle": tuple(f"{_TICKET}{start}" for start in (17, 18, 19)),
+    "defects-17": (f"{_TICKET}17",),
+    "defects-18-19": (f"{_TICKET}18", f"{_TICKET}19"),
     "defects-new": ("defects/",),
-    "installations": ("e2e/", "notebooks/"),
+    "installations": ("e2e/",),
+    "notebooks-airflow": ("notebooks/", "e2e/test_jupyterlab.py", "e2e/test_airflow.py"),
     "spark-releases": ("e2e/test_spark_releases.py",),
+    "spark-sessions": (
+        "e2e/test_spark_releases.py::test_a_running_session",
+        "e2e/test_spark_releases.py::test_the_tested_spark_finds",
+    ),
     "spark-clusters": ("e2e/test_cluster.py", "e2e/test_production.py", "e2e/test_yarn.py"),
     "applications": ("applications/", "delivery/", "records/", "streams/"),
     "nights": ("nights/", "broker/test_nights.py"),
     "recordings": ("collect/", "detect/", "fetch/", "property/", "replicas/", "stages/"),
     "stores": ("inputs/", "publishing/", "storage/", "tables/"),
     "failures": ("fuzz/", "reliability/"),
+    "broken-rules": ("reliability/test_canary.py",),
     "others": ("",),
 }
 """How the ids of each part's tests begin after `tests/`. Split a part that needs more than 25 minutes on two cores."""
