@@ -59,7 +59,7 @@ reliability: setup
 lint: setup
 	$(PYTHON) -m ruff check .
 	$(PYTHON) -m ruff format --check .
-	$(PYTHON) -m mypy --num-workers 2
+	$(PYTHON) -m mypy
 	.venv/bin/lint-imports
 
 format: setup
