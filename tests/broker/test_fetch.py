@@ -35,6 +35,7 @@ from tests.lab.lab import wait_until
 from tests.lab.raw import RawProducer, check
 from tests.lab.secured import PASSWORD, run_secured
 from tests.support import harness
+from tests.support.counts import IS_LARGE
 from tests.support.doubts import list_doubts
 from tests.support.texts import has_facts
 
@@ -46,7 +47,9 @@ HANGS = {
     ("orphan", "orphan_producer"),
     ("zombie", "epoch_mismatch"),
 }
-first_version_only = pytest.mark.parametrize("lab", VERSIONS[:1], indirect=True)
+usually_one_version = pytest.mark.parametrize(
+    "lab", VERSIONS if IS_LARGE else VERSIONS[:1], indirect=True
+)
 
 
 @pytest.fixture(scope="module", params=VERSION_PARAMS)
@@ -210,7 +213,7 @@ def test_a_quota_slows_the_fetch_down_and_loses_nothing(lab, tmp_path):
 
 @pytest.mark.spark
 @pytest.mark.full
-@first_version_only
+@usually_one_version
 def test_the_command_judges_contents_and_leaves_no_secret(lab, tmp_path):
     lab.create_topic("doubled", 1)
     for writer in range(2):
@@ -265,7 +268,7 @@ def test_the_fixture_finds_a_loss_unless_records_still_arrive(
 
 @pytest.mark.spark
 @pytest.mark.full
-@first_version_only
+@usually_one_version
 def test_the_fixture_warns_of_pending_records_and_finds_a_loss_among_due_ones(lab, tmp_path, spark):
     source, target = (lab.create_topic(name, 1) for name in ("relay-in", "relay-out"))
     _commit(lab, source, range(10))

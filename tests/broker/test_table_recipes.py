@@ -22,6 +22,7 @@ from tests.lab.artifacts import fetch_spark_source, find_cache
 from tests.lab.broker import find_free_port
 from tests.lab.clients import start_producer
 from tests.lab.lab import AUDIT_SETTINGS
+from tests.support.counts import IS_LARGE
 from tests.support.downloads import report_missing
 
 pytestmark = [
@@ -29,7 +30,7 @@ pytestmark = [
     pytest.mark.spark,
     pytest.mark.slow,
     pytest.mark.full,
-    pytest.mark.parametrize("lab", VERSIONS[:1], indirect=True),
+    pytest.mark.parametrize("lab", VERSIONS if IS_LARGE else VERSIONS[:1], indirect=True),
 ]
 
 GUIDE = (ROOT / "docs/guides/lake-tables.md").read_text()
