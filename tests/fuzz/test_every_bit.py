@@ -1,4 +1,4 @@
-"""A segment of 16 KB cut at every byte and with one bit of each byte flipped in turn. `make reliability` flips all."""
+"""Cuts a segment of 16 KB at every byte, and flips one bit of each byte. `make reliability` flips every bit."""
 
 from __future__ import annotations
 

@@ -212,7 +212,7 @@ def test_the_next_night_covers_a_killed_one_that_nobody_repeats(
 def test_a_kill_while_runs_expire(
     inputs: list[Path], outputs: Path, tmp_path: Path, keep_runs: int
 ) -> None:
-    """Both values keep two nights."""
+    """Two nights are kept whether `keep_runs` is 1 or 2, so only `make reliability` tries both."""
     whole, killed = shutil.copytree(outputs / "two", tmp_path / "whole"), tmp_path / "killed"
     vacuum = commits.vacuum
 
