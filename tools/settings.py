@@ -12,7 +12,7 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from jobs import options
-from pipeline.settings import applications, values
+from pipeline.settings import applications, locations, values
 from pipeline.settings.config import Config
 from pipeline.settings.suppressions import Suppression
 from pipeline.settings.validation import list_sections
@@ -31,10 +31,10 @@ _READ_AS = {
     values.TopicPatterns: "patterns",
     values.Version: "version",
     values.FilePath: "path",
-    applications.FolderLocation: "path",
-    applications.TableLocation: "path or name",
-    applications.SqlQuery: "SQL",
-    applications.SqlCondition: "SQL",
+    locations.FolderLocation: "path",
+    locations.TableLocation: "path or name",
+    locations.SqlQuery: "SQL",
+    locations.SqlCondition: "SQL",
     applications.EventIds: "parts of a record",
 }
 """Types that are written in a way of their own."""

@@ -53,7 +53,8 @@ from pipeline.records.extent import SEVERAL_COPIES
 from pipeline.records.request import LogWindow, Request
 from pipeline.replay.application import has_repartition_name
 from pipeline.replay.log_coverage import ALWAYS, NEVER
-from pipeline.settings.applications import DeclaredApplication, Location
+from pipeline.settings.applications import DeclaredApplication
+from pipeline.settings.locations import Location
 from pipeline.settings.patterns import fits
 from pipeline.silver.run import Run
 from pipeline.silver.topic_graph import TopicGraph

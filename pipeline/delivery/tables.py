@@ -24,7 +24,8 @@ from pipeline.model.keys import Partition
 from pipeline.model.text import sanitise
 from pipeline.records.identity import hash_columns
 from pipeline.records.offsets import measure_partitions, reduce_to_blocks
-from pipeline.settings.applications import EventId, Location, TableOutput
+from pipeline.settings.applications import EventId, TableOutput
+from pipeline.settings.locations import Location
 from pipeline.settings.values import quote_name, split_schema_name
 from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log

@@ -14,7 +14,7 @@ from pipeline.detect import get_class
 from pipeline.detect.common.detector import Objection
 from pipeline.model.finding import CONSISTENT_WITH, MAJOR, Finding
 from pipeline.model.text import sanitise
-from pipeline.settings.applications import DeclaredApplication
+from pipeline.settings.applications import DeclaredApplication, read_stored_application
 from pipeline.silver.facts import group_rows
 from schemas import gold
 
@@ -48,7 +48,7 @@ def list_objections(
         group = finding.group_id
         if objection is None or finding.status not in gold.CURRENT or (group, objection) in doubts:
             continue
-        declared = map(DeclaredApplication.model_validate, by_group[group] if group else ())
+        declared = map(read_stored_application, by_group[group] if group else ())
         if _holds(objection, finding, declared):
             kind, text = _DOUBTS[objection]
             message = text.format(group=group, topic=finding.topic, id=finding.finding_id[:12])

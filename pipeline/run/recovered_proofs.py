@@ -22,6 +22,7 @@ from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.summary import parse_summary
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.run.verdict.main_judgement import read_findings
+from pipeline.settings.applications import read_stored_application
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
 from schemas import gold, silver
@@ -74,7 +75,8 @@ def _convert_findings(run: dict[str, Any], tables: RunTables) -> Iterator[Proof]
     release = tuple(map(int, summary["version"].split(".")[:2]))
     is_trusted = release >= _FIRST_TRUSTED
     rule_version = _RULE_VERSIONS.get(release, RULE_VERSION) if "proofs" in summary else 0
-    declared = Config.model_validate({"applications": summary.get("declared_applications", ())})
+    entries = summary.get("declared_applications", ())
+    declared = Config(applications=tuple(map(read_stored_application, entries)))
     logs: dict[str, dict[int, ReplicaFacts]] = defaultdict(dict)
     for row in tables.read(silver.REPLICA, only={"is_replayed": [True]}).to_pylist():
         logs[row["topic"]][row["partition"]] = ReplicaFacts.from_row(row)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 import re
 from collections import Counter
-from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Annotated, Any, Literal, NamedTuple, Self
 
 from pydantic import (
@@ -23,8 +23,15 @@ from pydantic import (
     model_validator,
 )
 
+from pipeline.settings.locations import (
+    FolderLocation,
+    Location,
+    SqlCondition,
+    SqlQuery,
+    TableLocation,
+    hide_refused,
+)
 from pipeline.settings.record_rules import default_to, read_identity
-from pipeline.settings.sql_text import check_condition, check_query
 from pipeline.settings.validation import WithoutBlanks
 from pipeline.settings.values import (
     ANY_CASE,
@@ -33,7 +40,6 @@ from pipeline.settings.values import (
     Milliseconds,
     Text,
     Whole,
-    parse_target,
 )
 from pipeline.settings.yaml_file import YamlFile
 from schemas.codes import INTERNAL_TOPICS
@@ -95,78 +101,6 @@ def _check_topics(topics: tuple[str, ...]) -> tuple[str, ...]:
 
 
 Topics = Annotated[tuple[str, ...], AS_LIST, AfterValidator(_check_topics)]
-
-
-@dataclass(frozen=True)
-class Location:
-    """A checkpoint, a table, or a piece of SQL.
-
-    Attributes:
-        name: What is stored and shown. It has no credentials, and with `redact` it is a pseudonym.
-        target: What to open: an absolute path, an address, a name in Spark's catalog, or SQL. It is None if
-            the settings were stored by an earlier step, and the name does not lead to it.
-        declared_at: The file and the line of a condition, as the beginning of a message.
-    """
-
-    name: str
-    target: str | None = field(repr=False)
-    declared_at: str = field(default="", repr=False, compare=False)
-
-    def redact(self, make_pseudonym: Callable[[str], str]) -> Location:
-        is_public = _PLACEHOLDER.fullmatch(self.name)
-        return self if is_public else replace(self, name=f"({make_pseudonym(self.name)})")
-
-
-_PLACEHOLDER = re.compile(r"\([^/]+\)")
-
-
-def unwrap_delta_path(text: str) -> str:
-    """Returns the path in Spark SQL's name for a Delta folder. Any other text stays as it is."""
-    match = re.fullmatch(r"(?i)delta\.`(.*/.*)`", text)
-    return match[1].replace("``", "`") if match else text
-
-
-def _read_location(value: Any, *, is_path: bool = False) -> Location:
-    if isinstance(value, Location):
-        return value
-    if not (isinstance(value, str) or hasattr(value, "__fspath__")) or not str(value).strip():
-        raise ValueError("a path is expected" if is_path else "a path or a name is expected")
-    text = unwrap_delta_path(str(value))
-    if _PLACEHOLDER.fullmatch(text):
-        return Location(text, None)
-    if text.lower().startswith("jdbc:"):
-        raise ValueError(
-            "a JDBC address cannot be used here. Name a table or view of Spark's catalog that reads it"
-        )
-    if "/" in text or is_path or not isinstance(value, str):
-        text = parse_target(text if "/" in text else f"./{text}")
-    # In Azure's addresses, a name without a password before the @ is the container.
-    return Location(re.sub(r"(?<=://)(?:[^/@]*:[^@]*@)?([^?]*).*", r"\1", text, count=1), text)
-
-
-def _read_sql(value: Any, setting: str, check: Callable[[str], str]) -> Location:
-    """SQL may hold a secret or a payload, so its name is only a hash."""
-    if isinstance(value, Location):
-        return value
-    if not isinstance(value, str) or not value.strip():
-        raise ValueError("a text in Spark SQL is expected")
-    if re.fullmatch(rf"\({setting} [0-9a-f]{{8}}\)", value):
-        return Location(value, None)
-    sql = check(value)
-    return Location(f"({setting} {hashlib.sha256(sql.encode()).hexdigest()[:8]})", sql)
-
-
-_AS_NAME = PlainSerializer(lambda location: location.name)
-TableLocation = Annotated[Location, PlainValidator(lambda value: _read_location(value)), _AS_NAME]
-FolderLocation = Annotated[
-    Location, PlainValidator(lambda value: _read_location(value, is_path=True)), _AS_NAME
-]
-SqlQuery = Annotated[
-    Location, PlainValidator(lambda value: _read_sql(value, "query", check_query)), _AS_NAME
-]
-SqlCondition = Annotated[
-    Location, PlainValidator(lambda value: _read_sql(value, "where", check_condition)), _AS_NAME
-]
 
 
 class TableOutput(WithoutBlanks):
@@ -483,6 +417,17 @@ class DeclaredApplication(WithoutBlanks):
             "outputs": tables[0] if isinstance(self.outputs, TableOutput) else tables or topics,
         }
         return self.model_copy(update=changes)
+
+
+def read_stored_application(entry: Mapping[str, Any]) -> DeclaredApplication:
+    """Reads an entry of a run's summary. Release 1.4 has stored names of tables that are refused now."""
+    outputs = entry.get("outputs")
+    tables = [
+        output | {"table": hide_refused(output["table"])} if output.get("table") else output
+        for output in (outputs if isinstance(outputs, list) else [outputs])
+        if isinstance(output, dict)
+    ]
+    return DeclaredApplication.model_validate({**entry, "outputs": tables or outputs})
 
 
 def locate_conditions(

@@ -20,8 +20,8 @@ from pipeline.settings.applications import (
     CountedApplication,
     DeclaredApplication,
     locate_conditions,
-    unwrap_delta_path,
 )
+from pipeline.settings.locations import find_refusal, unwrap_delta_path
 from pipeline.settings.sections import Cluster, Gate, Health, Report, Selection
 from pipeline.settings.suppressions import Suppression
 from pipeline.settings.validation import Strict, describe_mistake
@@ -237,7 +237,9 @@ def _anchor_paths(values: object, keys: tuple[str, ...], folder: Path) -> None:
             _anchor_paths(value, keys[1:], folder)
         elif isinstance(value, str) and value.strip():
             path = unwrap_delta_path(value)
-            is_address = parse_address(path).scheme or path.lower().startswith("jdbc:")
+            if keys[0] in ("table", "checkpoint") and find_refusal(path):
+                continue
+            is_address = parse_address(path).scheme
             is_in_catalog = keys[0] == "table" and "/" not in path
             if not (is_address or is_in_catalog):
                 entry[keys[0]] = os.path.join(folder, os.path.expanduser(path))

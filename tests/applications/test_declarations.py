@@ -12,6 +12,7 @@ from pipeline.answers.paste.files import read_text_file
 from pipeline.model.errors import ConfigError
 from pipeline.run.steps import step_settings
 from pipeline.run.verdict import rejudge
+from pipeline.settings.applications import read_stored_application
 from pipeline.settings.config import Config, load
 from pipeline.settings.values import EMPTY
 from tests.applications.simulated import Broker, Service
@@ -67,6 +68,7 @@ def load_text(tmp_path, text):
         ("group: a, outputs: {table: t, key: O, partition: p, offset: o}, upserts: true", "key and offset"),
         ("group: a, query: SELECT 1, outputs_per_input: 1, by: key", "outputs: "),
         ("group: a, outputs: {table: t, where: offset > 1}, by: key", "beside outputs"),
+        ("group: a, outputs: {table: a.b, options: {user: u}}, by: key", "Spark"),
         ("group: a, outputs: b, deduplicates: true", " by"),
         ("group: a, outputs: b, where: offset > 1", " by"),
         ("group: a, outputs: b, by: key, where: timestamp < now()", "applications.0.where: "),
@@ -98,6 +100,34 @@ def test_a_query_that_could_change_something_is_refused_without_its_text(tmp_pat
     with pytest.raises(ConfigError, match=r"outputs\.query") as error:
         load_text(tmp_path, json.dumps({"applications": [declare_query(query)]}))
     assert "secret" not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    "table",
+    [
+        "(SELECT * FROM t WHERE token = 'planted')",
+        "(select a / 2, 'planted' from t) AS rows",
+        "SELECT planted FROM delta.`/lake/t`",
+        "WITH a AS (SELECT planted FROM t) TABLE a",
+        "t WHERE token = 'a/planted'",
+        "(planted)",
+        "sqlserver://host;password=planted",
+        "host=db password=a/planted",
+    ],
+)
+def test_sql_or_a_connection_is_refused_as_a_table_without_its_text(tmp_path, table):
+    entry = BILLING | {"outputs": {"table": table}, "by": "key"}
+    with pytest.raises(ConfigError, match=r"outputs\.table: .*query") as error:
+        load_text(tmp_path, json.dumps({"applications": [entry]}))
+    assert "planted" not in str(error.value)
+    assert "planted" not in read_stored_application(entry).output_name
+
+
+@pytest.mark.parametrize("table", ["db.order lines", "db.`a=b`", "select/day=1", "./(old) lake"])
+def test_an_odd_name_of_a_table_is_accepted(tmp_path, table):
+    entry = BILLING | {"outputs": {"table": table}, "by": "key"}
+    (loaded,) = load_text(tmp_path, json.dumps({"applications": [entry]})).applications
+    assert loaded.output_name.endswith(table.removeprefix("."))
 
 
 def test_sql_is_stored_only_as_a_hash():

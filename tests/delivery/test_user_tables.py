@@ -9,7 +9,8 @@ from kafka_transaction_audit.frames import name_frames
 from pipeline.delivery.tables import WrongTable, hash_rows, open_table, read_offsets
 from pipeline.model.errors import UsageError
 from pipeline.records.identity import hash_columns
-from pipeline.settings.applications import EventId, Location, TableOutput
+from pipeline.settings.applications import EventId, TableOutput
+from pipeline.settings.locations import Location
 from pipeline.tables.queries import register_view
 
 pytestmark = pytest.mark.slow
