@@ -47,6 +47,7 @@ nav:
       - guides/lake-tables.md
       - guides/ci.md
       - guides/streams-state.md
+      - guides/mirror.md
       - examples/delta-table/README.md
       - examples/eos-test/README.md
   - Run it regularly:
@@ -75,6 +76,7 @@ nav:
       - Detectors: detectors/README.md
       - reference/hangs.md
       - reference/truncation.md
+      - reference/mirror.md
       - reference/application-checks.md
       - reference/assumptions.md
       - reference/gate.md

@@ -16,7 +16,7 @@ from pipeline.model.errors import AuditError, ConfigError, UsageError
 from pipeline.model.text import sanitise
 from pipeline.settings import yaml_file
 from pipeline.settings.config import Config
-from pipeline.storage import store, unfinished
+from pipeline.storage import mirror_output, store, unfinished
 
 STEPS = ("audit", "ingest", "replay", "detect")
 _SOURCES = ("inputs", "cluster.bootstrap_server")
@@ -83,7 +83,8 @@ def _mark(output: str, run_id: str | None) -> None:
     except UsageError:
         return  # No run can be stored at such an address.
     try:
-        unfinished.mark_attempt(output, run_id)
+        if not mirror_output.is_claimed(output):
+            unfinished.mark_attempt(output, run_id)
     except (AuditError, OSError) as error:
         text = f"this audit could not be noted in its output, so gate may pass on an earlier run: {error}"
         print_message("warning", text)

@@ -19,6 +19,7 @@ from jobs.options import (
     FETCH_ALONE,
     FETCHING,
     JOB,
+    MIRROR,
     PAGE,
     POLICY,
     PUBLISH,
@@ -33,6 +34,7 @@ from pipeline.model.errors import AuditError
 from pipeline.model.installation import PROGRAM
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.version import VERSION
+from pipeline.storage import mirror_output
 
 SPARK = "--spark"
 _OUTPUT = click.option(
@@ -209,6 +211,19 @@ for _option in reversed(BLOCKED):
 cli.command("blocked")(_ask_blocked)
 
 
+def _compare_mirror(conf: str | None, style: str, wait: float, **values: Any) -> int:
+    config = job.load_config(_name_settings(values), conf)
+
+    from jobs import mirror  # It imports Arrow, which --help should not wait for.
+
+    return mirror.run(config, style, wait, click.get_current_context().obj)
+
+
+for _option in reversed(MIRROR):
+    _option(_compare_mirror)
+cli.command("mirror")(_compare_mirror)
+
+
 @cli.command("doctor")
 @click.option(
     "--input",
@@ -271,6 +286,10 @@ def _show(what: tuple[str, ...], file: str | None, output: str, run_id: str | No
     from pipeline.answers.paste.files import read_text_file
 
     question = read_text_file(file) if file else " ".join(what)
+    if mirror_output.is_claimed(output):
+        from jobs import mirror
+
+        return mirror.show(question, output, run_id)
     return show.run(question, output, show.find_run(output, run_id) if run_id else None)
 
 
@@ -286,6 +305,10 @@ def _sql(question: str | None, output: str, run_id: str | None) -> int:
     if question is None:
         print("\n".join(sql.list_questions()))
         return 0
+    if mirror_output.is_claimed(output):
+        from jobs import mirror
+
+        return mirror.query(question, output, run_id, click.get_current_context().obj)
     return sql.run(question, output, run_id, click.get_current_context().obj)
 
 

@@ -118,6 +118,19 @@ COMMANDS = {
             "Explain a known defect of Kafka": "explain KAFKA-17507",
         },
     ),
+    "mirror": Help(
+        "Check a mirror, and find the offsets for a failover.",
+        "This command compares the records of a source cluster with their copies on a target cluster. It says what a "
+        "failover would lose and repeat. For each consumer group, it writes a file with the offsets at which the group "
+        "must resume on the target. It works for MirrorMaker 2 and other replicators that keep partitions and filter "
+        "nothing. It changes nothing in either cluster.",
+        {
+            "Compare two running clusters": "mirror --bootstrap-server east:9092 \\\n"
+            "      --target-bootstrap-server west:9092",
+            "Compare two copies": "mirror --input /copies/east --target-input /copies/west",
+        },
+        _VERDICTS,
+    ),
     "fetch": Help(
         "Copy a running cluster's logs for a later audit.",
         "This command copies the logs over Kafka's protocol. It leaves out the keys, values and headers of your "

@@ -40,7 +40,17 @@ _WITHOUT_SPARK = {
     Level.TABLES: _Addition("show report", Level.ARROW, "deltalake jinja2 junitparser"),
     Level.GATE: _Addition("gate", Level.TABLES, "great-expectations pandas"),
 }
-SPARK_COMMANDS = ("audit", "ingest", "replay", "detect", "publish", "sql", "notebooks", "set-up")
+SPARK_COMMANDS = (
+    "audit",
+    "ingest",
+    "replay",
+    "detect",
+    "mirror",
+    "publish",
+    "sql",
+    "notebooks",
+    "set-up",
+)
 """The notebooks are among them because Jupyter runs them without the launcher."""
 
 

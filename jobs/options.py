@@ -57,6 +57,13 @@ def _make_filter(flag: str, setting: str, description: str, **attributes: Any) -
     )
 
 
+_KEEP_RUNS = click.option(
+    "--keep-runs",
+    type=int,
+    metavar="N",
+    help="How many runs to keep in the output. Older runs are removed.  [default: 30]",
+)
+
 READING: Options = (
     click.option(
         "--input",
@@ -110,12 +117,7 @@ READING: Options = (
         metavar="ID",
         help="The id of the cluster, if the input has no meta.properties.",
     ),
-    click.option(
-        "--keep-runs",
-        type=int,
-        metavar="N",
-        help="How many runs to keep in the output. Older runs are removed.  [default: 30]",
-    ),
+    _KEEP_RUNS,
 )
 
 CONNECTION: Options = (
@@ -141,13 +143,15 @@ CONNECTION: Options = (
     ),
 )
 
+_RATE = click.option(
+    "--max-bytes-per-second",
+    "cluster__max_bytes_per_second",
+    metavar="N",
+    help="Fetch at most this many bytes per second, for example 50M.",
+)
+
 FETCHING: Options = (
-    click.option(
-        "--max-bytes-per-second",
-        "cluster__max_bytes_per_second",
-        metavar="N",
-        help="Fetch at most this many bytes per second, for example 50M.",
-    ),
+    _RATE,
     *(
         click.option(
             f"--{name}",
@@ -235,7 +239,7 @@ SELECTION: Options = (
     ),
 )
 
-POLICY: Options = (
+_THRESHOLDS: Options = (
     click.option(
         "--fail-on",
         "gate__severity",
@@ -256,6 +260,10 @@ POLICY: Options = (
         help="A file that lists the findings that you accept. They do not fail the run.  "
         "[default: the file that the setting suppressions names; without --conf, conf/suppressions.yaml]",
     ),
+)
+
+POLICY: Options = (
+    *_THRESHOLDS,
     click.option(
         "--data-docs",
         "gate__data_docs",
@@ -349,4 +357,105 @@ BLOCKED: Options = (
     ),
     *_SETTINGS_AND_FORMAT,
     _NOW,
+)
+
+
+def _make_switch(flag: str, setting: str, description: str) -> Any:
+    return click.option(flag, setting, is_flag=True, default=None, help=description)
+
+
+TARGET: Options = (
+    click.option(
+        "--target-bootstrap-server",
+        "mirror__target_bootstrap_server",
+        metavar="HOST:PORT",
+        help="The address of the cluster to which the mirror writes.",
+    ),
+    click.option(
+        "--target-command-config",
+        "mirror__target_command_config",
+        metavar="FILE",
+        help="The client.properties file for the target.",
+    ),
+    click.option(
+        "--target-map-address",
+        "mirror__target_map_address",
+        multiple=True,
+        metavar="ADVERTISED=REACHABLE",
+        help="Like --map-address, for the target.",
+    ),
+    click.option(
+        "--target-input",
+        "mirror__target_inputs",
+        multiple=True,
+        metavar="PATH",
+        help="A copy of the target with payloads, instead of a running cluster.",
+    ),
+    click.option(
+        "--target-prefix",
+        "mirror__target_prefix",
+        metavar="TEXT",
+        help="What the mirror puts before the name of each topic, including the dot. Without it, the command "
+        "recognises MirrorMaker's default names and equal names.",
+    ),
+    _make_switch(
+        "--equal-names",
+        "mirror__equal_names",
+        "Compare only topics that have the same name on both sides.",
+    ),
+    _make_switch(
+        "--exactly-once",
+        "mirror__exactly_once",
+        "The mirror is meant to copy each record once, so repeated records fail the run.",
+    ),
+    click.option(
+        "--max-delay",
+        "mirror__max_delay",
+        metavar="TIME",
+        help="How long a record may wait before the mirror counts as stopped.  [default: 15min]",
+    ),
+)
+
+MIRROR: Options = (
+    *CONNECTION,
+    click.option(
+        "--input",
+        "inputs",
+        multiple=True,
+        metavar="PATH",
+        help="A copy of the source with payloads, instead of a running cluster.",
+    ),
+    *TARGET,
+    _make_filter(
+        "--topics",
+        "topics",
+        "Compare only the topics of the source that match these patterns. A topic that you name in full must have a "
+        "mirror.",
+    ),
+    _make_filter("--group", "group", "Check only the consumer groups that match these patterns."),
+    _make_switch(
+        "--payloads",
+        "cluster__payloads",
+        "Keep copies of both sides in the output, with keys and values. The next run fetches only what is new, and "
+        "can use the copy if the source is down.",
+    ),
+    _make_switch(
+        "--tiered-storage",
+        "cluster__tiered_storage",
+        "Also compare the records that are only in tiered storage.",
+    ),
+    _RATE,
+    *_THRESHOLDS,
+    click.option(
+        "--output",
+        metavar="DIR",
+        help="The folder or s3://BUCKET/FOLDER for the results. If it holds audits, they go into its folder mirror.  "
+        "[default: ./audit-output/mirror]",
+    ),
+    click.option(
+        "--run-id", metavar="ID", help="The name of the run. It replaces a run with this name."
+    ),
+    _KEEP_RUNS,
+    _NOW,
+    *JOB,
 )

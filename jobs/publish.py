@@ -15,6 +15,7 @@ from pipeline.model.errors import AuditError, UnsupportedEnvironment
 from pipeline.model.installation import get_launcher
 from pipeline.spark import tuning
 from pipeline.spark_compat import choose_delta_jar, read_release
+from pipeline.storage import mirror_output
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -61,6 +62,7 @@ def publish_stored(
     from jobs import sql
     from pipeline.publishing.rows import read_publication
 
+    mirror_output.refuse(output)
     check_package()
     read_publication(output, run_id)  # A mistake is reported before the lock creates the output.
     with lock.hold(output, wait_s):

@@ -25,7 +25,7 @@ from pipeline.model.installation import CONF
 from pipeline.model.summary import describe_loss
 from pipeline.settings.config import Config, load
 from pipeline.spark import java, options, tuning
-from pipeline.storage import store, unfinished
+from pipeline.storage import mirror_output, store, unfinished
 from pipeline.storage.latest_run import read_latest_summary
 
 if TYPE_CHECKING:
@@ -128,8 +128,9 @@ def _continue_run(
     """Runs `replay` or `detect` on the tables of the step before it. What is missing is found before Spark starts."""
     from pipeline.run.steps import handover
 
-    _check_spark(spark)
-    _check_output(own)
+    check_spark(spark)
+    check_output(own)
+    mirror_output.refuse(own.output)
     if not _has_spark():
         java.find()
     if not lock.was_used(own.output):
@@ -169,13 +170,14 @@ def _check_settings(config: Config, spark: Sequence[str]) -> None:
     # They import Arrow, which --help should not wait for.
     from pipeline.inputs import input_check, state_dirs
 
-    _check_spark(spark)
+    check_spark(spark)
     for path in config.inputs:
         if not store.is_remote(path):
             input_check.check(path)
     for path in config.state_dirs:
         state_dirs.find_applications(path)
-    _check_output(config)
+    check_output(config)
+    mirror_output.refuse(config.output)
     _check_copy_time(config)
     _check_cluster(config)
 
@@ -191,7 +193,8 @@ def revisit(
 ) -> int:
     """Runs `gate` or `report` on a finished run. Only `gate` returns the verdict as its exit code."""
     if job == "gate" and not set_up.is_partial():
-        _check_spark(spark)
+        check_spark(spark)
+    mirror_output.refuse(config.output)
     if not store.list_folder(store.join(config.output, "gold")):
         raise UsageError(
             unfinished.describe_next_step(config.output, config.run_id)
@@ -214,7 +217,7 @@ def revisit(
         except AuditError:
             raise
         except Exception as error:
-            raise _make_failure(error, failures.place_log(config.output)) from error
+            raise make_failure(error, failures.place_log(config.output)) from error
     if lost := result.summary.get("lost_tables"):
         print(f"warning: {describe_loss(lost)}", file=sys.stderr)
     _show(result, style, config.run_id, with_details=with_details)
@@ -227,7 +230,7 @@ def publish_stored(config: Config, wait_s: float, spark: Sequence[str]) -> None:
         raise UsageError(
             "publish needs a target. Give --publish TARGET, or set publish in the settings."
         )
-    _check_spark(spark)
+    check_spark(spark)
     publish.publish_stored(config.output, config.run_id, config.publish, spark, wait_s)
 
 
@@ -250,7 +253,7 @@ def _has_spark() -> bool:
     return session.find_running() is not None
 
 
-def _check_spark(spark: Sequence[str]) -> None:
+def check_spark(spark: Sequence[str]) -> None:
     """Refuse options of spark-submit that cannot work, or that would be ignored."""
     if not _has_spark():
         options.check(spark)
@@ -286,7 +289,7 @@ def _check_copy_time(config: Config) -> None:
         )
 
 
-def _check_output(config: Config) -> None:
+def check_output(config: Config) -> None:
     """Refuses an output that a cluster would remove, that lies inside an input, or that is a file."""
     address = parse_address(config.output)
     if options.is_submitted() and not address.is_remote and not os.path.isabs(address.path):
@@ -297,6 +300,7 @@ def _check_output(config: Config) -> None:
     store.check_address(config.output)
     output = _resolve_address(config.output)
     read = dict.fromkeys(config.state_dirs, "--state-dir") | dict.fromkeys(config.inputs, "--input")
+    read |= dict.fromkeys(config.mirror.target_inputs, "--target-input")
     for path, option in read.items():
         if f"{output}/".startswith(_resolve_address(path).rstrip("/") + "/"):
             raise UsageError(
@@ -316,14 +320,20 @@ def _show(result: AuditResult, style: str, run_id: str | None, *, with_details: 
     from pipeline.report import screen, terminal
     from pipeline.run.steps.step_text import StepResult, print_step_result
 
-    try:
+    with allow_closed_pipe():
         if isinstance(result, StepResult) and style == "text":
             print_step_result(result, screen.make_console())
         else:
             terminal.show(result, style, with_details=with_details, run_id=run_id)
+
+
+@contextmanager
+def allow_closed_pipe() -> Iterator[None]:
+    """If the reader closes the pipe, as `head -1` does, the exit code is still the verdict."""
+    try:
+        yield
         sys.stdout.flush()
     except BrokenPipeError:
-        # The reader closed the pipe, as `head -1` does. The exit code is still the verdict.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
@@ -373,10 +383,10 @@ def _audit(
     except Exception as error:
         if interrupted.is_set():
             raise KeyboardInterrupt from error
-        raise _make_failure(error, log) from error
+        raise make_failure(error, log) from error
 
 
-def _make_failure(error: Exception, log: Path) -> AuditError:
+def make_failure(error: Exception, log: Path) -> AuditError:
     return AuditError(f"the command could not finish: {failures.describe(error, log)}")
 
 
@@ -425,7 +435,7 @@ def _with_spark(
         from pipeline import audit
         from pipeline.spark import executors
 
-        with _note_interrupt(interrupted), ExitStack() as stack:
+        with note_interrupt(interrupted), ExitStack() as stack:
             if not session.is_local(running):
                 begin_stage("waiting for an executor")
                 output = executors.make_absolute(config.output)
@@ -442,7 +452,7 @@ def _with_spark(
 
 
 @contextmanager
-def _note_interrupt(interrupted: threading.Event) -> Iterator[None]:
+def note_interrupt(interrupted: threading.Event) -> Iterator[None]:
     """Records Ctrl-C. Spark cancels its jobs then, and their errors may arrive before the interrupt does."""
     if threading.current_thread() is not threading.main_thread():
         yield  # Only the main thread gets signals.

@@ -21,7 +21,7 @@ from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
 from pipeline.spark.tuning import override_settings
 from pipeline.spark_compat import PARAMETER_SETTINGS, silence_query_log
-from pipeline.storage import unfinished
+from pipeline.storage import mirror_output, unfinished
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from schemas import TABLES
@@ -104,6 +104,7 @@ def resolve_question(question: str) -> str:
 
 def choose_run(output: str, run_id: str | None) -> ChosenRun:
     """Returns the named or the newest completed run. An output without one stands for its self-check."""
+    mirror_output.refuse(output)
     for root in (output, *self_check.list_roots(output)):
         runs = [row["run_id"] for row in stored.read_completed_runs(root)]
         if not runs:

@@ -5,6 +5,7 @@ run = kta.audit("/copies/tonight")
 run.findings
 """
 
+from kafka_transaction_audit.mirrors import MirrorRun, mirror
 from kafka_transaction_audit.results import Answer, Application, Plot, Rows, display, plot
 from kafka_transaction_audit.runs import Run, audit, list_runs, open_run
 from pipeline.model.errors import AuditError, UsageError
@@ -20,6 +21,7 @@ __all__ = [
     "Answer",
     "Application",
     "AuditError",
+    "MirrorRun",
     "Plot",
     "Rows",
     "Run",
@@ -28,6 +30,7 @@ __all__ = [
     "audit",
     "display",
     "list_runs",
+    "mirror",
     "open_run",
     "plot",
 ]

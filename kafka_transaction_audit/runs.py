@@ -270,7 +270,7 @@ class Run:
             AuditError: The run was not published. If Delta or the cluster's id is missing, it is a `UsageError`.
         """
         try:
-            target = parse_target(target if isinstance(target, str) else _resolve(target))
+            target = parse_target(target if isinstance(target, str) else resolve_place(target))
         except ValueError as error:
             raise UsageError(sanitise(f"cannot publish to {target!r}: {error}")) from None
         publish_job.publish_stored(self.output, self.run_id, target, self._spark or ())
@@ -373,8 +373,9 @@ def build_config(
     conf: Place | None,
     settings: Mapping[str, object] | None,
     state_dirs: Place | Iterable[Place] = (),
+    is_audit: bool = True,
 ) -> Config:
-    """Turns the arguments of `audit` into settings."""
+    """Turns the arguments of `audit` into settings. If those of an audit are wrong, its output notes the attempt."""
     if bool(inputs) == bool(bootstrap_servers):
         raise UsageError(
             "audit needs either the path of a copy or bootstrap_servers. Pass exactly one of them."
@@ -384,30 +385,32 @@ def build_config(
     if isinstance(state_dirs, str | os.PathLike):
         state_dirs = [state_dirs]
     arguments = {
-        "inputs": tuple(map(_resolve, inputs)),
-        "state_dirs": tuple(map(_resolve, state_dirs)),
-        "output": output and _resolve(output),
+        "inputs": tuple(map(resolve_place, inputs)),
+        "state_dirs": tuple(map(resolve_place, state_dirs)),
+        "output": output and resolve_place(output),
         "cluster.bootstrap_server": bootstrap_servers,
-        "cluster.command_config": command_config and _resolve(command_config),
+        "cluster.command_config": command_config and resolve_place(command_config),
     }
     overrides = {**(settings or {}), **{name: value for name, value in arguments.items() if value}}
     if "output" not in overrides:
         overrides["output"] = folder = tempfile.mkdtemp(prefix="audit-output-")
         atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    file = _resolve(conf) if conf else None
-    return audit_job.load_config(overrides | {"stage": "audit"}, file, are_options=False)
+    file = resolve_place(conf) if conf else None
+    if is_audit:
+        overrides["stage"] = "audit"
+    return audit_job.load_config(overrides, file, are_options=False)
 
 
 def run_audit(config: Config, spark: SparkSession | None, kind: type[RunT]) -> RunT:
     """Audits, and opens the result as a `Run` or a subclass of it."""
     result = audit_job.execute(config, running=spark)
     cluster = None if config.redact else config.cluster
-    return kind(_resolve(config.output), result.run_id, spark, cluster=cluster)
+    return kind(resolve_place(config.output), result.run_id, spark, cluster=cluster)
 
 
 def open_run(output: Place, run_id: str | None = None, *, spark: SparkSession | None = None) -> Run:
     """Opens a run of an output, by default the newest completed one. Raises `UsageError` if there is none."""
-    root, chosen, warning = sql_job.choose_run(_resolve(output), run_id)
+    root, chosen, warning = sql_job.choose_run(resolve_place(output), run_id)
     if warning:
         warnings.warn(warning, stacklevel=2)
     return Run(root, chosen, spark)
@@ -415,7 +418,7 @@ def open_run(output: Place, run_id: str | None = None, *, spark: SparkSession | 
 
 def list_runs(output: Place) -> list[str]:
     """Returns the ids of the completed runs of an output, the oldest first."""
-    return [row["run_id"] for row in stored.read_completed_runs(_resolve(output))]
+    return [row["run_id"] for row in stored.read_completed_runs(resolve_place(output))]
 
 
 def _keep_readable(finding: Finding) -> Finding:
@@ -440,7 +443,7 @@ def _keep_readable(finding: Finding) -> Finding:
     return replace(finding, ranges=kept)
 
 
-def _resolve(place: Place) -> str:
+def resolve_place(place: Place) -> str:
     """Makes a path absolute, because a notebook may change its folder while Spark's workers do not."""
     path = os.fspath(place)
     if not path:

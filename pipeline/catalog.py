@@ -19,7 +19,7 @@ from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.replay.application import application_name
 from pipeline.silver import views
-from pipeline.storage import commits
+from pipeline.storage import commits, mirror_output
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.spark_reader import to_hadoop_address
@@ -76,6 +76,7 @@ def has_views(spark: SparkSession, output: str, run_id: str) -> bool:
 def register_views(spark: SparkSession, output: str, run_id: str | None) -> str | None:
     """Does what `open_tables` does, without the warning."""
     global _last_opened
+    mirror_output.refuse(output)
     if not any(stored.exists(table, output) for table in (SEGMENT, *gold.TABLES)):
         raise UsageError(
             sanitise(
@@ -110,6 +111,17 @@ def register_views(spark: SparkSession, output: str, run_id: str | None) -> str 
     )
     _last_opened = spark, output, chosen
     return chosen
+
+
+def register_only(spark: SparkSession, output: str, tables: Sequence[Declaration]) -> None:
+    """Registers some gold tables with all their runs, and removes the views of any other output."""
+    global _last_opened
+    if _last_opened:
+        for table in DOCUMENTED.values():
+            spark.catalog.dropTempView(table.view_name)
+    _last_opened = None
+    for table in tables:
+        views.view_all_runs(spark, table, output, None).createOrReplaceTempView(table.view_name)
 
 
 @commits.remember_listings()

@@ -13,14 +13,18 @@ from pathlib import Path
 from jobs import explain
 from pipeline.answers.errors import client_errors
 from pipeline.detect.pages import CLASSES, PAGES
-from schemas import DOCUMENTED, bronze, gold
+from schemas import DOCUMENTED, bronze, gold, mirror
 from schemas.table import Table
 from tools import assumptions, commands, defects, settings
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 PARTS = ("Promise", "Rule", "Normal", "Refuted by")
 LAYERS: tuple[tuple[str, tuple[Table, ...], str], ...] = (
-    ("gold", gold.TABLES, "The gold tables hold the results: findings, metrics and runs."),
+    (
+        "gold",
+        (*gold.TABLES, *mirror.OWN_TABLES),
+        "The gold tables hold the results: findings, metrics and runs.",
+    ),
     (
         "silver",
         tuple(table for table in DOCUMENTED.values() if table.layer == "silver"),

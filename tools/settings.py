@@ -140,7 +140,7 @@ def _collect_options() -> dict[str, click.Option]:
     """Returns the option that overrides each setting. Dots in its name are written as `__`."""
     options_by_setting: dict[str, click.Option] = {}
     groups = (options.READING, options.SELECTION, options.POLICY, options.PAGE, options.COMMON)
-    groups += (options.CONNECTION, options.FETCHING, options.COPY)
+    groups += (options.CONNECTION, options.FETCHING, options.COPY, options.TARGET)
     for decorate in (decorator for group in groups for decorator in group):
 
         def command() -> None:

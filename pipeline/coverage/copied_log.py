@@ -19,7 +19,7 @@ from pipeline.coverage.missing_pieces import MissingPiece
 from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts, has_stood_still
 from pipeline.coverage.segments import Segment
-from pipeline.inputs.inventory import LOG, Plan
+from pipeline.inputs.inventory import LOG, LogDir, Plan, Replica
 from pipeline.model.keys import PartitionKey
 from pipeline.replay.log_coverage import Coverage
 
@@ -82,6 +82,18 @@ def find_deleted_below(
     if first_epoch_offset is not None:
         return max(start, min(first_base_offset, first_epoch_offset))
     return max(start, first_base_offset) if is_whole_folder else start
+
+
+def find_planned_start(log_dir: LogDir, folder: Replica, first_base_offset: int) -> int:
+    """Returns `deleted_below` for a log that was not ingested. A listed start before its files means tiered storage."""
+    listed_start = log_dir.log_starts.get((folder.topic, folder.partition))
+    return find_deleted_below(
+        listed_start=listed_start,
+        first_base_offset=first_base_offset,
+        first_epoch_offset=min((offset for _, offset in folder.leader_epochs), default=None),
+        is_fetched_or_tiered=log_dir.fetch is not None or listed_start is not None,
+        is_whole_folder=log_dir.has_checkpoints and not folder.lost_segments,
+    )
 
 
 def describe_copied_logs(

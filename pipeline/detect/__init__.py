@@ -37,14 +37,17 @@ _MODULES = (
     "version_inferred",
 )
 """The report lists the detectors in this order."""
-MODULES = {name: import_module(f"{__name__}.{name}") for name in _MODULES}
-DETECTORS: list[Detector] = [module.DETECTOR for module in MODULES.values()]
+_OF_OTHER_COMMANDS = ("mirror",)
+"""These have a page and classes, but no audit runs them."""
+MODULES = {name: import_module(f"{__name__}.{name}") for name in (*_MODULES, *_OF_OTHER_COMMANDS)}
+DECLARED: dict[str, Detector] = {name: module.DETECTOR for name, module in MODULES.items()}
+DETECTORS = [DECLARED[name] for name in _MODULES]
 BY_CODE = {detector.code: detector for detector in DETECTORS}
 
 
 def get_detector(code: str) -> Detector:
     """Returns the detector of a stored finding, or a stand-in if this version has no such detector."""
-    return BY_CODE.get(code) or Detector(code, (), lambda facts: (), cause_rank=sys.maxsize)
+    return DECLARED.get(code) or Detector(code, (), lambda facts: (), cause_rank=sys.maxsize)
 
 
 def get_class(finding: Finding) -> FindingClass:

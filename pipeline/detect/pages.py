@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from inspect import cleandoc
 
-from pipeline.detect import BY_CODE, MODULES
+from pipeline.detect import DECLARED, MODULES
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.replay.known_defects import read_defects
 
@@ -33,7 +33,7 @@ PAGES = {
     code: f"{cleandoc(module.__doc__ or '')}\n\nKnown defects: {_list_defects(code)}"
     for code, module in sorted(MODULES.items())
 }
-CLASSES = {code: detector.classes for code, detector in BY_CODE.items()}
+CLASSES = {code: detector.classes for code, detector in DECLARED.items()}
 
 
 def describe_unknown_class(code: str, name: str | None) -> str:

@@ -152,7 +152,7 @@ def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
     return (_apply_declaration(detector, finding) for finding in detector.find(facts))
 
 
-def complete_finding(code: str, finding: Finding, broker: int) -> Finding:
+def complete_finding(code: str, finding: Finding, broker: int | None = None) -> Finding:
     """Completes a finding whose evidence is a broker's answer instead of a file."""
     return _finish(
         _apply_declaration(get_detector(code), finding), lambda *_: [(broker, None, None)]

@@ -313,6 +313,43 @@ class Assumption(Enum):
         "Check some of the application's results against its input.",
     )
 
+    # Mirrors
+    COPIES_ARE_TOLD_APART = Terms(
+        "Each record of the target is the copy of the source record that fits its neighbours best.",
+        "identical records, of which the mirror has copied others than it seems",
+        "Compare the timestamps of these records on both sides. A unique id in a header prevents the question.",
+    )
+    MIRROR_READS_ABORTED = Terms(
+        "The records are copies of the aborted records that they equal.",
+        "copies of committed records with the same content",
+        "Look up `isolation.level` of the mirror's consumer.",
+    )
+    MIRROR_KEEPS_RECORDS = Terms(
+        "The records that only the target has come from another writer, and that writer has sent no others.",
+        "a mirror that changes some records or their partitions, or a producer that writes to both clusters",
+        "Check the mirror's transforms, and who may write to the target topic.",
+    )
+    NO_NEWER_VALUE = Terms(
+        "The target's cleaner has not removed the value for a newer one that this run has not read.",
+        "a key that was written again while the clusters were read",
+        "Run `mirror` again on both running clusters. A real loss has the same offsets then.",
+    )
+    SOURCE_COPY_IS_CURRENT = Terms(
+        "The group has not advanced on the source since that was copied.",
+        "a copy of the source that is older than the group's offset on the target",
+        "Compare the running clusters, or fetch the target before the source.",
+    )
+    GROUP_HAS_NOT_MOVED = Terms(
+        "The group has not processed these records on the target.",
+        "a group that has already been failed over",
+        _ASK_TEAM,
+    )
+    RESETS_TO_LATEST = Terms(
+        "A consumer whose offset is beyond the end of the target continues at that end, or later.",
+        "a consumer with `auto.offset.reset` set to `earliest` or `none`",
+        "Look up the consumer's `auto.offset.reset`.",
+    )
+
     @property
     def stored_name(self) -> str:
         return self.name.lower()

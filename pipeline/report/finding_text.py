@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rich.console import Console
 
-from pipeline.detect import get_class
+from pipeline.detect import get_class, mirror
 from pipeline.model.advice import Advice
 from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
@@ -113,6 +113,8 @@ def print_details(
 def _print_affected_records(target: Console, finding: Finding, effects: Sequence[Finding]) -> None:
     if finding.ranges and finding.status == "resolved":
         print_line(target, "records that were affected before the repair:", prefix="  ")
+    elif finding.ranges and finding.code == mirror.CODE:
+        print_line(target, "affected records:", prefix="  ")
     elif finding.ranges:
         print_line(
             target, "affected records (docs/guides/repair.md shows how to get them):", prefix="  "

@@ -65,10 +65,7 @@ def render_page_files(
 
     `earlier_runs` are the rows of `gold.run` of the kept runs before this one, oldest first.
     """
-    assets = {
-        f"report.{kind}": (TEMPLATES / f"page.{kind}").read_text(encoding="utf-8")
-        for kind in ("css", "js")
-    }
+    assets = read_assets()
     is_inline = config.report.html_assets == "inline"
     continued_from = summary["night"]["continued_from"] if "night" in summary else None
     tables = ReportTables(run_tables.allow_lost(), is_continued=bool(continued_from))
@@ -110,6 +107,14 @@ def render_page_files(
         docs_url=config.report.docs_url,
     )
     return ({} if is_inline else assets) | {"report.html": page}
+
+
+def read_assets() -> dict[str, str]:
+    """Returns the style sheet and the script by the names of their files in a run."""
+    return {
+        f"report.{kind}": (TEMPLATES / f"page.{kind}").read_text(encoding="utf-8")
+        for kind in ("css", "js")
+    }
 
 
 @cache

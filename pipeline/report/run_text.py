@@ -16,9 +16,16 @@ from pipeline.coverage.doubts import (
     read_doubts,
     select_for_groups,
 )
+from pipeline.detect import mirror
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import INFO, PROVEN
-from pipeline.model.summary import Check, PartialSummary, Summary, read_detector_states
+from pipeline.model.summary import (
+    Check,
+    PartialSummary,
+    Summary,
+    SuppressionUsage,
+    read_detector_states,
+)
 from pipeline.model.text import format_count, plural
 from pipeline.model.verdict import BROKEN_TABLES
 from pipeline.report.night_text import describe_night, list_night_warnings
@@ -350,8 +357,14 @@ def _list_detectors(
 
 
 def list_idle_suppressions(summary: Summary) -> Iterator[str]:
+    """An audit cannot use the suppressions of the command `mirror`, which may be in the same file."""
+    entries = summary.get("suppressions", ())
+    return describe_idle_suppressions(entry for entry in entries if entry["code"] != mirror.CODE)
+
+
+def describe_idle_suppressions(entries: Iterable[SuppressionUsage]) -> Iterator[str]:
     """Describes each suppression that has expired or matched nothing."""
-    for entry in summary.get("suppressions", ()):
+    for entry in entries:
         if entry["state"] != "used":
             name = "The suppression of {code} in line {line} (owner {owner}, until {expires})"
             text = f"{name.format_map(entry)} {_IDLE_STATES[entry['state']]}."

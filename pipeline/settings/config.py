@@ -22,7 +22,7 @@ from pipeline.settings.applications import (
     locate_conditions,
 )
 from pipeline.settings.locations import find_refusal, unwrap_delta_path
-from pipeline.settings.sections import Cluster, Gate, Health, Report, Selection
+from pipeline.settings.sections import Cluster, Gate, Health, Mirror, Report, Selection
 from pipeline.settings.suppressions import Suppression
 from pipeline.settings.validation import Strict, describe_mistake
 from pipeline.settings.values import (
@@ -58,6 +58,7 @@ _NOT_IN_FINGERPRINT = {
     "inputs",
     "state_dirs",
     "cluster",
+    "mirror",
     "output",
     "run_id",
     "keep_runs",
@@ -148,6 +149,7 @@ class Config(Strict):
     abort_scan_ms: Milliseconds | None = Field(default=None, ge=0)
     transaction_state_partitions: Whole | None = Field(default=None, ge=1)
     cluster: Cluster = Cluster()
+    mirror: Mirror = Mirror()
     applications: Applications = Field(default=(), exclude_if=lambda declared: not declared)
     gate: Gate = Gate()
     suppressions: tuple[Suppression, ...] = ()

@@ -17,12 +17,14 @@ from pipeline.settings.values import (
     DetectorCode,
     DetectorPatterns,
     FilePath,
+    Inputs,
     Milliseconds,
     Patterns,
     Text,
     Time,
     WebAddress,
     Whole,
+    require_format,
 )
 from schemas import DOCUMENTED
 from schemas.table import OneRun
@@ -32,6 +34,12 @@ TABLES = {
 }
 Severity = Literal["critical", "major", "minor", "info"]
 Certainty = Literal["proven", "proven_if_complete", "consistent_with", "suspicion"]
+TopicPrefix = Annotated[
+    Text,
+    require_format(
+        r"[A-Za-z0-9._-]+", "the name of a topic has only letters, digits, '.', '_' and '-'"
+    ),
+]
 
 
 class Cluster(Strict):
@@ -61,6 +69,38 @@ class Cluster(Strict):
     all_replicas: bool = False
     read_markers: bool = False
     copy_folder: FilePath | None = None
+
+
+class Mirror(Strict):
+    """The target of the command [`mirror`](../guides/mirror.md). Its source is `cluster` or `inputs`.
+
+    Attributes:
+        target_bootstrap_server: the brokers of the cluster to which the mirror writes.
+        target_command_config: a file with the client properties for that cluster. The source's file is never used for
+            it.
+        target_map_address: like `cluster.map_address`, for the target.
+        target_inputs: a copy of the target with payloads, instead of a running cluster.
+        target_prefix: what the mirror puts before the name of each topic, such as `east.`. By default, the audit
+            recognises `ALIAS.TOPIC` and equal names.
+        equal_names: compare only topics that have the same name on both sides.
+        exactly_once: the mirror is meant to copy each record once, so repeated records fail the run.
+        max_delay: the mirror counts as stopped if a record has waited for longer, and the target does not grow.
+    """
+
+    target_bootstrap_server: Text | None = None
+    target_command_config: FilePath | None = None
+    target_map_address: Annotated[tuple[Text, ...], AS_LIST] = ()
+    target_inputs: Inputs = ()
+    target_prefix: TopicPrefix | None = None
+    equal_names: bool = False
+    exactly_once: bool = False
+    max_delay: Milliseconds = Field(default=900_000, ge=1_000)
+
+    @model_validator(mode="after")
+    def _check_names(self) -> Mirror:
+        if self.equal_names and self.target_prefix:
+            raise ValueError("set either target_prefix or equal_names, not both")
+        return self
 
 
 class Rule(WithoutBlanks):

@@ -24,7 +24,12 @@ _MESSAGES = {
     "value_error": "{ctx[error]}",
 }
 """Replacements for pydantic's messages, by type of error."""
-_OPTIONS = {"gate.severity": "fail-on", "inputs": "input", "state_dirs": "state-dir"}
+_OPTIONS = {
+    "gate.severity": "fail-on",
+    "inputs": "input",
+    "state_dirs": "state-dir",
+    "mirror.target_inputs": "target-input",
+}
 """Options whose name differs from that of their setting."""
 _CLOSE_MATCH = 0.75
 

@@ -105,7 +105,7 @@ def test_versions_of_spark_and_delta_are_pinned_alike() -> None:
 
 
 def test_every_declared_module_of_a_detector_is_registered() -> None:
-    assert BY_CODE.keys() == PAGES.keys()
+    assert {*BY_CODE, "mirror"} == PAGES.keys()
 
 
 def test_no_two_tests_have_one_name() -> None:

@@ -15,6 +15,7 @@ COMMANDS = {
     "blocked": "broker.test_blocked",
     "collect": "collect.test_collector",
     "fetch": "jobs.test_next_steps",
+    "mirror": "mirror.test_mirror_command",
     "notebooks": "notebooks.test_ipynb",
     "publish": "publishing.test_rows",
     "set-up": "jobs.test_set_up",

@@ -22,7 +22,7 @@ def test_contents_are_compared_without_being_stored(tmp_path, monkeypatch):
         )
     fetched, config = served.fetch_into(tmp_path), Config(deep=True)
     assert harness.find_faults(tmp_path, config) == []
-    plan = fetch_input._offer_payloads(build_plan([str(tmp_path)]), fetched, fetched.source)
+    plan = fetch_input.offer_payloads(build_plan([str(tmp_path)]), fetched, fetched.source)
     monkeypatch.setattr(harness, "build_plan", lambda _: plan)
     monkeypatch.setattr(fetch_input, "Client", lambda *_: served)
     assert [row["class"] for row in harness.find_faults(tmp_path, config)] == ["resent"]

@@ -87,7 +87,7 @@ def test_an_empty_answer_does_not_discard_the_earlier_copy(served, tmp_path):
 
 def test_payloads_are_not_cut_short(served, tmp_path, monkeypatch):
     fetched = served.fetch_into(tmp_path)
-    plan = fetch_input._offer_payloads(build_plan([str(tmp_path)]), fetched, fetched.source)
+    plan = fetch_input.offer_payloads(build_plan([str(tmp_path)]), fetched, fetched.source)
     monkeypatch.setattr(fetch_input, "Client", lambda *_: served)
     monkeypatch.setattr(fetch_batches, "PATIENCE_S", 0)
     monkeypatch.setattr(fetch_batches, "RETRY_PAUSE_S", 0)

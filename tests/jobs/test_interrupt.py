@@ -15,7 +15,7 @@ from pipeline.settings.config import Config
 def test_the_interrupt_is_noted_and_the_handler_put_back() -> None:
     before = signal.getsignal(signal.SIGINT)
     pressed = threading.Event()
-    with pytest.raises(KeyboardInterrupt), run._note_interrupt(pressed):
+    with pytest.raises(KeyboardInterrupt), run.note_interrupt(pressed):
         signal.raise_signal(signal.SIGINT)
     assert pressed.is_set()
     assert signal.getsignal(signal.SIGINT) is before

@@ -91,6 +91,11 @@ def fetch_clients(version: str) -> Path:
     return _fetch_once(f"clients-{version}", version, _CLIENTS)
 
 
+def fetch_mirror_maker(version: str) -> Path:
+    """Returns the folder with MirrorMaker 2."""
+    return _fetch_once(f"mirror-{version}", version, {"connect-mirror": True})
+
+
 def fetch_tiered_storage(version: str) -> Path:
     """Returns the folder with the JAR of Kafka's tests that holds `LocalTieredStorage` (3.6 and newer)."""
     return _fetch_once(f"tiered-{version}", version, {"kafka-storage": False}, _TESTS)

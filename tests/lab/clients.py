@@ -5,7 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    KafkaError,
+    Message,
+    Producer,
+    TopicPartition,
+)
 
 from tests.lab.lab import Lab
 
@@ -41,7 +48,7 @@ def consume_records(lab: Lab, topic: str, partition: int) -> list[Message]:
          "enable.partition.eof": True, "fetch.wait.max.ms": 20}
     )  # fmt: skip
     try:
-        consumer.assign([TopicPartition(topic, partition, 0)])
+        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
         return list(_poll_until_end(consumer))
     finally:
         consumer.close()

@@ -25,6 +25,7 @@ PARTS = {
         "broker/test_streams.py",
     ),
     "broker-pipelines": ("broker/test_running_pipelines.py", "broker/test_table_recipes.py"),
+    "broker-mirrors": ("broker/test_mirror_maker.py",),
     "broker-changes": (
         "broker/test_controllers.py",
         "broker/test_moves.py",

@@ -65,7 +65,7 @@ def fetch_input(
         begin_stage("finding files", 0)
         plan = build_plan([root], cluster_id=config.cluster_id)
         plan = replace(plan, roots=(fetched.source.connection.bootstrap_server,))
-        yield _offer_payloads(plan, fetched, fetched.source.divide_rate(core_count))
+        yield offer_payloads(plan, fetched, fetched.source.divide_rate(core_count))
 
 
 @contextmanager
@@ -78,7 +78,8 @@ def _choose_folder(config: Config) -> Iterator[str]:
         yield root if store.is_remote(root) else os.path.abspath(root)
 
 
-def _offer_payloads(plan: Plan, fetched: FetchResult, source: Source) -> Plan:
+def offer_payloads(plan: Plan, fetched: FetchResult, source: Source) -> Plan:
+    """Lets tasks fetch the whole batches of the files that have only their headers."""
     segments = {
         (log.task.broker, *log.task.partition.key, segment.base_offset): partial(
             fetch_payloads,

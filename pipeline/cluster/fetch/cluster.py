@@ -96,10 +96,16 @@ def connect(config: Config) -> Client:
     )
 
 
-def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = None) -> FetchResult:
+def fetch_cluster(
+    config: Config,
+    root: str,
+    progress: FetchProgress | None = None,
+    after_planning: Callable[[], None] | None = None,
+) -> FetchResult:
     """Fetches into a folder or address, whose lock the caller holds. During an audit, Spark's tasks do the reading.
 
-    A partition that cannot be read is a failure in the notes, not an error.
+    A partition that cannot be read is a failure in the notes, not an error. `after_planning` is called when the ends
+    of the logs are fixed, before any of them is read.
     """
     progress = progress or FetchProgress()
     folder = CopyFolder(root)
@@ -113,6 +119,9 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
         served_offsets.ask_before_reading()
         tasks, visit = planner.plan()
         noted_at = time.monotonic()
+        if after_planning:
+            client.close()  # Brokers drop a connection that was idle for long.
+            after_planning()
         brokers = {*metadata.brokers, *(task.broker for task in tasks)}
         folder.begin(brokers, metadata.cluster_id, started_ms)
         folder.remove_deleted(dict.fromkeys(planner.absent_topics, 0) | planner.partition_counts)

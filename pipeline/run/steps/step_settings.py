@@ -20,6 +20,7 @@ _OF_ONE_STEP = {
     "inputs",
     "state_dirs",
     "cluster",
+    "mirror",
     "output",
     "stage",
     "run_id",

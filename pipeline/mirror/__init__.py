@@ -1,0 +1,1 @@
+"""Compares a cluster with its mirror. Begin to read at `audit.py`. No stage imports this package."""

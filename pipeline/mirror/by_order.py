@@ -1,0 +1,195 @@
+"""Compares two logs that keep all their records, in order."""
+
+from __future__ import annotations
+
+from functools import cache, cached_property
+from itertools import islice, pairwise
+
+import numpy as np
+
+from pipeline.mirror.alignment import list_stretches
+from pipeline.mirror.logs import HashedLog, Outcome
+from pipeline.mirror.matching import CopyState, Matching, Weighed
+from pipeline.mirror.sequences import ABSENT, fill, find_first, find_last, number, spill, split
+from pipeline.model.assumptions import Assumption
+from pipeline.wire.arrays import Array
+from schemas.mirror import Placement
+
+MAX_STRETCHES = 20_000
+"""Each takes a search. So many mean a filter or another writer, and the rest of the partition is not checked."""
+_TELLING_LENGTH = 64
+"""So many records are not equal by chance, even if they have only two different values."""
+_MIN_ANCHORED = 4
+_SAMPLES = 8
+
+
+class OrderMatching(Matching):
+    def __init__(self, source: HashedLog, target: HashedLog, *, is_source_current: bool) -> None:
+        super().__init__(source, target, is_source_current=is_source_current)
+        stretches = list_stretches(source, target, is_source_current=is_source_current)
+        self._stretches = list(islice(stretches, MAX_STRETCHES))
+        self.is_complete = next(stretches, None) is None
+        self._begun = min((int(row.origins[0]) for row in self._stretches), default=0)
+        self.reached = max((int(row.origins[-1]) + 1 for row in self._stretches), default=0)
+        self.origins = fill(len(target), ABSENT)
+        self.last_copies = fill(len(source), ABSENT)
+        self._first_copies = fill(len(source), ABSENT)
+        for stretch in self._stretches:
+            self.origins[stretch.target_at : stretch.target_end] = stretch.origins
+            for block in split(stretch.target_end, stretch.target_at):
+                origins = self.origins[block]
+                earlier = self._first_copies[origins]
+                self._first_copies[origins] = np.where(earlier == ABSENT, number(block), earlier)
+                self.last_copies[origins] = number(block)
+        self.source_states = spill(map(self._classify_source, split(len(source))), np.int8)
+        self.target_states = spill(map(self._classify_target, split(len(target))), np.int8)
+        self._excuse_unmatched()
+        self._count_in_target = cache(target.hashes.count)
+        self._count_in_source = cache(source.hashes.count)
+        self._count_unaborted = cache(source.unaborted.hashes.count)
+
+    def _classify_source(self, block: slice) -> Array:
+        is_unknown = self.is_unmatched or not self.is_complete
+        states = np.full(block.stop - block.start, CopyState.LOST, np.int8)
+        states[number(block) < self._begun] = CopyState.OLDER
+        states[number(block) >= self.reached] = CopyState.UNCHECKED if is_unknown else CopyState.LAG
+        states[self.last_copies[block] != ABSENT] = CopyState.MIRRORED
+        states[self.source.outcomes[block] != Outcome.COMMITTED] = CopyState.UNCOMMITTED
+        return states
+
+    def _classify_target(self, block: slice) -> Array:
+        origins = self.origins[block]
+        if not self._stretches:
+            return np.full(len(origins), CopyState.FOREIGN)
+        outcomes = self.source.outcomes[origins]
+        conditions = {
+            CopyState.FOREIGN: origins == ABSENT,
+            CopyState.ABORTED: outcomes == Outcome.ABORTED,
+            CopyState.UNCOMMITTED: outcomes == Outcome.OPEN,
+            CopyState.REPEATED: self._first_copies[origins] != number(block),
+        }
+        return np.select(list(conditions.values()), list(conditions), CopyState.MIRRORED)
+
+    def _excuse_unmatched(self) -> None:
+        """A target record is not foreign if it can be older or newer than all that was read of the source."""
+        states = self.target_states
+        stretches = self._stretches
+        if self.is_unmatched:
+            states[:] = CopyState.UNCHECKED
+            return
+        if self.source.start_offset:
+            states[: stretches[0].target_at if stretches else None] = CopyState.OLDER
+            for before, after in pairwise(stretches):
+                if after.view_at == 0:
+                    states[before.target_end : after.target_at] = CopyState.OLDER
+        lag = self.source_states[self.reached :]
+        has_lag = find_first(lambda block: lag[block] == CopyState.LAG, len(lag)) < len(lag)
+        if not self.is_complete or not (self.is_source_current or has_lag):
+            states[stretches[-1].target_end if stretches else 0 :] = CopyState.UNCHECKED
+
+    @cached_property
+    def _passed(self) -> range:
+        """The source positions from the first to the last record whose copy cannot be that of another record."""
+        hashes = self.source.hashes
+        known: list[int] = []
+        for stretch in self._stretches:
+            origins = stretch.origins
+            if stretch.length < _TELLING_LENGTH:
+                origins = origins[hashes.is_unique(hashes.values[origins])]
+            known += (*origins[:1], *origins[-1:])
+        return range(min(known, default=0), max(known, default=-1) + 1)
+
+    @property
+    def _is_anchored(self) -> bool:
+        """Whether the matches cannot be newer records that equal those in an older copy of the source."""
+        is_plain = len(self._stretches) <= 1 and not (
+            self.source.start_offset or self.target.start_offset
+        )
+        return is_plain or len(self._passed) >= _MIN_ANCHORED or not len(self.target)
+
+    def weigh(self, state: CopyState, first: int, last: int) -> Weighed:
+        """A fault is proven if one side has some content more often than the other, however they are aligned."""
+        positions = np.unique(np.linspace(first, last, _SAMPLES).astype(np.int64))
+        if state is CopyState.LOST:
+            hashes = self.source.hashes.values[positions]
+            is_inside = first in self._passed and last in self._passed
+            is_proven = is_inside and any(map(self._is_rarer_in_target, hashes))
+            is_exact = not self.target.hashes.contains(hashes[[0, -1]]).any()
+            return Weighed(Assumption.COPIES_ARE_TOLD_APART.unless(is_proven), is_exact)
+        hashes = self.target.hashes.values[positions]
+        # The source may have deleted records that equal its first ones, such as an aborted attempt.
+        is_inside = not self.source.start_offset or int(self.origins[first]) in self._passed[1:]
+        is_inside &= self.is_source_current or bool(self._passed)
+        if state is CopyState.ABORTED:
+            is_proven = is_inside and not self.source.unaborted.hashes.contains(hashes).all()
+            return Weighed(Assumption.MIRROR_READS_ABORTED.unless(is_proven), is_exact=True)
+        is_proven = is_inside and any(map(self._is_rarer_in_source, hashes))
+        is_exact = bool(self.source.unaborted.hashes.is_unique(hashes[[0, -1]]).all())
+        return Weighed(Assumption.COPIES_ARE_TOLD_APART.unless(is_proven), is_exact)
+
+    def _is_rarer_in_target(self, value: np.uint64) -> bool:
+        start, stop = map(self.source.unaborted.locate, (self._passed.start, self._passed.stop))
+        copy_count = self._count_in_target(value, 0, len(self.target))
+        return copy_count < self._count_unaborted(value, start, stop)
+
+    def _is_rarer_in_source(self, value: np.uint64) -> bool:
+        copy_count = self._count_in_target(value, self._stretches[0].target_at, len(self.target))
+        return copy_count > self._count_in_source(value, 0, len(self.source))
+
+    def translate(self, position: int) -> tuple[int, Placement]:
+        """After a restart of the mirror, the last copies repeat the least. But they must come in order."""
+        if not self.is_source_current and not self._is_anchored:
+            return 0, Placement.IDENTICAL_RECORDS
+        view = self.source.unaborted
+        needed = view.positions[view.locate(max(position, self._begun)) :]
+        place = self._find_earliest(self.last_copies, needed)
+        first_place = self._find_earliest(self._first_copies, needed)
+        if place != first_place and self.origins[place] != self.origins[first_place]:
+            place = first_place
+        if not len(needed) or needed[0] >= self.reached:
+            # What follows the last match can be newer than the copy of the source.
+            states = self.target_states
+            place = find_first(lambda block: states[block] == CopyState.UNCHECKED, place)
+        safe_place = self._step_back(place, position, needed)
+        return safe_place, Placement.EXACT if safe_place == place else Placement.IDENTICAL_RECORDS
+
+    def _find_earliest(self, copies: Array, needed: Array) -> int:
+        earliest = len(self.target)
+        for block in split(len(needed)):
+            found = copies[needed[block]]
+            earliest = int(found[found != ABSENT].min(initial=earliest))
+        return earliest
+
+    def _step_back(self, place: int, position: int, needed: Array) -> int:
+        """Moves a place before the records that may be copies of needed ones.
+
+        That can only be so if a needed record seems to have no copy, and nothing before it fixes the alignment.
+        """
+        source = self.source.hashes
+        target = self.target.hashes.values
+        found = find_first(lambda block: self.last_copies[needed[block]] == ABSENT, len(needed))
+        if found == len(needed):
+            return place
+        missing = int(needed[found])
+        last_distinct = find_last(
+            lambda block: ~source.contains(source.values[needed[block]], missing), found
+        )
+        if last_distinct != ABSENT:
+            return place
+
+        def may_be_needed(block: slice) -> Array:
+            return source.contains(target[block], position)
+
+        processed = find_last(lambda at: source.contains(target[at]) & ~may_be_needed(at), place)
+        return find_first(may_be_needed, place, max(processed, self._find_telling_copy(missing)))
+
+    def _find_telling_copy(self, missing: int) -> int:
+        """Returns where the target has the records before a missing one, if their sequence never recurs. Else 0."""
+        view = self.source.unaborted
+        start = view.locate(missing) - _TELLING_LENGTH
+        if start < 0:
+            return 0
+        recent = slice(start, start + _TELLING_LENGTH)
+        _, length = view.hashes.find_longest(view.hashes.values[recent], start, start + 1)
+        earliest = int(self._first_copies[view.positions[recent]].min())
+        return max(earliest, 0) if length < _TELLING_LENGTH else 0

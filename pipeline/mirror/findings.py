@@ -1,0 +1,213 @@
+"""Turns the results of the partitions into findings. `pipeline.detect.mirror` declares their classes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from pipeline.detect import mirror as classes
+from pipeline.gold.findings import complete_finding, sort_by_severity
+from pipeline.mirror.comparison import MirrorComparison, is_source_current
+from pipeline.mirror.matching import CopyState
+from pipeline.mirror.partitions import PairResult, RangesByAssumptions
+from pipeline.model.affected_range import AffectedRange
+from pipeline.model.assumptions import Assumption
+from pipeline.model.finding import CRITICAL, MAJOR, MINOR, Finding
+from pipeline.model.text import format_count, format_span, format_utc
+from pipeline.settings.sections import Mirror
+from schemas.mirror import PairStatus
+
+
+def note_waiting_times(comparison: MirrorComparison, earlier: Iterable[Mapping[str, Any]]) -> None:
+    """Completes `waiting_since_ms` from this run and from the previous run's rows of `gold.mirror_partition`."""
+    rows = {(row["target_topic"], row["partition"]): row for row in earlier}
+    for result in comparison.results:
+        if result.waiting_offset is None or result.status is PairStatus.MISSING:
+            continue
+        times_ms = [result.waiting_since_ms]
+        if row := rows.get((result.pair.target.topic, result.pair.target.partition)):
+            if row["target_end_offset"] == result.target_offsets.stop:
+                times_ms.append(row["waiting_since_ms"])
+            elif result.waiting_offset < (row["source_end_offset"] or 0):
+                result.has_advanced = True
+        result.is_lag_undated = not (
+            any(times_ms) or result.has_advanced or result.pair.target.has_grown
+        )
+        times_ms.append(comparison.source.read_by_ms)
+        result.waiting_since_ms = min(filter(None, times_ms), default=None)
+
+
+def find(comparison: MirrorComparison, settings: Mirror) -> list[Finding]:
+    """Returns complete findings without a status, the most severe first."""
+    with_aborted = {
+        result.pair.source.topic
+        for result in comparison.results
+        if () in result.ranges.get(CopyState.ABORTED, {})
+    }
+    findings: list[Finding] = []
+    for result in comparison.results:
+        findings += _find_lost(result, comparison)
+        findings += _find_aborted(result, is_known=result.pair.source.topic in with_aborted)
+        findings += _find_surplus(result, comparison, settings)
+        findings += _find_uncopied(result, comparison, settings)
+        findings += _find_skips(result, comparison)
+    return sort_by_severity([complete_finding(classes.CODE, finding) for finding in findings])
+
+
+def _draft(
+    result: PairResult, faults: RangesByAssumptions, also_assumes: Sequence[Assumption] = ()
+) -> Iterator[tuple[Finding, str]]:
+    """Yields a finding for the proven ranges and one for the others, each with its number of records in words."""
+    for is_proven in (True, False):
+        keys = [assumes for assumes in faults if is_proven != bool(assumes or also_assumes)]
+        ranges: list[AffectedRange] = sorted(span for assumes in keys for span in faults[assumes])
+        count = sum(span.record_count or 0 for span in ranges)
+        finding = Finding(
+            label="",
+            title="",
+            explanation="",
+            topic=result.pair.source.topic,
+            partition=result.pair.source.partition,
+            record_count=count,
+            ranges=ranges,
+            assumes=[*(assumption for assumes in keys for assumption in assumes), *also_assumes],
+        )
+        if keys:
+            yield finding, format_count(count, "record")
+
+
+def _assume_only_copies(result: PairResult, comparison: MirrorComparison) -> Sequence[Assumption]:
+    has_foreign = result.pair.target.topic in comparison.foreign_topics
+    return Assumption.MIRROR_KEEPS_RECORDS.unless(not has_foreign)
+
+
+def _find_lost(result: PairResult, comparison: MirrorComparison) -> Iterator[Finding]:
+    source, target, *_ = result.pair
+    how = (
+        "Each is the last value of its key on the source. The target has another value or none, although it has "
+        "later records of the source."
+        if result.is_by_key
+        else "The target has copies of records before and after them."
+    )
+    faults = result.ranges.get(CopyState.LOST, {})
+    for draft, records in _draft(result, faults, _assume_only_copies(result, comparison)):
+        keys = format_count(draft.record_count or 0, "key")
+        yield replace(
+            draft,
+            label=classes.LOST_RECORDS.name,
+            title=f"{target} on the target does not end with the source's last value for {keys}"
+            if result.is_by_key
+            else f"{target} on the target lacks {records} that the mirror has passed",
+            explanation=f"The records are committed in {source}. {how} The offsets are those of the source.",
+            first_offset=draft.ranges[0].first_offset,
+            last_offset=draft.ranges[-1].last_offset,
+        )
+
+
+def _find_aborted(result: PairResult, *, is_known: bool) -> Iterator[Finding]:
+    """With `is_known`, some other record of the topic proves that the mirror reads aborted records."""
+    source, target, *_ = result.pair
+    faults = result.ranges.get(CopyState.ABORTED, {})
+    if faults and is_known and not result.is_by_key:
+        faults = {(): [span for ranges in faults.values() for span in ranges]}
+    for draft, records in _draft(result, faults):
+        yield replace(
+            draft,
+            label=classes.ABORTED_RECORDS.name,
+            title=f"Consumers of {target} on the target get {records} that the source has aborted",
+            explanation=f"In {source} they belong to aborted transactions. Their copies do not, so even "
+            "read_committed consumers get them. The offsets are those of the target.",
+        )
+
+
+def _find_surplus(
+    result: PairResult, comparison: MirrorComparison, settings: Mirror
+) -> Iterator[Finding]:
+    source, target, *_ = result.pair
+    repeats = result.ranges.get(CopyState.REPEATED, {})
+    for draft, records in _draft(result, repeats, _assume_only_copies(result, comparison)):
+        yield replace(
+            draft,
+            label=classes.REPEATED_RECORDS.name,
+            severity=CRITICAL if settings.exactly_once else MINOR,
+            title=f"{target} on the target repeats {records}",
+            explanation=f"The target has an earlier copy of each of these records of {source}. The offsets are those "
+            "of the further copies on the target.",
+        )
+    for draft, records in _draft(result, result.ranges.get(CopyState.FOREIGN, {})):
+        yield replace(
+            draft,
+            label=classes.FOREIGN_RECORDS.name,
+            title=f"{target} on the target has {records} that the source lacks",
+            explanation=f"Nothing that was read of {source} matches them. The offsets are those of the target.",
+        )
+
+
+def _find_uncopied(
+    result: PairResult, comparison: MirrorComparison, settings: Mirror
+) -> Iterator[Finding]:
+    source, target, *_ = result.pair
+    lag = result.ranges.get(CopyState.LAG, {})
+    if result.status is PairStatus.MISSING:
+        for draft, records in _draft(result, lag or {(): []}):
+            yield replace(
+                draft,
+                label=classes.MISSING_PARTITION.name,
+                severity=MAJOR if lag else MINOR,
+                title=f"The target has no partition {target}",
+                explanation=f"A failover would lose {records} of {source}. The offsets are those of the source.",
+            )
+        return
+    since_ms = result.waiting_since_ms
+    until_ms = comparison.target.as_of_ms
+    if since_ms is None or until_ms is None or until_ms - since_ms <= settings.max_delay:
+        return
+    if target.has_grown or result.has_advanced:
+        return
+    for draft, records in _draft(result, lag, _assume_only_copies(result, comparison)):
+        yield replace(
+            draft,
+            label=classes.STOPPED.name,
+            title=f"The mirror has not copied offset {result.waiting_offset} of {source} for at least "
+            f"{format_span(until_ms - since_ms)}",
+            explanation=f"By a broker's clock or an earlier run, the lag was readable at {format_utc(since_ms)}. At "
+            f"{format_utc(until_ms)}, {target} on the target lacked {records}, and it did not grow while it was "
+            "read. The offsets are those of the source.",
+            refuted_by="a later run in which the mirror has advanced, or a clock that is wrong by that much",
+            first_timestamp_ms=since_ms,
+            last_timestamp_ms=until_ms,
+        )
+
+
+def _find_skips(result: PairResult, comparison: MirrorComparison) -> Iterator[Finding]:
+    source, target, groups, *_ = result.pair
+    is_current = is_source_current(comparison.source, comparison.target)
+    for group_id, resume in result.resumes.items():
+        offsets = groups[group_id]
+        has_had_members = comparison.target_groups.get(group_id).has_had_members
+        assumes = (
+            *Assumption.SOURCE_COPY_IS_CURRENT.unless(is_current),
+            *Assumption.GROUP_HAS_NOT_MOVED.unless(
+                not has_had_members and not comparison.target_groups.failures
+            ),
+        )
+        for draft, records in _draft(result, resume.skipped, assumes):
+            yield replace(
+                draft,
+                label=classes.GROUP_WOULD_SKIP.name,
+                group_id=group_id,
+                title=f"After a failover, group {group_id} would skip {records} of {target}",
+                explanation=f"The group has offset {offsets.source} in {source} on the source. On the target it has "
+                f"offset {offsets.target}, but it must resume at {resume.resume_offset}. The offsets of the affected "
+                "records are those of the source.",
+            )
+        for draft, records in _draft(result, {(): resume.older} if resume.older else {}, assumes):
+            yield replace(
+                draft,
+                label=classes.GROUP_BEFORE_TARGET.name,
+                group_id=group_id,
+                title=f"Group {group_id} still needs {records} from before the start of {target} on the target",
+                explanation=f"The group has offset {offsets.source} in {source}. The target has deleted the next "
+                "records, or never had them. The offsets are those of the source.",
+            )

@@ -1,0 +1,183 @@
+"""Opens both sides: it connects to each cluster or lists its copy, pairs the topics, and fetches them."""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import NamedTuple
+
+from pipeline.cluster.fetch import cluster as fetching
+from pipeline.cluster.fetch.audit_input import FOLDER, offer_payloads
+from pipeline.cluster.fetch.folder import CopyFolder
+from pipeline.cluster.fetch.plan import Planner
+from pipeline.cluster.messages import Unreachable
+from pipeline.inputs.inventory import UNKNOWN_CLUSTER
+from pipeline.inputs.plan import build_plan
+from pipeline.mirror.sides import MirrorSide
+from pipeline.mirror.topics import TopicPairs, pair_topics
+from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.text import AnnouncedStage
+from pipeline.settings.config import Config
+from pipeline.settings.sections import Cluster, Selection
+from pipeline.storage import store
+
+SCRATCH = "fetching"
+"""Without `--payloads`, this folder of the output holds the batch headers while the run lasts."""
+_OPTION_OF_SOURCE = re.compile(r"--(?=bootstrap-server|command-config|map-address|input)")
+BeginStage = Callable[[str, int], None]
+
+
+@contextmanager
+def _name_side(role: str) -> Iterator[None]:
+    """The errors of connections and inputs do not know that there are two of them."""
+    try:
+        yield
+    except (Unreachable, UsageError) as error:
+        text = _OPTION_OF_SOURCE.sub("--target-", str(error)) if role == "target" else error
+        raise type(error)(f"the {role} cannot be read: {text}") from None
+
+
+class LiveSide:
+    """A running cluster that has answered, and is not fetched yet."""
+
+    def __init__(self, role: str, cluster: Cluster, output: str) -> None:
+        self._role = role
+        self._config = Config(cluster=cluster)
+        self._root = _locate_copy(output, FOLDER if cluster.payloads else SCRATCH, role)
+        self._topics: set[str] = set()
+        self.list_topics(())
+
+    def list_topics(self, hidden: Iterable[str]) -> set[str]:
+        with _name_side(self._role), fetching.connect(self._config) as client:
+            planner = Planner(client, self._config, list(hidden))
+        self.cluster_id = planner.metadata.cluster_id or UNKNOWN_CLUSTER
+        self._topics |= {*planner.partition_counts, *(row.topic for row in planner.failures)}
+        return set(self._topics)
+
+    def fetch(
+        self,
+        topics: Collection[str],
+        core_count: int,
+        begin_stage: BeginStage,
+        after_planning: Callable[[], None] = lambda: None,
+    ) -> MirrorSide:
+        # An empty selection would mean all topics.
+        names = sorted(self._topics & set(topics)) or sorted(self._topics)[:1]
+        selection = Selection(topics=",".join(names) or None)
+        config = self._config.model_copy(update={"selection": selection})
+        progress = fetching.FetchProgress(
+            lambda stage, size: begin_stage(AnnouncedStage(f"{self._role}: {stage}"), size)
+        )
+        started_ms = time.time_ns() // 1_000_000
+        with _name_side(self._role):
+            fetched = fetching.fetch_cluster(config, self._root, progress, after_planning)
+        plan = build_plan([self._root])
+        if not config.cluster.payloads:
+            plan = offer_payloads(plan, fetched, fetched.source.divide_rate(core_count))
+        address = fetched.source.connection.bootstrap_server
+        return MirrorSide(self._role, address, plan, started_ms, is_live=True)
+
+
+class OpenedSides(NamedTuple):
+    source: LiveSide | MirrorSide
+    target: LiveSide | MirrorSide
+    topics: TopicPairs
+
+
+def open_sides(config: Config) -> OpenedSides:
+    """Finds wrong addresses, logins, copies and names. It needs no Spark, and writes nothing."""
+    settings = config.mirror
+    target_cluster = config.cluster.model_copy(
+        update={
+            "bootstrap_server": settings.target_bootstrap_server,
+            "command_config": settings.target_command_config,
+            "map_address": settings.target_map_address,
+        }
+    )
+    target = _open_side("target", settings.target_inputs, target_cluster, config.output)
+    try:
+        source = _open_side("source", config.inputs, config.cluster, config.output)
+    except Unreachable as error:
+        source = _open_last_copy(config.output, error)
+    if source.cluster_id == target.cluster_id != UNKNOWN_CLUSTER or (
+        config.inputs and config.inputs == settings.target_inputs
+    ):
+        raise UsageError(
+            f"the source and the target are the same cluster, {source.cluster_id}. Name the mirror's cluster with "
+            "--target-bootstrap-server or --target-input."
+        )
+    topics = pair_topics(config, source.list_topics, target.list_topics)
+    for side, names in ((source, topics.targets.keys()), (target, topics.targets.values())):
+        if isinstance(side, MirrorSide) and (topic := side.find_without_payloads(set(names))):
+            raise UsageError(
+                f"the copy of the {side.role} has no payloads of {topic}, so its records cannot be compared. Take "
+                "the copy with fetch --payloads."
+            )
+    return OpenedSides(source, target, topics)
+
+
+def _open_side(
+    role: str, inputs: Sequence[str], cluster: Cluster, output: str
+) -> LiveSide | MirrorSide:
+    if cluster.bootstrap_server:
+        return LiveSide(role, cluster.model_copy(update={"all_replicas": False}), output)
+    with _name_side(role):
+        side = _open_copy(role, inputs)
+        if any(log_dir.copy for log_dir in side.plan.log_dirs):
+            raise UsageError(f"{side.name} holds several copies of a broker. Name only one.")
+        if not side.plan.replicas:
+            flaws = (f"{file.name}: {file.detail}" for file in side.plan.unread)
+            raise UsageError(next(flaws, f"{side.name} holds no logs of Kafka."))
+    return side
+
+
+def _open_copy(role: str, inputs: Sequence[str]) -> MirrorSide:
+    plan = build_plan(inputs)
+    times_ms = (log_dir.manifest.started_ms for log_dir in plan.log_dirs if log_dir.manifest)
+    return MirrorSide(role, ", ".join(plan.roots), plan, min(times_ms, default=None))
+
+
+def _open_last_copy(output: str, outage: Unreachable) -> MirrorSide:
+    root = _locate_copy(output, FOLDER, "source")
+    if not (folders := CopyFolder(root).list_partition_folders()):
+        raise outage
+    side = _open_copy("source", [root])
+    if side.plan.unread or any(key in side.failures for key in folders.values()):
+        # The source went down during a fetch. Each folder still has a whole log, but they end at different times.
+        plan = build_plan(sorted(folders), cluster_id=side.cluster_id)
+        side = replace(side, plan=plan, as_of_ms=None)
+    return replace(side, outage=str(outage))
+
+
+def _locate_copy(output: str, folder: str, role: str) -> str:
+    root = store.join(output, folder, role)
+    return root if store.is_remote(root) else os.path.abspath(root)
+
+
+def fetch_sides(
+    opened: OpenedSides, core_count: int, begin_stage: BeginStage
+) -> tuple[MirrorSide, MirrorSide]:
+    """Fixes the target's ends, and right after that the source's.
+
+    So the source has the original of each target record, and the time that the reading takes does not count as lag.
+    """
+    source, target, topics = opened
+
+    def fetch_source() -> None:
+        nonlocal source
+        if isinstance(source, LiveSide):
+            try:
+                source = source.fetch(topics.targets.keys(), core_count, begin_stage)
+            except (Unreachable, UsageError) as error:
+                raise AuditError(str(error)) from None  # It must not count as one of the target.
+
+    if isinstance(target, LiveSide):
+        target = target.fetch(topics.targets.values(), core_count, begin_stage, fetch_source)
+    else:
+        fetch_source()
+    assert isinstance(source, MirrorSide)
+    return source, target

@@ -1,0 +1,71 @@
+"""Makes the rows of `gold.mirror_partition` and `gold.mirror_offset`. A column that a row leaves out is null."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pipeline.mirror.comparison import MirrorComparison
+from pipeline.mirror.matching import CopyState
+from pipeline.mirror.partitions import PairResult
+from pipeline.report.words import Row
+from schemas.mirror import PairStatus, Placement
+
+_OF_SOURCE = {
+    "mirrored_count": CopyState.MIRRORED,
+    "lost_count": CopyState.LOST,
+    "lag_count": CopyState.LAG,
+    "older_count": CopyState.OLDER,
+    "superseded_count": CopyState.SUPERSEDED,
+    "unchecked_count": CopyState.UNCHECKED,
+}
+_OF_TARGET = {
+    "target_mirrored_count": CopyState.MIRRORED,
+    "repeated_count": CopyState.REPEATED,
+    "aborted_count": CopyState.ABORTED,
+    "open_count": CopyState.UNCOMMITTED,
+    "foreign_count": CopyState.FOREIGN,
+    "target_older_count": CopyState.OLDER,
+    "target_superseded_count": CopyState.SUPERSEDED,
+    "target_unchecked_count": CopyState.UNCHECKED,
+}
+COUNTS = ("source_count", *_OF_SOURCE, "target_count", *_OF_TARGET)
+
+
+def _locate(result: PairResult) -> Row:
+    source, target, *_ = result.pair
+    return {"topic": source.topic, "partition": source.partition, "target_topic": target.topic}
+
+
+def to_partition_row(result: PairResult) -> Row:
+    row = _locate(result) | {"status": result.status.value, "is_by_key": result.is_by_key}
+    if result.status is PairStatus.UNREAD:
+        return row
+    return row | {
+        "source_start_offset": result.source_offsets.start,
+        "source_end_offset": result.source_offsets.stop,
+        "target_start_offset": result.target_offsets.start,
+        "target_end_offset": result.target_offsets.stop,
+        "source_count": result.source_counts.total() - result.source_counts[CopyState.UNCOMMITTED],
+        "target_count": result.target_counts.total(),
+        **{name: result.source_counts[state] for name, state in _OF_SOURCE.items()},
+        **{name: result.target_counts[state] for name, state in _OF_TARGET.items()},
+        "waiting_offset": result.waiting_offset,
+        "waiting_since_ms": result.waiting_since_ms,
+    }
+
+
+def list_offset_rows(comparison: MirrorComparison) -> Iterator[Row]:
+    for result in comparison.results:
+        is_safe = result.pair.target.topic not in comparison.foreign_topics
+        for group_id, resume in result.resumes.items():
+            yield _locate(result) | {
+                "group_id": group_id,
+                "source_offset": result.pair.groups[group_id].source,
+                "target_offset": result.pair.groups[group_id].target,
+                "skipped_count": resume.skipped_count,
+                "repeated_count": resume.repeated_count,
+                "resume_offset": resume.resume_offset if is_safe else None,
+                "placement": (resume.placement if is_safe else Placement.UNKNOWN).value,
+                "resume_repeated_count": resume.resume_repeated_count if is_safe else None,
+                "unavailable_count": resume.unavailable_count,
+            }

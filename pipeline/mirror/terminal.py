@@ -1,0 +1,156 @@
+"""Prints a run of `mirror`, and the answers of `show` about it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import zip_longest
+from typing import TYPE_CHECKING
+
+from rich.cells import cell_len, chop_cells
+from rich.console import Console
+
+from pipeline.mirror import texts
+from pipeline.mirror.stored_runs import StoredMirrorRun
+from pipeline.model.advice import Step
+from pipeline.model.errors import UsageError
+from pipeline.model.finding import Finding
+from pipeline.model.text import sanitise, suggest_nearest
+from pipeline.report import finding_text
+from pipeline.report.advice import format_question
+from pipeline.report.run_text import describe_idle_suppressions
+from pipeline.report.screen import COLOURS, print_labelled, print_line, print_step, print_whole
+from pipeline.report.words import mention_rest, shorten
+from pipeline.storage import store
+from schemas.mirror import MIRROR_OFFSET, MIRROR_PARTITION
+
+if TYPE_CHECKING:
+    from pipeline.mirror.summary import GroupSummary
+
+MAX_ROWS = 6
+_MIN_ID_LENGTH = 6
+_REST = "the output of show"
+
+
+def print_run(target: Console, run: StoredMirrorRun, limit: int = MAX_ROWS) -> None:
+    """`limit` applies to each table and list."""
+    summary = run.summary
+    verdict = summary["verdict"]
+    print_line(target, f"{verdict.upper()}: {texts.describe_answer(summary)}", COLOURS[verdict])
+    print_line(target, " ".join(texts.explain_answer(summary)))
+    _print_grid(target, texts.tabulate_topics(summary), limit)
+    groups = texts.sort_groups(summary)
+    notes = (" ".join(texts.list_group_notes(group)) for group in groups)
+    _print_grid(target, texts.tabulate_groups(summary), limit, notes)
+    _print_findings(target, run, run.findings, limit)
+    target.print()
+    for label, lines in (
+        ("Unknown", summary["could_not_judge"]),
+        ("Unchecked", summary["not_checked"]),
+        ("Suppress", list(describe_idle_suppressions(summary["suppressions"]))),
+    ):
+        print_labelled(target, [(label, line) for line in shorten(lines, limit, _REST)])
+    print_labelled(target, texts.describe_sides(summary))
+    print_whole(target, f"Report    {store.join(run.folder, 'report.html')}")
+    subjects = [finding.finding_id[:12] for finding in run.findings[:1]]
+    subjects += [group["group_id"] for group in groups[:1]]
+    if subjects:
+        command = format_question(subjects[0], run.output)
+        print_step(target, Step("To see a problem, a group or a topic:", command), "Next      ")
+    _print_failover(target, run, groups[:limit])
+
+
+def print_answer(target: Console, run: StoredMirrorRun, question: str) -> None:
+    """Raises `UsageError` unless the question is a group, a topic, a partition or the id of a finding."""
+    groups = [group for group in run.summary["groups"] if group["group_id"] == question]
+    partitions = [
+        row
+        for row in run.read(MIRROR_PARTITION)
+        if question.removesuffix(f"-{row['partition']}") in (row["topic"], row["target_topic"])
+        or question in (row["topic"], row["target_topic"])
+    ]
+    is_id = len(question) >= _MIN_ID_LENGTH
+    findings = [
+        row for row in run.findings if is_id and row.finding_id.startswith(question.lower())
+    ]
+    is_unmirrored = question in run.summary["unmirrored_topics"]
+    if not (groups or partitions or findings or is_unmirrored):
+        names = [row["group_id"] for row in run.summary["groups"]]
+        names += [row["topic"] for row in run.summary["topics"]]
+        raise UsageError(
+            f"run {run.run_id} of mirror has no finding, group, topic or partition {question[:80]!r}"
+            f"{suggest_nearest(question[:80], names)}. For other questions, run an audit of that cluster."
+        )
+    for finding in findings:
+        finding_text.print_details(target, finding, run.output, cause=None, pattern=None)
+    print_labelled(target, texts.describe_sides(run.summary))
+    doubts = shorten(run.summary["could_not_judge"], MAX_ROWS, _REST)
+    print_labelled(target, [("Unknown", doubt) for doubt in doubts])
+    if is_unmirrored:
+        print_line(target, f"No mirror was found for {question}.")
+    _print_grid(target, texts.tabulate_partitions(partitions))
+    places = {(row["topic"], row["partition"]) for row in partitions}
+    _print_findings(
+        target, run, [row for row in run.findings if (row.topic, row.partition) in places]
+    )
+    for group in groups:
+        offsets = (row for row in run.read(MIRROR_OFFSET) if row["group_id"] == question)
+        _print_grid(target, texts.tabulate_offsets(offsets))
+        print_line(target, " ".join(texts.list_group_notes(group)))
+        own = [row for row in run.findings if row.group_id == sanitise(question)]
+        _print_findings(target, run, own)
+    _print_failover(target, run, groups)
+
+
+def _print_findings(
+    target: Console, run: StoredMirrorRun, findings: Sequence[Finding], limit: int | None = None
+) -> None:
+    failing = set(run.summary["failing"])
+    findings = sorted(findings, key=lambda finding: finding.finding_id not in failing)
+    rows = [
+        [
+            row.finding_id[:12],
+            row.severity,
+            row.partition_name,
+            texts.describe_failing(run.summary, row),
+        ]
+        for row in findings
+    ]
+    grid = texts.Grid(["Problem", "Severity", "Where", "Fails the run"], rows)
+    _print_grid(target, grid, limit, (f"{finding.title}." for finding in findings))
+
+
+def _print_failover(target: Console, run: StoredMirrorRun, groups: Sequence[GroupSummary]) -> None:
+    if commands := [group["command"] for group in groups if group["command"]]:
+        target.print()
+        print_line(target, "To fail a group over:")
+        for step in texts.list_failover_steps(run):
+            print_step(target, step, "")
+        for command in commands:
+            print_whole(target, f"     {command}")
+
+
+def _print_grid(
+    target: Console, grid: texts.Grid, limit: int | None = None, notes: Iterable[str] = ()
+) -> None:
+    """Prints each note below its row. Names that do not fit continue on the next line, and numbers stay whole."""
+    if not grid.rows:
+        return
+    rows = [list(map(sanitise, row)) for row in (map(str.upper, grid.headings), *grid.rows[:limit])]
+    widths = [max(map(cell_len, column)) for column in zip(*rows)]
+    names = [column for column in range(len(widths)) if column not in grid.numbers]
+    for _ in range(sum(widths) + 2 * (len(widths) - 1) - target.width):
+        widest = max(names, key=widths.__getitem__)
+        widths[widest] = max(widths[widest] - 1, 2)
+    target.print()
+    for row, note in zip_longest(rows, ["", *notes][: len(rows)], fillvalue=""):
+        for pieces in zip_longest(*map(chop_cells, row, widths), fillvalue=""):
+            cells = (
+                text.rjust(width)
+                if column in grid.numbers
+                else text + " " * (width - cell_len(text))
+                for column, (text, width) in enumerate(zip(pieces, widths))
+            )
+            print_whole(target, "  ".join(cells).rstrip(), "bold" if row is rows[0] else "")
+        print_line(target, note, prefix="  ")
+    for line in mention_rest(len(grid.rows) + 1 - len(rows), _REST):
+        print_line(target, line)

@@ -1,0 +1,109 @@
+"""Two clusters in memory, whose logs are written as texts with one word for each record.
+
+`a` is a committed record, `-a` an aborted one and `?a` one in an open transaction. `k=a` has a key, and `k=` is a
+tombstone. `.` is an offset that the cleaner has removed, and retention has deleted all before `|`. Markers follow the
+last word, so the number of a word is its offset.
+"""
+
+import uuid
+from contextlib import contextmanager
+from unittest import mock
+
+from jobs import mirror as mirror_job
+from pipeline.cluster.fetch import audit_input, plan
+from pipeline.cluster.fetch import cluster as fetch
+from pipeline.cluster.messages import Unreachable
+from pipeline.mirror.audit import audit_mirror
+from pipeline.wire.sidecars.visit_file import Visit
+from schemas.codes import OFFSETS_TOPIC
+from tests.fetch.served import Log, Served
+from tests.support import builders
+from tests.support.group_records import Member, classic_group
+
+_PRODUCERS = {"-": 1, "?": 2}
+
+
+class TextCluster(Served):
+    def __init__(self, cluster_id):
+        super().__init__({(OFFSETS_TOPIC, 0): Log(topic_id=uuid.uuid4())})
+        self.cluster_id = cluster_id
+
+    def write(self, topic, text, partition=0, *, is_compacted=False, **batch_options):
+        """Appends to a partition. Each cluster gives the records other timestamps."""
+        log = self.setdefault((topic, partition), Log(topic_id=uuid.uuid4()))
+        log.settings = {"cleanup.policy": "compact" if is_compacted else "delete"}
+        options = {"timestamp_ms": builders.NOW_MS + ord(self.cluster_id[0])} | batch_options
+        words = text.split()
+        for word in words:
+            if word == "|":
+                log.start = log.local_start = log.end
+            elif word == ".":
+                log.cleaned_end = log.end + 1
+            else:
+                log.append(_encode(word, log.end, options))
+        if any(word.startswith("-") for word in words):
+            log.append(builders.marker(log.end, builders.ABORT, producer_id=_PRODUCERS["-"]))
+        return self
+
+    def commit(self, group_id, topic, offset, partition=0, **batch_options):
+        key = builders.offset_key(group_id, topic, partition)
+        self._note(builders.Rec(key, builders.offset_value(offset)), **batch_options)
+
+    def join(self, group_id):
+        self._note(classic_group(group_id, [Member("member", {})]))
+
+    def leave(self, group_id):
+        self._note(classic_group(group_id))
+
+    def _note(self, record, **batch_options):
+        log = self[OFFSETS_TOPIC, 0]
+        log.append(builders.batch(log.end, [record], **batch_options))
+
+
+def _encode(word, offset, options):
+    key, _, value = word.lstrip("-?").rpartition("=")
+    record = builders.Rec(key.encode() or None, value.encode() or None)
+    if producer_id := _PRODUCERS.get(word[0]):
+        options = options | {"producer_id": producer_id, "producer_epoch": 0, "transactional": True}
+    return builders.batch(offset, [record], **options)
+
+
+def copy_both(folder, source, target, *, is_source_older=False):
+    """Returns the copies of the source and the target."""
+    sides = [("target", target), ("source", source)]
+    for name, cluster in reversed(sides) if is_source_older else sides:
+        cluster.fetch_into(folder / name, cluster__payloads=True)
+    return folder / "source", folder / "target"
+
+
+@contextmanager
+def serve(clusters):
+    """Inside the block, the address `CLUSTER_ID.invalid:1` leads to that cluster, while it is in the list."""
+
+    def connect(connection, _brokers=None):
+        for cluster in clusters:
+            if connection.bootstrap_server == f"{cluster.cluster_id}.invalid:1":
+                cluster.connection = connection
+                return cluster
+        raise Unreachable(
+            f"{connection.bootstrap_server} does not answer. Check --bootstrap-server."
+        )
+
+    with (
+        mock.patch.multiple(fetch, Client=connect, QUIET_S=0),
+        mock.patch.object(audit_input, "Client", connect),
+        mock.patch.object(plan, "visit_cluster", lambda client, *_: Visit(client.cluster_id, (1,))),
+        mock.patch("os.fsync"),
+    ):
+        yield
+
+
+@contextmanager
+def run_tasks_here():
+    """Inside the block, `mirror` starts no Spark, so `workers` runs the same tasks in this process."""
+
+    def compare(config, opened, spark):
+        return audit_mirror(config, opened, 1, lambda stage, size: None)
+
+    with mock.patch.object(mirror_job, "_compare", compare):
+        yield
