@@ -131,7 +131,7 @@ def run_round(source: str, target: str, records: int, output: Path) -> dict[str,
     write_topic(source, topic, records, has_faults=False)
     write_topic(target, topic, records, has_faults=True)
     peer = [sys.executable, "-m", "benchmarks.mirror", "--peer", source, target, topic]
-    own = [str(ROOT / "spark-submit.sh"), "mirror", "--topics", topic, "--output", str(output)]
+    own = [sys.executable, "-m", "jobs", "mirror", "--topics", topic, "--output", str(output)]
     own += ["--bootstrap-server", source, "--target-bootstrap-server", target, "--format", "json"]
     return {
         "consumers": measure(peer),
