@@ -196,6 +196,18 @@ DELIVERY = Table(
             "False if tombstones outside the copies can explain that.",
             True,
         ),
+        Column(
+            "is_log_unread",
+            "boolean",
+            "Whether missing rows had to be explained without the files in `_delta_log`.",
+            True,
+        ),
+        Column(
+            "cause_version",
+            "int",
+            "The version of the rules that say why a table lacks rows. Null before release 1.5.",
+            True,
+        ),
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),

@@ -142,7 +142,8 @@ class Judgement:
         if surplus < 0 or versions is None or has_gone_back(tables, versions):
             return True
         # Rows that the copy cannot explain may hide that others are gone.
-        return bool(read_history(tables, versions).removals)
+        history = read_history(tables, versions)
+        return bool(history.removals or history.gaps)
 
     def may_hide_lost_updates(self) -> bool:
         """Whether records count as dropped although a MERGE updates the table's rows. Raises `WrongTable`."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from pipeline.coverage.copied_log import find_copy_times
@@ -13,6 +13,9 @@ from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.silver.facts import Facts
 from pipeline.silver.readable_records import Offsets, Readable, count_readable
 from pipeline.silver.topic_partitions import TopicPartitions
+
+_LONGEST_COPY_MS = 86_400_000
+"""A timestamp that is further beyond the start of the copy says nothing about its batch."""
 
 
 class Log(NamedTuple):
@@ -105,6 +108,15 @@ _FIRST_AFTER = Query(
     inputs={"marks": "replica_id bigint, time_ms bigint"},
     span=Span.NIGHTS,
 )
+_END_AT = Query(
+    _Mark,
+    """SELECT /*+ BROADCAST(mark) */ replica_id, time_ms, max(last_offset) + 1 AS offset
+    FROM (SELECT * FROM {batch} WHERE :marks) JOIN {marks} AS mark USING (replica_id)
+    WHERE max_timestamp_ms <= time_ms OR max_timestamp_ms > :latest_ms GROUP BY ALL""",
+    needs=("marks",),
+    inputs={"marks": "replica_id bigint, time_ms bigint"},
+    span=Span.NIGHTS,
+)
 
 
 class FirstWrite(NamedTuple):
@@ -164,6 +176,13 @@ class PipelineLogs:
         keys = {log.replica_id: log.key for log in logs}
         rows = self.facts.select(_FIRST_AFTER, marks=[(replica, time_ms) for replica in keys])
         return {keys[row.replica_id]: row.offset for row in rows}
+
+    def find_ends_at(self, logs: Sequence[Log], time_ms: int) -> dict[Partition, int]:
+        """Returns the offsets from which every batch has a timestamp between some time and that of the copy."""
+        marks = [(log.replica_id, time_ms) for log in logs]
+        rows = self.facts.select(_END_AT, marks=marks, latest_ms=self.copied_ms + _LONGEST_COPY_MS)
+        ends = {row.replica_id: row.offset for row in rows}
+        return {log.key: max(ends.get(log.replica_id, 0), log.readable_start) for log in logs}
 
     def find_first_writes(self, logs: Iterable[Log]) -> dict[int, FirstWrite]:
         rows = self.facts.select(_FIRST_WRITES, marks=[(log.replica_id, log.start) for log in logs])

@@ -9,6 +9,9 @@
     restart     A job that may drop records has skipped them with a new checkpoint.
     seen        Earlier runs have decided them, so each record had arrived unless it is in `earlier`.
     outdated    With `upserts`, their key has the row of an older record. No deletion explains that.
+    removable   Their rows can have come and gone without a trace.
+    revised     An earlier release has given them their cause (see `stored_causes`).
+    overlooked  Like `removable`, but only for what that release did not count.
     had_N       The table had their rows just before removal N, except for those in `lacked_N`.
 """
 
@@ -24,6 +27,7 @@ from pipeline.delivery import ranges
 from pipeline.delivery.former_topics import NO_END
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.overlay import Zone, make_zones, overlay
+from pipeline.delivery.stored_causes import has_outdated_causes, list_overlooked, make_guess_pattern
 from pipeline.delivery.table_history import (
     MAX_VERSIONS,
     Removal,
@@ -62,8 +66,12 @@ _SETTLED_HERE = (
 """A range keeps these causes while it is missing. A later comparison can replace any other."""
 _IS_EXPLAINED = f"""(earlier AND earlier_note.cause IS NOT NULL
     AND (NOT lost OR earlier_note.cause IN {tuple(cause.value for cause in _SETTLED_HERE)}))"""
-_IS_UNDECIDED = f"(lost AND earlier AND earlier_note.cause <=> '{MissingCause.MAYBE_REMOVED}')"
-"""A version that the earlier run could not read may still show that these records had arrived."""
+_IS_REVISED = f"""(revised AND earlier AND earlier_note.cause IN (
+    '{MissingCause.NEVER_ARRIVED}', '{MissingCause.TOPIC_RECREATED}', '{MissingCause.REPLACED}')) IS TRUE"""
+_IS_UNDECIDED = f"(({_IS_REVISED}) OR (lost AND earlier AND earlier_note.cause <=> '{MissingCause.MAYBE_REMOVED}'))"
+"""A version that the earlier run has not read may still show that these records had arrived."""
+_CLIENT_CLOCK_MARGIN_MS = 86_400_000
+"""A record's timestamp may be this far ahead, as when its producer takes local time for UTC."""
 
 
 class MissingRows(NamedTuple):
@@ -71,11 +79,12 @@ class MissingRows(NamedTuple):
 
     Attributes:
         ranges: Rows for `ranges.merge_ranges`, including those of earlier runs.
-        has_merged_updates: See `TableHistory`.
+        has_merged_updates, is_log_unread: See `TableHistory`.
     """
 
     ranges: DataFrame
     has_merged_updates: bool
+    is_log_unread: bool
 
     def has_removed_rows(self) -> bool:
         return not self.ranges.where("effect = 'removed'").isEmpty()
@@ -119,6 +128,13 @@ class _Explanation:
         self._is_other_table = bool(versions and has_gone_back(self._windows.tables, versions))
         self._decided_versions = None if self._is_other_table else versions
         self._losses = [part for part in judgement.proven if part.total.fate == Fate.LOST]
+        self._has_history = any(table.version is not None for table in self._windows.tables)
+        self._revised = {
+            key: range(NO_END)
+            for key, row in self._windows.earlier.inputs.items()
+            if self._has_history and has_outdated_causes(row)
+        }
+        self._forgotten: Zone = {}
 
     def has_evidence(self) -> bool:
         """Whether anything but this run's comparison has something to say about missing rows."""
@@ -136,7 +152,8 @@ class _Explanation:
         has_predecessor = self._windows.formers or self._is_other_table
         if was_seen or has_predecessor or self._entry.deletes == "allowed":
             return True
-        return bool(self._read_history(first_lost).removals)
+        history = self._read_history(first_lost)
+        return bool(history.removals or history.gaps or history.is_log_unread)
 
     @property
     def _may_repeat_older_ids(self) -> bool:
@@ -155,10 +172,16 @@ class _Explanation:
             or (self._has_blind_spots and self._entry.deletes != "allowed")
         )
         examined = self._add_older_versions(history.removals if needs_versions else ())
-        cases = self._list_cases(history, examined, history.removals[len(examined) :])
+        unexamined = [removal for removal in history.removals if removal not in examined]
+        cases = self._list_cases(history, examined, unexamined)
+        corrections = self._list_corrections(history, unexamined)
         of_other_logs = earlier.where("NOT is_present AND effect IN ('lost', 'removed')")
-        rows = self._classify(cases, examined).union(of_other_logs.select(ranges.COLUMNS))
-        return MissingRows(rows.localCheckpoint(), history.has_merged_updates)
+        rows = self._classify(cases, corrections, examined).union(
+            of_other_logs.select(ranges.COLUMNS)
+        )
+        return MissingRows(
+            rows.localCheckpoint(), history.has_merged_updates, history.is_log_unread
+        )
 
     def _get_zone(self, get_offsets: Callable[[TableZones], range]) -> Zone:
         return {key: get_offsets(zones) for key, zones in self._zones.items()}
@@ -214,11 +237,26 @@ class _Explanation:
             "allows_deletes": self._everything if self._entry.deletes == "allowed" else {},
             "record": self._get_zone(lambda zones: zones.records),
             "seen": self._get_zone(lambda zones: zones.seen),
+            "revised": self._revised,
         }
-        has_losses = any(row.lost_count for row in self._windows.earlier.inputs.values())
-        if self._entry.deduplicates and has_losses:
-            # After retention, the duplicate of a lost record takes its place.
+        if self._may_repeat_lost_ids(earlier):
+            self._forgotten = self._get_zone(lambda zones: zones.seen)
             self._layers["seen"] = {}
+
+    def _may_repeat_lost_ids(self, earlier: DataFrame) -> bool:
+        """Whether a lost record has left the copy. Its duplicate then takes its place, and had no row either."""
+        with_losses = {
+            key for key, row in self._windows.earlier.all_inputs.items() if row.lost_count
+        }
+        if not (self._entry.deduplicates and with_losses):
+            return False
+        starts = {log.key: log.start for log in self._windows.inputs}
+        if with_losses - starts.keys() or self._windows.formers:
+            return True
+        firsts = earlier.where("effect = 'lost'").groupBy("topic", "partition").min("first_offset")
+        return any(
+            first < starts[Partition(topic, number)] for topic, number, first in firsts.collect()
+        )
 
     def _compare_once_pending(self) -> DataFrame:
         """Compares the table with the batches that the earlier run has stored."""
@@ -242,8 +280,8 @@ class _Explanation:
 
     def _find_new_damage(self) -> dict[Partition, int]:
         """Returns the partitions with newly missing rows, each with the first that no earlier run has seen."""
-        if not any(table.version for table in self._windows.tables):
-            return {}  # There is no history to ask.
+        if not self._has_history:
+            return {}
         rows = (
             overlay(self._run.spark, self._layers)
             .where(f"({_IS_MISSING}) AND (NOT {_IS_EXPLAINED} OR {_IS_UNDECIDED})")
@@ -268,12 +306,14 @@ class _Explanation:
         formers = self._windows.formers
         if not formers.keys() >= self._zones.keys():
             return history
-        of_present_topics = [
-            removal
-            for removal in history.removals
-            if any(removal.follows(former.versions) for former in formers.values())
-        ]
-        return history._replace(removals=of_present_topics)
+
+        def is_of_present_topics(removal: Removal) -> bool:
+            return any(removal.follows(former.versions) for former in formers.values())
+
+        return history._replace(
+            removals=list(filter(is_of_present_topics, history.removals)),
+            gaps=list(filter(is_of_present_topics, history.gaps)),
+        )
 
     @property
     def _has_blind_spots(self) -> bool:
@@ -286,7 +326,9 @@ class _Explanation:
     def _add_older_versions(self, removals: Sequence[Removal]) -> Sequence[Removal]:
         """Returns the newest removals, as far back as the versions before them can be read."""
         examined: list[Removal] = []
-        for removal in removals[:MAX_VERSIONS]:
+        # A job's many MERGEs must not crowd out the one that says that it has deleted rows.
+        chosen = sorted(removals, key=lambda removal: not removal.is_reported)[:MAX_VERSIONS]
+        for removal in sorted(chosen, key=removals.index):
             try:
                 had, lacked = self._read_before(removal)
             except WrongTable as error:
@@ -313,18 +355,15 @@ class _Explanation:
         self, history: TableHistory, examined: Sequence[Removal], unexamined: Sequence[Removal]
     ) -> list[_Case]:
         formers = self._windows.formers
-        allows_deletes = self._entry.deletes == "allowed"
         is_complete = history.is_complete_after(self._decided_versions)
         recent = [removal for removal in unexamined if removal.follows(self._decided_versions)]
-        if self._entry.upserts and not allows_deletes:
-            # These are the job's own writes.
-            unexamined = [removal for removal in unexamined if removal.operation != "MERGE"]
+        untraced = self._list_untraced(history, unexamined)
         keys = self._windows.selection.keys if self._windows.selection else None
         self._layers |= {
             "outdated": {} if keys is None else list_outdated(keys),
             "oldest": self._get_zone(lambda zones: zones.oldest),
             "first_look": self._get_zone(lambda zones: zones.first_look),
-            "removable": self._find_removable(unexamined, is_complete=is_complete),
+            "removable": self._find_removable(history, untraced),
             "skipped": {key: range(former.skipped_end) for key, former in formers.items()},
             "shared": {key: former.shared for key, former in formers.items()},
         }
@@ -354,31 +393,88 @@ class _Explanation:
         return [
             *cases,
             _Case(f"{is_gap} AND ({is_excused})", MissingCause.UNKNOWN),
-            _Case(is_gap, MissingCause.PASSED_UNSEEN, unexamined),
+            _Case(
+                is_gap,
+                MissingCause.PASSED_UNSEEN,
+                [removal for removal in untraced if removal not in history.gaps],
+            ),
             _Case("restart", MissingCause.NEW_CHECKPOINT),
             _Case("skipped AND shared", MissingCause.OFFSET_SHARED),
-            _Case(f"removable AND NOT {_IS_TENTATIVE}", MissingCause.MAYBE_REMOVED, unexamined),
+            _Case(f"removable AND NOT {_IS_TENTATIVE}", MissingCause.MAYBE_REMOVED, untraced),
             _Case("skipped", MissingCause.TOPIC_RECREATED),
         ]
 
-    def _find_removable(self, unexamined: Sequence[Removal], *, is_complete: bool) -> Zone:
+    def _list_untraced(self, history: TableHistory, unexamined: Sequence[Removal]) -> list[Removal]:
+        """Returns all that can have removed rows which no older version has shown."""
+        if self._entry.upserts and self._entry.deletes != "allowed":
+            # These are the job's own writes.
+            unexamined = [removal for removal in unexamined if removal.operation != "MERGE"]
+        return [*unexamined, *history.gaps]
+
+    def _find_removable(self, history: TableHistory, untraced: Sequence[Removal]) -> Zone:
         """Returns the offsets whose rows can have come and gone without a trace."""
-        if self._entry.deletes == "allowed" and not is_complete:
-            return self._everything
         if self._is_other_table:
             return self._everything  # The history of the former table is gone.
-        if not unexamined:
+        if not history.has_all_tables:
+            if self._entry.deletes == "allowed":
+                return self._everything
+            if not untraced:
+                return self._forgotten
+        return self._find_read_before(untraced)
+
+    def _find_read_before(self, removals: Sequence[Removal]) -> Zone:
+        """Returns the offsets that can have had a row by the last of some removals."""
+        if not removals:
             return {}
         if self._may_repeat_older_ids:
             return self._everything
-        unread = self._windows.find_unread_at(max(removal.time_ms for removal in unexamined))
-        is_recent = any(removal.follows(self._decided_versions) for removal in unexamined)
+        windows = self._windows
+        time_ms = max(removal.time_ms for removal in removals)
+        unread = windows.find_unread_at(time_ms)
+        # A checkpoint keeps only its last batches, and the cleaner only the last commits.
+        unwritten = windows.logs.find_ends_at(windows.inputs, time_ms + _CLIENT_CLOCK_MARGIN_MS)
+        is_recent = any(removal.follows(self._decided_versions) for removal in removals)
         return {
-            key: range(min(unread.get(key, NO_END), NO_END if is_recent else zones.new_from))
+            key: range(
+                min(
+                    unread.get(key, NO_END), unwritten[key], NO_END if is_recent else zones.new_from
+                )
+            )
             for key, zones in self._zones.items()
         }
 
-    def _classify(self, cases: Sequence[_Case], examined: Sequence[Removal]) -> DataFrame:
+    def _list_corrections(
+        self, history: TableHistory, unexamined: Sequence[Removal]
+    ) -> list[_Case]:
+        """Takes the proof from the causes of an earlier release that no older version can decide."""
+        if not self._revised:
+            return []
+        versions = self._decided_versions
+        overlooked = list_overlooked(self._list_untraced(history, unexamined), versions)
+        self._layers["overlooked"] = self._find_read_before(overlooked)
+        is_overlooked = "overlooked"
+        if self._entry.by:
+            # Without its record, an older version does not show whether an id had a row.
+            overlooked = list_overlooked(self._list_untraced(history, history.removals), versions)
+            self._layers["overlooked_id"] = self._find_read_before(overlooked)
+            is_overlooked = "if(lost, overlooked, overlooked_id)"
+        was_replaced = f"earlier_note.cause = '{MissingCause.REPLACED}'"
+        is_guess = f"earlier_note.operations RLIKE r'{make_guess_pattern(history)}'"
+        is_unexplained = f"earlier_note.operations IS NULL AND {is_overlooked}"
+        return [
+            _Case(
+                f"NOT {was_replaced} AND {is_overlooked}", MissingCause.MAYBE_REMOVED, overlooked
+            ),
+            _Case(
+                f"{was_replaced} AND ({is_guess} OR ({is_unexplained}))",
+                MissingCause.DELETED_OR_REPLACED,
+                [*history.removals, *history.gaps],
+            ),
+        ]
+
+    def _classify(
+        self, cases: Sequence[_Case], corrections: Sequence[_Case], examined: Sequence[Removal]
+    ) -> DataFrame:
         self._layers["uncompared"] = self._get_zone(lambda zones: zones.uncompared)
         is_missing = F.expr(_IS_MISSING)
         for number, removal in enumerate(examined):
@@ -389,7 +485,11 @@ class _Explanation:
         )
         had_row = " OR ".join(map(_format_had_row, range(len(examined)))) or "false"
         keeps_cause = f"{_IS_EXPLAINED} AND NOT ({_IS_UNDECIDED} AND ({had_row}))"
-        note = F.when(F.expr(keeps_cause), F.col("earlier_note"))
+        kept_note = F.col("earlier_note")
+        for case in corrections:
+            is_corrected = F.expr(f"({_IS_REVISED}) AND NOT outdated AND {case.condition}")
+            kept_note = F.when(is_corrected, self._make_note(case, is_exact)).otherwise(kept_note)
+        note = F.when(F.expr(keeps_cause), kept_note)
         for case in cases:
             condition = case.condition
             if case.cause.can_be_allowed or case.cause is MissingCause.MAYBE_REMOVED:
@@ -430,9 +530,9 @@ def _choose_cause(removals: Sequence[Removal]) -> MissingCause:
     """One of these has removed the rows."""
     if all(removal.is_selective for removal in removals):
         return MissingCause.DELETED
-    if any(removal.is_selective for removal in removals):
-        return MissingCause.DELETED_OR_REPLACED
-    return MissingCause.REPLACED
+    if all(removal.is_replacement for removal in removals):
+        return MissingCause.REPLACED
+    return MissingCause.DELETED_OR_REPLACED
 
 
 def _keep_untouched(candidates: DataFrame, held: DataFrame) -> DataFrame:

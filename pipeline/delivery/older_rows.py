@@ -16,6 +16,7 @@ from pyspark.sql import functions as F
 
 from pipeline.delivery.due_offsets import PipelineWindows
 from pipeline.delivery.judgement import Judgement
+from pipeline.delivery.stored_causes import has_outdated_causes, is_replacement_refuted
 from pipeline.delivery.table_history import MAX_VERSIONS, Removal, describe_removals, read_history
 from pipeline.delivery.tables import WrongTable, hash_rows
 from pipeline.model.delivery import Delivery
@@ -50,6 +51,11 @@ def check_older_rows(run: Run, judgement: Judgement, hash_key: bytes) -> OlderRo
     has_foreign_ids = windows.entry.by and not judgement.is_only_writer
     if versions is None or judgement.doubt or has_foreign_ids:
         return total
+    is_outdated = any(map(has_outdated_causes, windows.earlier.all_inputs.values()))
+    if is_outdated and is_replacement_refuted(
+        total.operations or "", read_history(windows.tables, None), versions
+    ):
+        total = OlderRows()
     history = read_history(windows.tables, versions, is_upserted=windows.entry.upserts)
     for series in list(_list_series(history.removals))[:MAX_VERSIONS]:
         try:
@@ -92,9 +98,9 @@ def _has_older_rows(windows: PipelineWindows) -> bool:
 
 def _list_series(removals: Sequence[Removal]) -> Iterator[list[Removal]]:
     """Yields the replacements of each table, oldest first. Those without a DELETE between them come together."""
-    by_kind = groupby(sorted(removals), attrgetter("table_number", "is_selective"))
-    for (_, is_selective), series in by_kind:
-        if not is_selective:
+    by_kind = groupby(sorted(removals), attrgetter("table_number", "is_replacement"))
+    for (_, is_replacement), series in by_kind:
+        if is_replacement:
             yield list(series)
 
 

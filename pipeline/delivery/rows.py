@@ -9,6 +9,7 @@ from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.logs import Log, PipelineLogs
 from pipeline.delivery.older_rows import OlderRows
 from pipeline.delivery.ranges import FaultKey
+from pipeline.delivery.stored_causes import CAUSE_VERSION
 from pipeline.delivery.table_zones import divide_log
 from pipeline.delivery.tables import find_written_ms
 from pipeline.inputs.spark_checkpoint import SparkCheckpoint
@@ -34,6 +35,7 @@ def list_rows(
     *,
     missing_before: FaultCounts,
     has_merged_updates: bool,
+    is_log_unread: bool,
     older_rows: OlderRows | None,
 ) -> Iterator[Delivery]:
     """Unexpected records have no input partition, so the first row counts them all.
@@ -68,7 +70,7 @@ def list_rows(
         if unexpected is not None:
             unexpected = 0
         if windows.tables:
-            row = row._replace(has_merged_updates=has_merged_updates)
+            row = row._replace(has_merged_updates=has_merged_updates, is_log_unread=is_log_unread)
             row = _add_table_state(judgement, row, log, count(log, Fate.UNCHECKED))
         if older_rows:
             row = older_rows.add_to(row)
@@ -171,6 +173,8 @@ def _add_table_state(judgement: Judgement, row: Delivery, log: Log, gap_count: i
         first_shared = max(former.shared.start, former.skipped_end, windows.get_earlier_due(log))
         unchecked += len(range(first_shared, min(former.shared_end, row.due_offset or 0)))
         row = former.add_to(row)
+    if earlier and earlier.is_log_unread and (row.lost_count or row.removed_count):
+        row = row._replace(is_log_unread=True)  # Missing rows keep the causes of that run.
     return row._replace(
         unchecked_count=unchecked,
         table_versions=versions,
@@ -178,6 +182,7 @@ def _add_table_state(judgement: Judgement, row: Delivery, log: Log, gap_count: i
         decided_start_offset=zones.decided.start,
         decided_end_offset=zones.decided.stop,
         decided_versions=windows.earlier.decided_versions if judgement.doubt else versions,
+        cause_version=earlier.cause_version if earlier and judgement.doubt else CAUSE_VERSION,
         has_only_records=judgement.has_only_records[log.topic],
         has_merged_updates=row.has_merged_updates or bool(earlier and earlier.has_merged_updates),
     )

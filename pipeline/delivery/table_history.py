@@ -1,36 +1,71 @@
-"""Finds the operations that can have removed rows from a Delta table. See Delta's `DeltaOperations`.
+"""Finds the commits that can have removed rows from a Delta table.
 
-No predicate leaves Spark, because it may name the very person whose rows were erased.
+The actions of a commit decide that. Its operation only says whether somebody chose the rows (see Delta's
+`DeltaOperations`). No predicate leaves Spark, because it may name the very person whose rows were erased.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from operator import attrgetter
 from typing import NamedTuple
 
-from pyspark.sql import DataFrame
+from pyspark.sql import DataFrame, Row
 from pyspark.sql import functions as F
 
-from pipeline.delivery.tables import OpenedTable, explain_failure
+from pipeline.delivery.delta_log import describe_commits, read_commit_files
+from pipeline.delivery.tables import OpenedTable, WrongTable, explain_failure
+from schemas.delivery import MissingCause
 
 Versions = Sequence[int | None]
 """A version for each table of a pipeline. It is None for a table that is not a Delta table."""
 
 MAX_VERSIONS = 20
 """So many removals are looked up in older versions for one pipeline. Each version is read in full."""
+_MAX_LISTED_VERSIONS = 100
+"""For so many DELETEs without a predicate, Delta's log is asked whether files have stayed."""
 _MAX_NAMED = 3
-_NEWER_COMMITS = 1_000
-"""So many commits may follow the pinned version while the audit runs."""
 _UNNAMED = "an unnamed operation"
-"""Delta's protocol does not require a writer to say what a commit did."""
-_REPLACES_ROWS = rf"""CASE operation
-    WHEN '{_UNNAMED}' THEN true
-    WHEN 'WRITE' THEN lower(operationParameters.mode) = 'overwrite'
-    WHEN 'STREAMING UPDATE' THEN lower(operationParameters.outputMode) = 'complete'
-    WHEN 'DELETE' THEN regexp_replace(lower(coalesce(operationParameters.predicate, '')), r'[\[\]"() ]', '')
-        IN ('', 'true', '1=1')
-    ELSE operation RLIKE '^(RESTORE|TRUNCATE|CLONE|(CREATE OR )?REPLACE TABLE( AS SELECT)?)$' END IS TRUE"""
+_WRITES = ("WRITE", "STREAMING UPDATE")
+
+
+def _get_info(*paths: str) -> str:
+    """Returns SQL for the first of some fields that a commit has. Spark and delta-rs spell them differently."""
+    values = ", ".join(f"get_json_object(info, '$.{path}')" for path in paths)
+    return f"coalesce({values}, '')"
+
+
+def _is_not_zero(*metrics: str) -> str:
+    return _get_info(*(f"operationMetrics.{name}" for name in metrics)) + " != '0'"
+
+
+_FIELDS = (
+    f"coalesce(regexp_substr({_get_info('operation')}, '^[A-Za-z_ ]{{1,40}}$'), '{_UNNAMED}') AS operation",
+    f"lower({_get_info('operationParameters.mode', 'operationParameters.outputMode')}) AS mode",
+    f"lower({_get_info('operationParameters.predicate')}) AS predicate",
+    f"{_get_info('engineInfo', 'clientVersion')} LIKE 'delta-rs%' AS is_of_delta_rs",
+    f"{_is_not_zero('numDeletedRows', 'num_deleted_rows', 'numTargetRowsDeleted', 'num_target_rows_deleted')}"
+    " AS reports_deletes",
+    f"{_is_not_zero('numTargetRowsUpdated', 'num_target_rows_updated')} AS reports_updates",
+)
+_REPLACES_ROWS = f"""((operation IN {_WRITES} AND mode IN ('overwrite', 'complete'))
+    OR operation RLIKE '^(RESTORE|TRUNCATE|CLONE|(CREATE OR )?REPLACE TABLE( AS SELECT)?)$')"""
+# Trino records no predicate. delta-rs leaves it out only if there was none.
+_CAUSE = rf"""CASE WHEN operation IN ('MERGE', 'UPDATE') THEN '{MissingCause.DELETED}'
+    WHEN {_REPLACES_ROWS} OR operation = 'FSCK' THEN '{MissingCause.REPLACED}'
+    WHEN operation != 'DELETE' THEN '{MissingCause.DELETED_OR_REPLACED}'
+    WHEN has_adds OR regexp_replace(predicate, r'[\[\]"() ]', '') NOT IN ('', 'true', '1=1')
+        THEN '{MissingCause.DELETED}'
+    WHEN predicate != '' OR is_of_delta_rs THEN '{MissingCause.REPLACED}'
+    ELSE '{MissingCause.DELETED_OR_REPLACED}' END"""
+_KEEPS_ROWS = f"""((operation IN {_WRITES} AND mode = 'append') OR operation IN (
+    'OPTIMIZE', 'REORG', 'VACUUM START', 'VACUUM END', 'SET TBLPROPERTIES', 'UNSET TBLPROPERTIES', 'ADD COLUMNS',
+    'CHANGE COLUMN', 'ADD CONSTRAINT', 'DROP CONSTRAINT', 'UPGRADE PROTOCOL', 'CLUSTER BY', 'COMPUTE STATS'))"""
+"""This counts only if the actions cannot be read."""
+_CAN_REMOVE = f"(version > 0 AND coalesce(has_removes, NOT {_KEEPS_ROWS}))"
+_COPIES_ROWS = f"""(operation = 'CLONE' OR operation LIKE '% AS SELECT'
+    OR (version = 0 AND operation NOT IN {_WRITES} AND coalesce(has_adds, operation != 'CREATE TABLE')))"""
 
 
 class Removal(NamedTuple):
@@ -38,23 +73,34 @@ class Removal(NamedTuple):
 
     Attributes:
         table_number: The position of its table among those of the pipeline.
-        is_selective: A condition has chosen the rows, so somebody probably meant to remove them.
+        cause: What the rows get that it has removed.
+        is_reported: Its operation and its counts suggest a removal too. False proves nothing.
     """
 
     table_number: int
     version: int
     time_ms: int
     operation: str
-    is_selective: bool
+    cause: MissingCause = MissingCause.DELETED_OR_REPLACED
+    is_reported: bool = False
+
+    @property
+    def is_selective(self) -> bool:
+        """Whether a condition has chosen the rows, so that somebody probably meant to remove them."""
+        return self.cause is MissingCause.DELETED
+
+    @property
+    def is_replacement(self) -> bool:
+        return self.cause is MissingCause.REPLACED
 
     def follows(self, versions: Versions | None) -> bool:
         return versions is None or self.version > (versions[self.table_number] or 0)
 
     def describe(self, tables: Sequence[OpenedTable]) -> str:
         name = self.operation
-        if name in ("WRITE", "STREAMING UPDATE"):
+        if name in _WRITES and self.is_replacement:
             name += " with overwrite"
-        elif name == "DELETE" and not self.is_selective:
+        elif name == "DELETE" and self.is_replacement:
             name += " without a condition"
         text = f"{name} in version {self.version}"
         if len(tables) > 1:
@@ -76,21 +122,22 @@ class TableHistory(NamedTuple):
 
     Attributes:
         removals: The newest comes first.
-        oldest_versions: The oldest commit that was read of each table.
+        gaps: Each stands for all that can have happened to the rows up to its version and time. Either those
+            commits have expired, or the rows were then copied from another table.
+        has_all_tables: Each table is a Delta table. Others have no history.
         has_merged_updates: A MERGE has replaced rows with newer ones.
+        is_log_unread: The files of a log could not be read, so the operations had to stand in for the actions.
     """
 
     removals: list[Removal]
-    oldest_versions: Versions
+    gaps: list[Removal]
+    has_all_tables: bool
     has_merged_updates: bool
+    is_log_unread: bool
 
     def is_complete_after(self, versions: Versions | None) -> bool:
-        """Whether it has every commit after these versions, or else after the creation of the tables."""
-        starts = versions or [0] * len(self.oldest_versions)
-        return all(
-            oldest is not None and oldest <= (start or 0) + 1
-            for oldest, start in zip(self.oldest_versions, starts, strict=True)
-        )
+        """Whether it shows all that has happened after these versions, or else since the rows were written."""
+        return self.has_all_tables and not any(gap.follows(versions) for gap in self.gaps)
 
 
 def has_gone_back(tables: Sequence[OpenedTable], versions: Versions) -> bool:
@@ -108,8 +155,8 @@ def is_only_appended(tables: Sequence[OpenedTable], versions: Versions, written_
         return False
     for table, version in zip(tables, versions, strict=True):
         with explain_failure(table.output.location):
-            commit = _read_commits(table, version or 0).where(F.col("version") == F.lit(version))
-            if commit.where(F.unix_millis("timestamp") <= written_ms).isEmpty():
+            commit = describe_commits(table, version or 0).where(F.col("version") == F.lit(version))
+            if commit.where(F.col("time_ms") <= written_ms).isEmpty():
                 return False
     return True
 
@@ -118,53 +165,102 @@ def read_history(
     tables: Sequence[OpenedTable], after: Versions | None, *, is_upserted: bool = False
 ) -> TableHistory:
     """Reads the commits after some versions, or all that Delta has kept. Raises `WrongTable`."""
-    removals = []
-    oldest_versions: list[int | None] = []
-    has_merged_updates = False
+    removals: list[Removal] = []
+    gaps: list[Removal] = []
+    summaries = []
     for number, table in enumerate(tables):
-        start = (after[number] or 0) if after else 0
-        if table.version is None or table.version <= start:
-            oldest_versions.append(table.version)
+        first_version = (after[number] or 0) + 1 if after else 0
+        if table.version is None or table.version < first_version:
             continue
-        with explain_failure(table.output.location):
-            commits = _read_commits(table, start + 1)
-            summary = _summarise(commits, is_upserted=is_upserted, has_ids=table.by is not None)
-            (row,) = summary.collect()
-        removals += [Removal(number, *removal) for removal in row.removals]
-        oldest_versions.append(row.oldest_version)
-        has_merged_updates |= bool(row.has_merged_updates)
+        summary = _read_summary(table, first_version, is_upserted=is_upserted)
+        removals += _list_removals(table, number, summary)
+        gaps += _list_gaps(number, summary, first_version)
+        summaries.append(summary)
     order = attrgetter("time_ms", "version") if len(tables) > 1 else attrgetter("version")
-    removals.sort(key=order, reverse=True)
-    return TableHistory(removals, oldest_versions, has_merged_updates)
-
-
-def _read_commits(table: OpenedTable, first_version: int) -> DataFrame:
-    assert table.version is not None
-    limit = table.version - first_version + _NEWER_COMMITS
-    commits = table.rows.sparkSession.sql(f"DESCRIBE HISTORY {table.sql_name} LIMIT {limit:d}")
-    return commits.where(F.col("version").between(first_version, table.version))
-
-
-def _summarise(commits: DataFrame, *, is_upserted: bool, has_ids: bool) -> DataFrame:
-    """A commit without metrics may have removed rows. Spark and delta-rs spell the metrics differently."""
-
-    def may_have(*metrics: str) -> str:
-        values = ", ".join(f"operationMetrics.{name}" for name in metrics)
-        return f"coalesce({values}, '') != '0'"
-
-    deletes = may_have("numDeletedRows", "num_deleted_rows")
-    merge_deletes = may_have("numTargetRowsDeleted", "num_target_rows_deleted")
-    merge_updates = may_have("numTargetRowsUpdated", "num_target_rows_updated")
-    # An UPDATE that makes rows anonymous changes their ids, but not their offsets.
-    can_remove = f"""CASE operation
-        WHEN 'DELETE' THEN {deletes}
-        WHEN 'MERGE' THEN {merge_deletes} OR ({merge_updates} AND NOT {is_upserted})
-        WHEN 'UPDATE' THEN {has_ids}
-        ELSE replaces_rows END"""
-    removal = "struct(version, unix_millis(timestamp), operation, NOT replaces_rows)"
-    named = commits.fillna({"operation": _UNNAMED})
-    return named.withColumn("replaces_rows", F.expr(_REPLACES_ROWS)).selectExpr(
-        f"collect_list(if({can_remove}, {removal}, NULL)) AS removals",
-        "min(version) AS oldest_version",
-        f"bool_or(operation = 'MERGE' AND {merge_updates}) AS has_merged_updates",
+    return TableHistory(
+        removals=sorted(removals, key=order, reverse=True),
+        gaps=gaps,
+        has_all_tables=all(table.version is not None for table in tables),
+        has_merged_updates=any(summary.has_merged_updates for summary in summaries),
+        is_log_unread=any(summary.is_log_unread for summary in summaries),
     )
+
+
+def _read_summary(table: OpenedTable, first_version: int, *, is_upserted: bool) -> Row:
+    """A catalog may forbid access to the files of the log, or keep the newest commits elsewhere."""
+    location = table.output.location
+    has_ids = table.by is not None
+    with suppress(WrongTable), explain_failure(location):
+        commits = read_commit_files(table, first_version)
+        summary = _summarise(commits, is_upserted=is_upserted, has_ids=has_ids)
+        if summary.newest_version == table.version:
+            return summary
+    with explain_failure(location):
+        commits = describe_commits(table, first_version)
+        summary = _summarise(commits, is_upserted=is_upserted, has_ids=has_ids)
+    if summary.start is None:
+        raise WrongTable(
+            location, "has a history that lacks the version that was read. Audit it again"
+        )
+    return summary
+
+
+def _summarise(commits: DataFrame, *, is_upserted: bool, has_ids: bool) -> Row:
+    """From the commit `start` on, no version is missing."""
+    # An UPDATE that makes rows anonymous changes their ids, but not their offsets.
+    is_reported = f"""CASE operation
+        WHEN 'DELETE' THEN reports_deletes
+        WHEN 'MERGE' THEN reports_deletes OR (reports_updates AND NOT {is_upserted})
+        WHEN 'UPDATE' THEN {has_ids}
+        ELSE {_REPLACES_ROWS} END"""
+    removal = (
+        f"struct(version, time_ms, operation, {_CAUSE} AS cause, {is_reported} AS is_reported)"
+    )
+    previous = "lag(version) OVER (ORDER BY version) AS previous_version"
+    summary = commits.selectExpr("*", *_FIELDS, previous).selectExpr(
+        f"collect_list(if({_CAN_REMOVE}, {removal}, NULL)) AS removals",
+        "max(if(previous_version = version - 1, NULL, struct(version, time_ms))) AS start",
+        f"max(if({_COPIES_ROWS}, struct(version, time_ms, operation), NULL)) AS last_copy",
+        "max(version) AS newest_version",
+        f"bool_or(operation = 'MERGE' AND {_CAN_REMOVE} AND reports_updates) AS has_merged_updates",
+        "bool_or(has_removes IS NULL) AS is_log_unread",
+    )
+    return summary.collect()[0]
+
+
+def _list_removals(table: OpenedTable, number: int, summary: Row) -> Iterator[Removal]:
+    listed_count = 0
+    for row in sorted(summary.removals, reverse=True):
+        cause = MissingCause(row.cause)
+        if row.operation == "DELETE" and cause is not MissingCause.DELETED:
+            listed_count += 1
+            if listed_count <= _MAX_LISTED_VERSIONS and _has_files(table, row.version):
+                cause = MissingCause.DELETED  # A delete that leaves rows had a condition.
+        yield Removal(
+            number,
+            row.version,
+            row.time_ms,
+            row.operation,
+            cause=cause,
+            is_reported=row.is_reported,
+        )
+
+
+def _has_files(table: OpenedTable, version: int) -> bool:
+    """Asks only the log, so it works after VACUUM. It is False if Delta can no longer open that version."""
+    with suppress(WrongTable), explain_failure(table.output.location):
+        rows = table.rows.sparkSession.sql(
+            f"SELECT * FROM {table.sql_name} VERSION AS OF {version:d}"
+        )
+        return bool(rows.inputFiles())
+    return False
+
+
+def _list_gaps(number: int, summary: Row, first_version: int) -> Iterator[Removal]:
+    start = summary.start
+    if start.version > first_version:
+        yield Removal(number, start.version - 1, start.time_ms, "the expired history that ends")
+    if copy := summary.last_copy:
+        yield Removal(
+            number, copy.version, copy.time_ms, f"any change to the source of {copy.operation}"
+        )

@@ -79,6 +79,10 @@ MAX_RANGES = 10_000
 OLDER_ROWS_LIMIT = (
     "whether a table with by or upserts still has all rows whose input has left Kafka"
 )
+UNREAD_LOG_LIMIT = (
+    "whether the commits of {output} did only what DESCRIBE HISTORY says, because Spark could not "
+    "read all files in its _delta_log"
+)
 _OLDER_ROWS = "older rows"
 _TITLES = {
     Effect.LOST: "{owner} is missing {records} of {topic} in its output {output}",
@@ -399,6 +403,28 @@ def _is_repaired(facts: Facts, finding: Finding) -> bool:
     return can_be_repaired and all(map(was_compared, finding.ranges))
 
 
+def _is_corrected(facts: Facts, finding: Finding) -> bool:
+    """Whether the table still lacks its rows, but for another cause."""
+    entry = _find_entry(facts.config, finding)
+    if not (entry and entry.tables and finding.is_of(LOST, REMOVED)):
+        return False
+    if _OLDER_ROWS in finding.instance_names[1:]:
+        return all(row.older_rows_removed == 0 for row in _list_rows(facts, entry))
+    missing = group_rows(
+        (
+            row
+            for row in facts.select(_RANGES, most=MAX_RANGES)
+            if row.effect in (Effect.LOST, Effect.REMOVED)
+        ),
+        attrgetter("group_id", "output", "topic", "partition"),
+    )
+    return any(
+        row.first_offset <= span.last_offset and span.first_offset <= row.last_offset
+        for span in finding.ranges
+        for row in missing[*entry.key, span.topic, span.partition]
+    )
+
+
 def _list_doubts(facts: Facts) -> Iterator[Doubt]:
     for entry in facts.config.pipelines:
         by_obstacle = group_rows(_list_rows(facts, entry), attrgetter("obstacle"))
@@ -425,6 +451,8 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
         yield OLDER_ROWS_LIMIT
     for entry in facts.config.pipelines:
         own_rows = _list_rows(facts, entry)
+        if any(row.is_log_unread for row in own_rows):
+            yield sanitise(UNREAD_LOG_LIMIT.format(output=entry.output_name))
         if any(row.dropped_count and row.has_merged_updates for row in own_rows):
             yield sanitise(
                 f"lost updates in {entry.output_name}, which a MERGE writes (if it has one row for each Kafka key, "
@@ -459,6 +487,7 @@ DETECTOR = Detector(
     classes=CLASSES,
     is_about_applications=True,
     is_repaired=_is_repaired,
+    is_corrected=_is_corrected,
     also_in_id=("instance_names",),
     cause_rank=101,
     caused_by=CausedBy("consumer_history", _explains),

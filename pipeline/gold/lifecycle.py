@@ -21,7 +21,7 @@ from pipeline.gold.proofs.advice import recall_advice
 from pipeline.gold.proofs.endings import find_endings, find_settled_markers, pair_with_hangs
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.outcomes import OpenRecords
-from pipeline.gold.proofs.proof import Proof
+from pipeline.gold.proofs.proof import RULE_VERSION, Proof
 from pipeline.gold.proofs.reassessment import reassess
 from pipeline.gold.proofs.records import (
     OTHER_LOG,
@@ -133,6 +133,7 @@ class _Comparison:
         all_findings = [proof.finding for proof in (*self._current.values(), *valid)]
         reasons, torn = find_endings(self._logs, valid, all_findings)
         corrected = [proof for proof in absent if proof.is_corrected]
+        corrected += filter(self._is_withdrawn, valid)
         for proof in (*corrected, *(state for state, _ in pair_with_hangs(absent, corrected))):
             reasons[proof.finding_id] = EndReason.RULE_CORRECTED
         present = (
@@ -302,6 +303,13 @@ class _Comparison:
         """Whether the proof is about the logs of this run, and under its rules."""
         is_outdated = proof.is_corrected or self._has_other_declaration(proof)
         return not is_outdated and self._fates[proof.finding_id] not in OTHER_LOG
+
+    def _is_withdrawn(self, proof: Proof) -> bool:
+        """Whether its detector has run, and now explains the damage of an earlier release's finding differently."""
+        code = proof.finding.code
+        if proof.rule_version >= RULE_VERSION or self._unmet_needs.get(code, "unknown"):
+            return False
+        return get_detector(code).is_corrected(self._facts, proof.finding)
 
     def _get_declaration(self, proof: Proof) -> str | None:
         return get_detector(proof.finding.code).get_declaration(self._facts.config, proof.finding)

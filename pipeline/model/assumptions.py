@@ -253,7 +253,8 @@ class Assumption(Enum):
     NO_ROWS_DELETED = Terms(
         "Nobody deleted these rows from the table on purpose.",
         "an erasure, or a table that deletes its old rows",
-        "Ask the owner of the table. The audit can tell if it sees the rows first, or runs before VACUUM.",
+        "Ask the owner of the table. The audit can tell if it sees the rows first, or runs before VACUUM and "
+        "before the table's history expires.",
     )
     ROW_IS_OF_FORMER_TOPIC = Terms(
         "The table's rows with these offsets belong to the former topic of this name.",

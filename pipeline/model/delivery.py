@@ -55,6 +55,8 @@ class Delivery(NamedTuple):
     older_rows_removed: int | None = None
     older_rows_operations: str | None = None
     is_older_removal_proven: bool | None = None
+    is_log_unread: bool | None = None
+    cause_version: int | None = None
 
     @property
     def has_faults(self) -> bool:

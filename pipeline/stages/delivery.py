@@ -65,6 +65,7 @@ class _Stage:
         self._judgements: list[Judgement] = []
         self._ranges: list[DataFrame] = []
         self._with_merged_updates: set[Judgement] = set()
+        self._with_unread_log: set[Judgement] = set()
         self._older_rows: dict[Judgement, OlderRows | None] = {}
         self._missing_before: dict[ranges.FaultKey, int] = {}
 
@@ -148,6 +149,8 @@ class _Stage:
             self._with_merged_updates.add(judgement)
         if missing is None:
             return judgement.proven
+        if missing.is_log_unread:
+            self._with_unread_log.add(judgement)
         self._ranges.append(missing.ranges)
         return [part for part in judgement.proven if part.total.fate != Fate.LOST]
 
@@ -160,6 +163,7 @@ class _Stage:
                 faults,
                 missing_before=self._missing_before,
                 has_merged_updates=own in self._with_merged_updates,
+                is_log_unread=own in self._with_unread_log,
                 older_rows=self._older_rows[own],
             )
         self._run.write_rows(list(map(attrgetter(*DELIVERY.names), rows)), DELIVERY)

@@ -1,5 +1,6 @@
 """Spark jobs on a simulated broker that write real Delta tables. Each notes what really became of its records."""
 
+import json
 import os
 import shutil
 from collections import defaultdict
@@ -14,7 +15,26 @@ from tests.support.builders import Rec
 from tests.support.spark_checkpoints import write_checkpoint
 
 SCHEMA = parse_ddl("topic string, partition int, offset long, key string, id string")
+ZERO_COUNT = {
+    "operation": "DELETE",
+    "operationParameters": {"predicate": "tenant = 'c'"},
+    "operationMetrics": {"num_deleted_rows": 0},
+}
+"""What `deltalake` 1.5.0 records for a delete of whole files."""
+NO_PREDICATE = {"operation": "DELETE", "operationParameters": {"queryId": "1"}}
+"""The form in which Trino records every delete of whole files."""
 LOST, DELETED, REPLACED = ("lost", "major"), ("removed", "minor"), ("removed", "major")
+
+
+def replace_commit_info(table, **info):
+    """Makes the newest commit look like that of another writer. Its other actions and its time stay."""
+    commit = max(table.glob("_delta_log/*.json"))
+    time_ns = commit.stat().st_mtime_ns
+    actions = [line for line in commit.read_text().splitlines() if "commitInfo" not in line]
+    if info:
+        actions.insert(0, json.dumps({"commitInfo": info}))
+    commit.write_text("\n".join(actions))
+    os.utime(commit, ns=(time_ns, time_ns))
 
 
 class Row(NamedTuple):
@@ -143,6 +163,17 @@ class TableJob:
     def vacuum(self):
         DeltaTable(self.path).vacuum(0, dry_run=False, enforce_retention_duration=False)
         return self._date_commits()
+
+    def record_as(self, **info):
+        replace_commit_info(self.path, **info)
+        return self
+
+    def expire_history(self):
+        """Delta's log retention removes all commits but the newest."""
+        DeltaTable(self.path).create_checkpoint()
+        for commit in sorted(self.path.glob("_delta_log/*.json"))[:-1]:
+            commit.unlink()
+        return self
 
     def expire(self):
         """Retention removes all records."""

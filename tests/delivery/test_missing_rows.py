@@ -9,10 +9,10 @@ from pipeline.detect.applications.declared.delivery_advice import (
     DECLARE_UPSERTS,
     MAY_BE_ERASED,
 )
-from pipeline.detect.delivery import OLDER_ROWS_LIMIT
+from pipeline.detect.delivery import OLDER_ROWS_LIMIT, UNREAD_LOG_LIMIT
 from pipeline.report.run_text import list_partly_checked
 from tests.applications.simulated import Broker
-from tests.delivery.simulated_tables import TableJob, audit_tables
+from tests.delivery.simulated_tables import NO_PREDICATE, ZERO_COUNT, TableJob, audit_tables
 from tests.support.builders import Rec
 
 pytestmark = pytest.mark.slow
@@ -268,6 +268,42 @@ def duplicates_of_erased_ids(make):
     yield {"lost major": [9]}
 
 
+def of_other_engines(make):
+    job = make(deletes="allowed").run().run(but(4))
+    job.delete(at(0)).record_as(**ZERO_COUNT).delete(at(1)).record_as(**NO_PREDICATE)
+    night = yield {"lost major": [4]}
+    assert night.count(job.name, "removed") == 4
+
+
+def history_expired(make):
+    job = make().run().delete(at(1)).run().expire_history().run(but(7))
+    night = yield {"lost major no_rows_deleted": [1], "lost major": [7]}
+    for row in night.all_findings[job.name]:
+        assert row["advice"].startswith(MAY_BE_ERASED) == bool(row["open_assumptions"])
+    job.run(but(10)).expire_history()
+    yield {"lost major no_rows_deleted": [1], "lost major": [7, 10]}
+
+
+def older_than_its_checkpoint(make):
+    job = make().run().delete(at(1)).run().expire_history()
+    job.broker.now_ms += 2 * 86_400_000
+    job.run(but(7)).run()
+    del job.batches[:-1]
+    yield {"lost major no_rows_deleted": [1], "lost major": [7]}
+
+
+def cloned(make):
+    make().run(but(1)).record_as(operation="CLONE").run(but(4))
+    yield {"lost major no_rows_deleted": [1], "lost major": [4]}
+
+
+def deleted_beside_a_lost_id(make):
+    job = make(by="value.id", deduplicates=True, has_history=False).run(but(1)).run()
+    yield {"lost major": [1]}
+    job.delete(at(4))
+    yield {"lost major": [1], "removed major": [4]}
+
+
 def summarise(night, name):
     """Both partitions of a job have the same faults."""
     assert not night.list_obstacles(name), night.rows[name]
@@ -294,7 +330,7 @@ def tell(spark, root, stories):
 
     running = {story.__name__: begin(story) for story in stories}
     expected = {name: next(story) for name, story in running.items()}
-    for _ in range(3):
+    while expected:
         night = audit_tables(spark, root, [jobs[name] for name in expected])
         stated = {name: faults for name, faults in expected.items() if faults is not None}
         assert {name: summarise(night, name) for name in stated} == stated
@@ -311,6 +347,32 @@ def test_removed_rows_are_no_loss_and_a_loss_outlives_its_records(spark, tmp_pat
         tmp_path,
         [erased_and_lost, emptied_by_a_condition, vacuumed, dropped, without_history, merged],
     )
+
+
+def test_only_actions_and_a_whole_history_prove_a_loss(spark, tmp_path):
+    # The first story moves the clock.
+    stories = [
+        older_than_its_checkpoint,
+        of_other_engines,
+        history_expired,
+        cloned,
+        deleted_beside_a_lost_id,
+    ]
+    tell(spark, tmp_path, stories)
+
+
+@pytest.mark.full
+def test_the_run_says_if_it_cannot_read_the_log(spark, tmp_path, monkeypatch):
+    def forbidden(make):
+        job = make().run().run(but(4)).delete(at(1)).record_as(**ZERO_COUNT)
+        night = yield {"lost major": [4], "removed minor": [1]}
+        limits = " ".join(list_partly_checked(night.result.summary, with_noun=True))
+        assert UNREAD_LOG_LIMIT.format(output=job.path) in limits
+
+    monkeypatch.setattr(
+        "pipeline.delivery.delta_log._find_folder", lambda _: str(tmp_path / "none")
+    )
+    tell(spark, tmp_path, [forbidden])
 
 
 @pytest.mark.full

@@ -1,12 +1,14 @@
-"""Which of the commits that Spark writes count as removals."""
+"""Which of the commits that Spark and other engines write count as removals."""
 
 import pyarrow as pa
 import pytest
-from deltalake import write_deltalake
+from deltalake import DeltaTable, write_deltalake
 
 from pipeline.delivery.table_history import read_history
 from pipeline.delivery.tables import open_table
 from pipeline.settings.applications import TableOutput
+from schemas.delivery import MissingCause
+from tests.delivery.simulated_tables import NO_PREDICATE, ZERO_COUNT, replace_commit_info
 
 MERGE = "MERGE INTO {table} t USING (SELECT 0 AS p, 20L AS o) s ON t.o = s.o "
 STATEMENTS = [
@@ -33,16 +35,81 @@ def test_each_statement_is_selective_or_not_or_removes_nothing(spark, tmp_path):
             expected[open_table(spark, output).version] = is_selective
     history = read_history([open_table(spark, output)], None)
     assert {removal.version: removal.is_selective for removal in history.removals} == expected
-    assert history.is_complete_after(None)
+    assert [gap.version for gap in history.gaps] == [max(expected)]
+
+
+def read(spark, table, after=None):
+    return read_history(
+        [open_table(spark, TableOutput(table=table, partition="p", offset="o"))], after
+    )
+
+
+def index_causes(history):
+    assert not history.is_log_unread
+    return {removal.version: removal.cause for removal in history.removals}
 
 
 @pytest.mark.slow
-def test_a_commit_without_its_operation_may_have_removed_rows(spark, tmp_path):
-    for offset in range(2):
-        write_deltalake(tmp_path, pa.table({"p": [0], "o": [offset]}), mode="overwrite")
-    commit = max(tmp_path.glob("_delta_log/*.json"))
-    actions = [line for line in commit.read_text().splitlines() if "commitInfo" not in line]
-    commit.write_text("\n".join(actions))
-    table = open_table(spark, TableOutput(table=tmp_path, partition="p", offset="o"))
-    (removal,) = read_history([table], None).removals
-    assert (removal.version, removal.is_selective) == (1, False)
+def test_the_actions_decide_and_the_operation_gives_the_kind(spark, tmp_path):
+    commits = [
+        (ZERO_COUNT, MissingCause.DELETED),
+        (NO_PREDICATE, MissingCause.DELETED),
+        (
+            {"operation": "MERGE", "operationMetrics": {"numTargetRowsDeleted": "0"}},
+            MissingCause.DELETED,
+        ),
+        ({"operation": "FSCK"}, MissingCause.REPLACED),
+        (
+            {"operation": "WRITE", "operationParameters": {"mode": "Append"}},
+            MissingCause.DELETED_OR_REPLACED,
+        ),
+        ({"operation": "erase name = 'secret'"}, MissingCause.DELETED_OR_REPLACED),
+        ({}, MissingCause.DELETED_OR_REPLACED),
+        (NO_PREDICATE, MissingCause.DELETED_OR_REPLACED),  # It leaves no row.
+    ]
+    folder = tmp_path / "table"
+    rows = pa.table({"p": [0] * len(commits), "o": range(len(commits))})
+    write_deltalake(folder, rows, partition_by="o")
+    expected = {}
+    for offset, (info, cause) in enumerate(commits):
+        DeltaTable(folder).delete(f"o = {offset}")
+        replace_commit_info(folder, **info)
+        expected[offset + 1] = cause
+    write_deltalake(folder, rows, mode="append")
+    replace_commit_info(folder)
+    write_deltalake(folder, rows, mode="append")
+    DeltaTable(folder).optimize.compact()
+    DeltaTable(folder).delete()
+    last = {DeltaTable(folder).version(): MissingCause.REPLACED}
+    DeltaTable(folder).vacuum(0, dry_run=False, enforce_retention_duration=False)
+    folder = folder.rename(tmp_path / "it's a {table} [1]")
+    history = read(spark, folder)
+    assert index_causes(history) == expected | last
+    assert history.is_complete_after(None)
+    assert "secret" not in str(history)
+    assert index_causes(read(spark, folder, [len(commits)])) == last
+
+
+@pytest.mark.full
+def test_deletion_vectors_replace_where_and_a_clone(spark, tmp_path):
+    folder = tmp_path / "the source"
+    spark.sql(
+        f"""CREATE TABLE with_vectors (p int, o bigint) USING delta LOCATION '{folder}'
+        TBLPROPERTIES (delta.enableDeletionVectors = true)"""
+    )
+    try:
+        spark.sql("INSERT INTO with_vectors SELECT 0, id FROM range(0, 9, 1, 1)")
+        spark.sql("DELETE FROM with_vectors WHERE o = 1")
+        assert list(folder.rglob("deletion_vector_*"))
+        writer = spark.sql("SELECT 0 AS p, 8L AS o").write.format("delta").mode("overwrite")
+        writer.option("replaceWhere", "o > 6").save(str(folder))
+        history = read(spark, "with_vectors")
+        assert index_causes(history) == {2: MissingCause.DELETED, 3: MissingCause.REPLACED}
+        assert history.is_complete_after(None)
+        spark.sql(f"CREATE TABLE delta.`{tmp_path / 'clone'}` SHALLOW CLONE with_vectors")
+    finally:
+        spark.sql("DROP TABLE with_vectors")
+    history = read(spark, tmp_path / "clone")
+    assert index_causes(history) == {}
+    assert not history.is_complete_after(None)
+    assert history.is_complete_after([0])

@@ -153,6 +153,8 @@ class Detector(NamedTuple):
         lifetime: How long its findings last, unless their class says otherwise.
         is_repaired: For a detector that adds up the damage of all runs itself, which can therefore shrink. It says
             whether this run has checked the records of an earlier finding again.
+        is_corrected: For such a detector, whether a finding of an earlier `RULE_VERSION` that this run has not found
+            was false. Unlike `corrected_in`, it leaves the true findings of the class alone.
         also_in_id: Further fields that tell its findings apart.
         not_in_id: Fields that may change from run to run while the fault stays the same.
         get_declaration: Returns the settings that say what counts as a fault, so that a finding ends when they change.
@@ -176,6 +178,7 @@ class Detector(NamedTuple):
     is_about_applications: bool = False
     lifetime: AnyLifetime = Lifetime.RECORDS
     is_repaired: Callable[[Facts, Finding], bool] | None = None
+    is_corrected: Callable[[Facts, Finding], bool] = lambda facts, finding: False
     also_in_id: tuple[str, ...] = ()
     not_in_id: tuple[str, ...] = ()
     cause_rank: int = 100
