@@ -104,11 +104,13 @@ def _check_jars() -> str:
 
 def _check_disk(output: str) -> str:
     if store.is_remote(output):
+        # A clone installs `deltalake` for `doctor` only if the output is remote.
+        from pipeline.storage import lease
+
         trial.try_files(output)
         trial.try_commits(output)
-        return (
-            f"output {output}: can be written, listed, read and removed, and its commits are safe"
-        )
+        lease.try_lease(output)
+        return f"output {output}: can be written, listed, read, locked and removed, and its commits are safe"
     place = Path(store.normalise(output)).absolute()
     while not place.exists():
         place = place.parent

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from jobs import failures, lock
 from jobs.messages import print_message
-from pipeline.model.address import parse_address
+from pipeline.model.address import explain_missing_connector
 from pipeline.model.credentials import redact, redact_arguments
 from pipeline.model.errors import AuditError, UnsupportedEnvironment
 from pipeline.model.installation import get_launcher
@@ -87,8 +87,8 @@ def publish_run(output: str, run_id: str, target: str, spark: SparkSession | Seq
     except Exception as error:
         is_explained = isinstance(error, AuditError)
         cause = str(error) if is_explained else failures.describe(error, failures.place_log(output))
-        if "No FileSystem for scheme" in str(error):
-            cause = f"{cause.rstrip('.')}. {parse_address(target).suggest_spark_scheme()}"
+        if advice := explain_missing_connector(str(error)):
+            cause = f"{cause.rstrip('.')}. {advice}"
         words = ["publish", "--output", output, "--run-id", run_id, "--publish", target]
         words += ["--spark", *options] if options else []
         shown_words = redact_arguments(words)

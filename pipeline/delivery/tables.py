@@ -17,7 +17,7 @@ from pyspark.errors import AnalysisException, ParseException, PySparkException
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from pipeline.model.address import parse_address
+from pipeline.model.address import explain_missing_connector
 from pipeline.model.errors import ConfigError
 from pipeline.model.installation import get_launcher
 from pipeline.model.keys import Partition
@@ -35,6 +35,11 @@ from schemas.delivery import DeliveryObstacle
 _MAX_PARTITION = 100_000
 """A higher number is not that of a partition. The driver gets a row for each partition."""
 _MAX_LISTED_COLUMNS = 20
+_CSV_HINT = (
+    "Spark has numbered the columns, as it does for CSV. If the files have a header, write "
+    "WITH (header=true, inferSchema=true) after their path. If your Spark ignores or refuses that, create a table "
+    "with these options, and name it"
+)
 _HASHES = "hash_high bigint, hash_low bigint, remark string"
 
 
@@ -263,6 +268,8 @@ def _select_column(
         problem = f"has no column {name}, which the setting {setting} names"
         if table.name == table.target and len(rows.columns) <= _MAX_LISTED_COLUMNS:
             problem += f". Its columns are: {', '.join(rows.columns)}"
+        if "_c0" in rows.columns:
+            problem += f". {_CSV_HINT}"
         raise WrongTable(table, problem)
     column, actual = match
     if not re.fullmatch(wanted.pattern, actual):
@@ -280,8 +287,7 @@ def explain_failure(table: Location) -> Iterator[None]:
         with silence_query_log():
             yield
     except (PySparkException, Py4JJavaError) as error:
-        if match := re.search(r'No FileSystem for scheme:? "?([a-z0-9]+)', str(error)):
-            advice = parse_address(f"{match[1]}://host/").suggest_spark_scheme()
+        if advice := explain_missing_connector(str(error)):
             raise WrongTable(table, f"cannot be read. {advice}") from error
         raise WrongTable(
             table, f"cannot be read ({name_cause(error)}). Query it in Spark to see the details"

@@ -13,7 +13,8 @@ called the owner. The class says what the coordinator knows:
 * `prepare_stuck`: The coordinator decided to commit or abort, but its marker never arrived.
 * `past_deadline`: The timeout passed long ago, and the coordinator did not abort the transaction.
 * `last_epoch`: The transaction began at producer epoch 32767, at which brokers with KAFKA-20090 cannot end it. If the
-  coordinator's log also shows that its timeout has passed, the class is `past_deadline`.
+  coordinator's log also shows that its timeout has passed, the class is `past_deadline`. Otherwise it is proven only
+  if `kafka_version` names a release with that defect.
 * `lost_commit`: A commit got no marker in the partition, but the owner may have begun another transaction there. The
   marker of that transaction will also end these records, and an ABORT would hide them.
 * `snapshot_only`: All batches were deleted and no coordinator knows the transaction, but the producer snapshot still
@@ -71,6 +72,7 @@ from pipeline.detect.hangs.open_transactions import (
     LATE,
     UNDECIDED,
     choose_deciding_step,
+    hangs_in_given_release,
     is_at_risk,
     is_ongoing,
     list_outlooks,
@@ -129,7 +131,7 @@ LAST_EPOCH = FindingClass(
     CODE,
     "last_epoch",
     (MAJOR,),
-    CONSISTENT_WITH,
+    PROVEN,
     "The transaction began at the last producer epoch, at which some brokers cannot end it.",
 )
 LOST_COMMIT = FindingClass(
@@ -213,7 +215,8 @@ def find(facts: Facts) -> Iterator[Finding]:
                 is_redacted=facts.config.redact,
                 has_config=bool(facts.config.cluster.command_config),
                 sasl_mechanism=visit.sasl_mechanism if visit else None,
-            )
+            ),
+            is_proven_by_release=hangs_in_given_release(facts, txn),
         )
         is_committed = recalled is Basis.LOST_COMMIT
         yield replace(finding, record_outcome="committed") if is_committed else finding
@@ -237,7 +240,7 @@ def _list_undecided(facts: Facts) -> Iterator[Doubt]:
     newest = {(replica.topic, replica.partition): replica for replica in replayed}
     by_step = defaultdict(set)
     for txn in facts.select(UNUSUAL_TXNS):
-        if txn.judgement in UNDECIDED:
+        if txn.judgement in UNDECIDED and not hangs_in_given_release(facts, txn):
             log = newest[txn.topic, txn.partition]
             if log.copy == txn.copy or log.log_end_offset <= txn.open_offset:
                 by_step[choose_deciding_step(facts, txn), _explain_undecided(txn)].add(
@@ -266,12 +269,12 @@ def _choose_class(txn: PartitionTxn) -> str:
     return "owner_not_copied" if txn.judgement == LATE else str(txn.judgement)
 
 
-def describe_hanging(hang: Hang) -> Finding:
+def describe_hanging(hang: Hang, *, is_proven_by_release: bool = False) -> Finding:
     """Makes the finding about a hanging transaction."""
     outlook = hang.outlook
     txn = hang.outlook.txn
     label = _choose_class(txn)
-    is_proven = txn.judgement in HANGING
+    is_proven = txn.judgement in HANGING or is_proven_by_release
     size = "records"
     if batches := txn.batch_count:
         records = txn.record_count or 0

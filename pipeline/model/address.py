@@ -30,6 +30,14 @@ _STORES = {
     "hdfs": Store.HDFS,
 }
 _SYNONYMS = {"s3a": "s3", "s3n": "s3", "gcs": "gs", "wasb": "abfs", "wasbs": "abfss"}
+_CONNECTORS = {
+    "org.apache.hadoop.fs.s3a.": "hadoop-aws",
+    "org.apache.hadoop.fs.azure": "hadoop-azure",
+    "org.apache.hadoop.fs.adl.": "hadoop-azure-datalake",
+    "org.apache.hadoop.fs.gs.": "hadoop-gcp",
+    "com.google.cloud.hadoop.": "gcs-connector",
+}
+"""The JARs of file systems, by the start of their classes."""
 _FILE = re.compile(r"file:(?://[^/]*)?(?P<path>.*)", re.IGNORECASE | re.DOTALL)
 _STRAY = " \t\"'"
 """A file of variables can leave these before an address. Its scheme is then unknown, and not a local folder."""
@@ -76,12 +84,6 @@ class Address:
             return f"{advice}. On Databricks, use the address of the cloud storage that holds the folder"
         return advice
 
-    def suggest_spark_scheme(self) -> str:
-        """Says what to try if Spark has no file system for the address."""
-        if self.store is Store.S3:
-            return "Apache Spark reaches S3 only as s3a://, with the JARs that docs/guides/cluster.md names"
-        return f"Spark needs a connector for {self.scheme}: on its class path"
-
 
 def parse_address(text: str) -> Address:
     """Splits a path or a URI. It refuses nothing, because what is allowed depends on the use."""
@@ -95,3 +97,17 @@ def parse_address(text: str) -> Address:
     # Joining paths drops a leading `./`, after which `./name:/folder` would have a scheme.
     resembles_uri = ":" in text and _URI.match(f"{os.path.normpath(text)}/")
     return Address(Store.LOCAL, "", "", os.path.abspath(text) if resembles_uri else text)
+
+
+def explain_missing_connector(error: str) -> str | None:
+    """Says what to try if an error of Spark means that it has no file system for an address."""
+    if match := re.search(r'No FileSystem for scheme:? "?([a-z0-9]+)', error):
+        if parse_address(f"{match[1]}://host/").store is Store.S3:
+            return "Apache Spark reaches S3 only as s3a://, with the JARs that docs/guides/cluster.md names"
+        return f"Spark needs a connector for {match[1]}: on its class path"
+    # Hadoop's default settings name the classes for some schemes, although Spark comes without them.
+    if match := re.search(r"Class ([\w.]+FileSystem)(?:\$\w+)? not found", error):
+        jars = (jar for start, jar in _CONNECTORS.items() if match[1].startswith(start))
+        connector = next(jars, f"with the class {match[1]}")
+        return f"Spark needs the connector {connector} and its dependencies on its class path"
+    return None

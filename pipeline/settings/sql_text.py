@@ -7,11 +7,14 @@ subquery, where Spark's grammar allows no other statement.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
 _TEXT_OR_COMMENT = re.compile(
-    r"""`[^`]*`|\br'[^']*'|\br"[^"]*"|'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|--[^\n]*|/\*.*?(?:\*/|\Z)""",
-    re.DOTALL,
+    r"""`[^`]*`|\br'[^']*'|\br"[^"]*"|'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|--(?:\\\n|[^\r\n])*|/\*""",
+    re.DOTALL | re.IGNORECASE,
 )
+_COMMENT_EDGE = re.compile(r"/\*(?!\+)|\*/")
+"""Comments can be nested, but a hint inside one opens no further level."""
 _BEGINS_QUERY = re.compile(r"[\s(]*(select|with|from|table|values)\b")
 _WRITES = re.compile(
     r";|\binsert\s+(into|overwrite)\b|\bmerge\s+into\b|\)\s*delete\s+from\b|\bupdate\s+\S+\s+set\b"
@@ -25,7 +28,11 @@ _VARIES = re.compile(
 
 def check_query(sql: str) -> str:
     """Returns a query without its final semicolon. Raises `ValueError` if it could change anything."""
-    sql = sql.strip().removesuffix(";")
+    sql = sql.strip()
+    uncommented = "".join(" " * len(part) if _is_comment(part) else part for part, _ in _split(sql))
+    semicolon = uncommented.find(";", len(uncommented.rstrip("; \t\r\n")))
+    if semicolon >= 0:
+        sql = sql[:semicolon]
     code = _read_code(sql)
     if not _BEGINS_QUERY.match(code) or _WRITES.search(code):
         raise ValueError("the audit only reads, so this must be a single SELECT statement")
@@ -43,13 +50,36 @@ def check_condition(sql: str) -> str:
 
 def _read_code(sql: str) -> str:
     """Returns the SQL in lower case, without its comments and the contents of its strings."""
-    code = _TEXT_OR_COMMENT.sub(_blank_out, sql.lower())
+    code = "".join(part if is_code else _blank_out(part) for part, is_code in _split(sql.lower()))
     if _RUNS_PROGRAM.search(code):
         raise ValueError("the audit only reads, so this cannot call a script or a Java method")
     return code
 
 
-def _blank_out(match: re.Match[str]) -> str:
-    if match[0].startswith("`"):
-        return " " + re.sub(r"\W", "_", match[0].strip("`"))
-    return " " if match[0].startswith(("--", "/*")) else "''"
+def _split(sql: str) -> Iterator[tuple[str, bool]]:
+    """Yields all parts, each with whether it is code. The others are strings, quoted names and comments."""
+    position = 0
+    while match := _TEXT_OR_COMMENT.search(sql, position):
+        yield sql[position : match.start()], True
+        position = _find_comment_end(sql, match.end()) if match[0] == "/*" else match.end()
+        yield sql[match.start() : position], False
+    yield sql[position:], True
+
+
+def _find_comment_end(sql: str, position: int) -> int:
+    depth = 1
+    for edge in _COMMENT_EDGE.finditer(sql, position):
+        depth += 1 if edge[0] == "/*" else -1
+        if not depth:
+            return edge.end()
+    raise ValueError("a comment begins with /* and is never closed")
+
+
+def _is_comment(part: str) -> bool:
+    return part.startswith(("--", "/*"))
+
+
+def _blank_out(part: str) -> str:
+    if part.startswith("`"):
+        return " " + re.sub(r"\W", "_", part.strip("`"))
+    return " " if _is_comment(part) else "''"

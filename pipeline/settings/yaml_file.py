@@ -20,6 +20,8 @@ from pipeline.model.text import sanitise
 
 MAX_BYTES = 1 << 20
 _NULL = "tag:yaml.org,2002:null"
+_TAG_PROBLEM = "YAML takes ! for the start of a tag. If a value begins with !, put it in quotes."
+_TAGGED_VALUE = re.compile(r"[ -]*[\w.]+: +!(?!!)")
 _EMPTY_LIST = re.compile(r": +\[ *\]\s*$")
 _ODD_SPACE = re.compile(
     r"(?:^[ -]*|(?:^|[{,]) *(?:- +)?\w[\w.-]*(?::|(?=.:)))([\xa0\u2000-\u200b\u202f\u3000])",
@@ -44,6 +46,10 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no types.
         if self.check_event(yaml.AliasEvent):
             problem = "YAML aliases are not allowed. If a value begins with *, put it in quotes."
             raise yaml.MarkedYAMLError(problem=problem, problem_mark=self.peek_event().start_mark)
+        event = self.peek_event()
+        if (event.tag or "").startswith("!"):
+            # YAML drops a lone !, which would turn a condition into its opposite.
+            raise yaml.MarkedYAMLError(problem=_TAG_PROBLEM, problem_mark=event.start_mark)
         return super().compose_node(parent, index)
 
     def construct_yaml_null(self, node: yaml.ScalarNode) -> Blank | None:
@@ -174,6 +180,8 @@ def _describe_syntax_error(error: yaml.MarkedYAMLError, text: str) -> tuple[int,
             empty_line,
             f"remove the [] from this line. It means an empty list, but line {line} adds an entry.",
         )
+    if any(map(_TAGGED_VALUE.match, text.splitlines()[line - 1 : line])):
+        return line, _TAG_PROBLEM
     if "another document" in problem:
         return (
             line,

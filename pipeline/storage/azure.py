@@ -15,8 +15,16 @@ from pipeline.model.address import Address
 from pipeline.model.errors import UsageError
 
 FORM = "CONTAINER@ACCOUNT.dfs.core.windows.net"
+_PUBLIC_CLOUD = "core.windows.net"
+_CLOUDS = (_PUBLIC_CLOUD, "core.usgovcloudapi.net", "core.chinacloudapi.cn")
+"""Credentials go to the host of an address only if it is in one of these."""
+_DOMAINS = "|".join(map(re.escape, _CLOUDS))
 _AUTHORITY = re.compile(
-    r"(?P<container>[\w-]+)(@(?P<account>\w+)\.(dfs|blob)\.core\.windows\.net)?", re.ASCII
+    rf"(?P<container>[\w-]+)(@(?P<account>\w+)\.(dfs|blob)\.(?P<cloud>{_DOMAINS}))?", re.ASCII
+)
+OTHER_HOST = (
+    "For another host, such as that of OneLake or of a private cloud, write abfss://CONTAINER/FOLDER, and set "
+    "AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ENDPOINT"
 )
 _VARIABLES = {
     "accountname": ("AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT"),
@@ -69,6 +77,12 @@ def find_container(address: Address) -> str | None:
     return authority["container"] if authority else None
 
 
+def find_other_cloud(address: Address) -> str | None:
+    """Returns the domain of an address, unless it is that of the public cloud."""
+    authority = _AUTHORITY.fullmatch(address.authority)
+    return authority["cloud"] if authority and authority["cloud"] != _PUBLIC_CLOUD else None
+
+
 def read_account(address: Address) -> Account:
     """Returns the account of an address. Raises `UsageError` for wrong variables, without their values."""
     settings = _read_settings()
@@ -81,7 +95,9 @@ def read_account(address: Address) -> Account:
             "AZURE_STORAGE_ACCOUNT_NAME"
         )
     if settings.get("accountname", name) != name:
-        return Account(name)  # The variables belong to another account.
+        settings = {}  # The variables belong to another account.
+    if cloud := find_other_cloud(address):
+        settings["endpointsuffix"] = cloud
     endpoint = _choose_endpoint(name, settings)
     if key := settings.get("accountkey"):
         _check_key(key)

@@ -55,6 +55,13 @@ def make_s3_limits() -> dict[str, Any]:
     return {"retry_strategy": retries, "connect_timeout": 10, "request_timeout": TIMEOUT_S}
 
 
+def format_for_delta(address: Address) -> str:
+    """`deltalake` refuses the hosts of Azure's other clouds. It gets their account and endpoint as options."""
+    if address.store is Store.AZURE and azure.find_other_cloud(address):
+        address = replace(address, authority=str(azure.find_container(address)))
+    return address.format()
+
+
 def make_delta_options(address: Address) -> dict[str, str]:
     """Returns the options that make `deltalake` talk to the same store as Arrow."""
     if address.store in (Store.LOCAL, Store.HDFS):
@@ -113,7 +120,7 @@ def _connect_delta(root: Address, _variables: _Variables) -> DeltaFileSystemHand
     # setup.cfg allows only one version of the library, and the contract test covers each use of this class.
     from deltalake._internal import DeltaFileSystemHandler
 
-    return DeltaFileSystemHandler(root.format(), make_delta_options(root))
+    return DeltaFileSystemHandler(format_for_delta(root), make_delta_options(root))
 
 
 def _get_s3_endpoint() -> str | None:

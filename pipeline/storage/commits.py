@@ -178,7 +178,7 @@ def reach_table(folder: str) -> Iterator[str]:
     try:
         if store.is_remote(folder):
             with delta_environment.hide_unrelated_variables():
-                yield folder
+                yield clients.format_for_delta(parse_address(folder))
         elif not _MISREAD_IN_PATHS.search(path := os.path.realpath(folder)):
             yield path
         else:

@@ -10,6 +10,7 @@ import json
 import threading
 import time
 import uuid
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
@@ -72,6 +73,7 @@ def hold(output: str, holder: str, wait_s: float) -> Iterator[None]:
     keeper = _Keeper(output, holder)
     if not commits.is_table(keeper.folder):
         trial.try_commits(output)
+        try_lease(output)
         _create(keeper.folder)
     deadline = time.monotonic() + wait_s
     while not keeper.extend(DURATION_S, may_take_over=True):
@@ -92,8 +94,25 @@ def hold(output: str, holder: str, wait_s: float) -> Iterator[None]:
         has_ended.set()
         renewing.join()
         # A lease that cannot be released expires. The run's own result or error matters more.
-        with suppress(StorageError):
+        try:
             keeper.extend(0)
+        except StorageError as error:
+            warnings.warn(
+                f"the lock could not be released, so the output may stay locked for {DURATION_S:.0f} s: {error}",
+                stacklevel=1,
+            )
+
+
+def try_lease(output: str) -> None:
+    """Takes, renews and releases a lease in a folder that is removed again. Raises `StorageError`."""
+    with trial.make_folder(output) as folder:
+        keeper = _Keeper(folder, "a trial")
+        _create(keeper.folder)
+        is_renewed = keeper.extend(DURATION_S, may_take_over=True) and keeper.extend(DURATION_S)
+        if not (is_renewed and keeper.extend(0)) or find_holder(folder):
+            raise StorageError(
+                f"{output}: a lock could not be taken, renewed and released there. Use another --output"
+            )
 
 
 class _Keeper:

@@ -91,9 +91,11 @@ def check_address(text: str, option: str = "--output") -> None:
         )
     if not _has_valid_authority(address) or not _FOLDERS.fullmatch(address.path):
         form = f"{address.scheme}://{_AUTHORITY_FORMS.get(address.store, 'BUCKET')}/FOLDER"
+        problem = "The names may contain only letters, digits, '_', '.', '=' and '-'"
+        if address.store is Store.AZURE and not _has_valid_authority(address):
+            problem += f". {azure.OTHER_HOST}"
         raise UsageError(
-            f"{option} {sanitise(text)}: the address must have the form {form}. The names may contain only "
-            "letters, digits, '_', '.', '=' and '-'"
+            f"{option} {sanitise(text)}: the address must have the form {form}. {problem}"
         )
 
 

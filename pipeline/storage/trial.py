@@ -14,7 +14,7 @@ def try_files(output: str) -> None:
     """Writes, replaces, lists, reads and removes a file. Raises `StorageError`, or `OSError` for a local folder."""
     # Some stores answer a write to a missing bucket by making it, or with "access denied".
     store.list_folder(output)
-    with _make_folder(output) as folder:
+    with make_folder(output) as folder:
         file = store.join(folder, "file")
         store.write_bytes(file, b"")
         store.write_bytes(file, b"replaced")
@@ -32,7 +32,7 @@ def try_commits(output: str) -> None:
     # A clone installs `deltalake` for `doctor` only if the output is remote.
     from pipeline.storage import commits
 
-    with _make_folder(output) as folder:
+    with make_folder(output) as folder:
         if not commits.refuses_second_commit(folder):
             raise UnsupportedEnvironment(
                 f"{output} cannot be an output, because its storage let one commit overwrite another. So the "
@@ -42,7 +42,7 @@ def try_commits(output: str) -> None:
 
 
 @contextmanager
-def _make_folder(output: str) -> Iterator[str]:
+def make_folder(output: str) -> Iterator[str]:
     folder = store.join(output, f".probe-{uuid.uuid4().hex}")
     try:
         yield folder

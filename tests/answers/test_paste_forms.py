@@ -261,6 +261,8 @@ def test_a_ticket_alone_is_answered_but_not_its_number(output, capsys):
         lambda content: gzip.compress(bytes(5000) + content),
         lambda content: content.replace(b"\n", b"\n" + bytes(512), 1),
         lambda content: content.decode().encode("utf-16"),
+        lambda content: b"INFO key=a\0b was read\n" + content,
+        lambda content: content + b"\nINFO value=\0\0\0\0\x01\x02a\0",
     ],
 )
 def test_a_rotated_log_is_read(tmp_path, store):

@@ -362,6 +362,27 @@ def test_only_actions_and_a_whole_history_prove_a_loss(spark, tmp_path):
 
 
 @pytest.mark.full
+def test_deletion_vectors_replace_where_and_a_clone(spark, tmp_path):
+    def changed_by_spark(make):
+        job = make().run().run(but(4))
+        table = f"delta.`{job.path}`"
+        spark.sql(f"ALTER TABLE {table} SET TBLPROPERTIES (delta.enableDeletionVectors = true)")
+        spark.sql(f"DELETE FROM {table} WHERE offset = 1")
+        assert list(job.path.rglob("deletion_vector_*"))
+        writer = spark.table(table).where("offset = 2").write.format("delta").mode("overwrite")
+        writer.option("replaceWhere", "offset IN (2, 3)").save(str(job.path))
+        yield {"removed minor": [1], "removed major": [3], "lost major": [4]}
+
+    def cloned_by_spark(make):
+        job = make().run().delete(at(1))
+        source = job.path.rename(tmp_path / "source")
+        spark.sql(f"CREATE TABLE delta.`{job.path}` SHALLOW CLONE delta.`{source}`")
+        yield {"lost major no_rows_deleted": [1]}
+
+    tell(spark, tmp_path, [changed_by_spark, cloned_by_spark])
+
+
+@pytest.mark.full
 def test_the_run_says_if_it_cannot_read_the_log(spark, tmp_path, monkeypatch):
     def forbidden(make):
         job = make().run().run(but(4)).delete(at(1)).record_as(**ZERO_COUNT)

@@ -88,28 +88,3 @@ def test_the_actions_decide_and_the_operation_gives_the_kind(spark, tmp_path):
     assert history.is_complete_after(None)
     assert "secret" not in str(history)
     assert index_causes(read(spark, folder, [len(commits)])) == last
-
-
-@pytest.mark.full
-def test_deletion_vectors_replace_where_and_a_clone(spark, tmp_path):
-    folder = tmp_path / "the source"
-    spark.sql(
-        f"""CREATE TABLE with_vectors (p int, o bigint) USING delta LOCATION '{folder}'
-        TBLPROPERTIES (delta.enableDeletionVectors = true)"""
-    )
-    try:
-        spark.sql("INSERT INTO with_vectors SELECT 0, id FROM range(0, 9, 1, 1)")
-        spark.sql("DELETE FROM with_vectors WHERE o = 1")
-        assert list(folder.rglob("deletion_vector_*"))
-        writer = spark.sql("SELECT 0 AS p, 8L AS o").write.format("delta").mode("overwrite")
-        writer.option("replaceWhere", "o > 6").save(str(folder))
-        history = read(spark, "with_vectors")
-        assert index_causes(history) == {2: MissingCause.DELETED, 3: MissingCause.REPLACED}
-        assert history.is_complete_after(None)
-        spark.sql(f"CREATE TABLE delta.`{tmp_path / 'clone'}` SHALLOW CLONE with_vectors")
-    finally:
-        spark.sql("DROP TABLE with_vectors")
-    history = read(spark, tmp_path / "clone")
-    assert index_causes(history) == {}
-    assert not history.is_complete_after(None)
-    assert history.is_complete_after([0])

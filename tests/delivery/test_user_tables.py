@@ -11,6 +11,7 @@ from pipeline.model.errors import UsageError
 from pipeline.records.identity import hash_columns
 from pipeline.settings.applications import EventId, TableOutput
 from pipeline.settings.locations import Location
+from pipeline.spark.tuning import override_settings
 from pipeline.tables.queries import register_view
 
 pytestmark = pytest.mark.slow
@@ -175,3 +176,27 @@ def test_a_named_delta_table_is_current_without_a_refresh(spark, tmp_path, monke
         assert open_table(spark, declare("unrefreshed")).rows.count() == 2
     finally:
         spark.sql("DROP TABLE unrefreshed")
+
+
+def test_the_hint_for_a_csv_file_works(spark, tmp_path):
+    (tmp_path / "rows.csv").write_text("partition,offset\n0,7\n")
+    query = f"SELECT * FROM csv.`{tmp_path}`"
+    options = "WITH (header=true, inferSchema=true)"
+    with pytest.raises(WrongTable) as error:
+        open_table(spark, declare_query(query))
+    assert options in str(error.value)
+    table = open_table(spark, declare_query(f"{query} {options}"))
+    assert read_offsets([table], ORDERS).extents == {("orders", 0): (7, 7, 1)}
+
+
+@pytest.mark.parametrize(
+    ("file_system", "jar"),
+    [("s3a.S3AFileSystem", "hadoop-aws"), ("azurebfs.SecureAzureBlobFileSystem", "hadoop-azure")],
+)
+def test_a_missing_connector_is_named(spark, file_system, jar):
+    """The tests' Spark lacks Hadoop's defaults for the clouds, so a setting names the class."""
+    with (
+        override_settings(spark, {"fs.lake.impl": f"org.apache.hadoop.fs.{file_system}"}),
+        pytest.raises(WrongTable, match=jar),
+    ):
+        open_table(spark, declare("lake://localhost/orders"))

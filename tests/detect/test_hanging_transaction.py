@@ -76,6 +76,22 @@ def test_the_last_epoch_is_named_as_the_reason(transaction_of_high_epoch, epoch)
 
 
 @shared_fixture
+def findings_at_last_epoch(root, release):
+    logs = start(1, at=-90_000)
+    logs.state(-90_000, EMPTY, OTHER, epoch=MAX_EPOCH, version=1)
+    logs.state(0, ONGOING, OTHER, epoch=MAX_EPOCH, version=1)
+    logs.write(2, OTHER, epoch=MAX_EPOCH)
+    logs.write_to(root, is_clean=False)
+    return harness.find(root, Config(kafka_version=release))
+
+
+@pytest.mark.parametrize("release", [None, "4.1.0", "4.3.1"])
+def test_the_given_release_decides_whether_the_last_epoch_hangs(findings_at_last_epoch, release):
+    (hang,) = [row for row in findings_at_last_epoch if row["class"] == "last_epoch"]
+    assert (hang["certainty"] == "proven") == (release == "4.1.0")
+
+
+@shared_fixture
 def alarms_of_two_days(root, unacknowledged):
     monday = late_write(until_ms=60_000)
     monday.write_to(root / "monday", is_clean=False, unacknowledged=unacknowledged)

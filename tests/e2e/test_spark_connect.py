@@ -74,3 +74,14 @@ def test_publishing_needs_no_plugin_of_delta(launcher, tmp_path):
         ("c", "open"),
     ]
     assert read(lake, "affected_range", "topic", "first_offset") == [("a", 2), ("b", 1), ("c", 2)]
+
+
+@pytest.mark.full
+def test_the_history_of_a_table_is_read(tmp_path):
+    program = ROOT / "tests/e2e/history_in_session.py"
+    settings = {"spark.sql.warehouse.dir": str(tmp_path / "warehouse")}
+    with run_connect_server(tmp_path / "server", find_delta_jars(), settings) as address:
+        process = run_command(
+            sys.executable, program, tmp_path, SPARK_REMOTE=address, PYTHONPATH=str(ROOT)
+        )
+    assert process.returncode == 0, process.stderr

@@ -193,3 +193,10 @@ def test_the_tested_spark_publishes(tmp_path: Path) -> None:
 def test_its_delta_publishes(platform: Platform, tmp_path: Path) -> None:
     platform.run(tmp_path, platform.python.with_name("kafka-transaction-audit"), "set-up")
     _check_publishing(platform, tmp_path)
+
+
+@pytest.mark.parametrize("release", ["3.5"])
+def test_its_delta_shows_the_history_of_a_table(platform: Platform, tmp_path: Path) -> None:
+    platform.run(tmp_path, platform.python.with_name("kafka-transaction-audit"), "set-up")
+    program = shutil.copy(Path(__file__).with_name("history_in_session.py"), tmp_path)
+    platform.run(tmp_path, platform.python, program, tmp_path)

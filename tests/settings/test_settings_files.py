@@ -71,3 +71,15 @@ def test_a_query_that_a_comma_divides_is_not_quoted(write):
     with pytest.raises(ConfigError, match=":3: ") as raised:
         config.load(path, {})
     assert "planted" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "condition", ["! isnull(secret)", "!isnull(secret)", "!(secret > 1)", "!`secret`"]
+)
+def test_a_negation_needs_quotes(write, condition):
+    entry = "applications:\n- group: a\n  outputs: b\n  by: key\n  where: "
+    with pytest.raises(ConfigError, match=r"a\.yaml:5: .*!.*quotes") as error:
+        config.load(write(entry + condition), {})
+    assert "secret" not in str(error.value)
+    (application,) = config.load(write(f'{entry}"{condition}"'), {}).applications
+    assert application.where.target == condition

@@ -95,3 +95,17 @@ def test_an_unknown_error_is_shown_without_the_token():
     message = str(describe_failure(SHOP, error))
     assert "409" in message
     assert "hidden" not in message
+
+
+@pytest.mark.parametrize("cloud", ["core.usgovcloudapi.net", "core.chinacloudapi.cn"])
+@pytest.mark.parametrize("variables", [{}, {"ACCOUNT": "bank", "SAS_TOKEN": "sig=1"}])
+def test_an_address_gives_the_endpoint_of_its_cloud(monkeypatch, cloud, variables):
+    address = f"abfss://audits@shop.dfs.{cloud}/prod"
+    store.check_address(address)
+    account = read_account(monkeypatch, address, **variables)
+    assert account == azure.Account("shop", f"https://shop.blob.{cloud}")
+
+
+def test_another_host_is_sent_to_the_variable_of_the_endpoint():
+    with pytest.raises(UsageError, match="AZURE_STORAGE_ENDPOINT"):
+        store.check_address("abfss://shop@onelake.dfs.fabric.microsoft.com/lake.Lakehouse/Files")

@@ -20,7 +20,7 @@ from pipeline.inputs.spark_checkpoint import (
 from pipeline.model.errors import OutputLocked, StorageError, UsageError
 from pipeline.run.expiry import expire_runs
 from pipeline.run.steps.run_state import hide_private_parts
-from pipeline.storage import clients, commits, files, store
+from pipeline.storage import clients, commits, files, lease, store
 from pipeline.storage.failures import FailureCause
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
@@ -298,3 +298,32 @@ def test_hdfs_without_its_settings_is_not_the_local_disk(server, tmp_path):
     assert doctor_run.returncode == 2
     assert "fs.defaultFS" in doctor_run.stdout
     assert not any(tmp_path.iterdir())
+
+
+@on("azure")
+def test_a_store_that_cannot_renew_a_lock_is_refused(root, monkeypatch, capsys):
+    monkeypatch.setattr(doctor, "_check_java", lambda: "Java is not started here")
+    monkeypatch.delenv("AZURE_STORAGE_USE_EMULATOR")
+    assert cli.run(["doctor", "--output", root]) == 2
+    assert "AZURE_STORAGE_USE_EMULATOR" in "".join(capsys.readouterr())
+    with pytest.raises(StorageError), lock.hold(root):
+        pass
+    assert not lock.is_held(root)
+
+
+@on("azure")
+def test_a_failed_release_gets_a_warning(root, monkeypatch, recwarn):
+    with lock.hold(root):
+        monkeypatch.delenv("AZURE_STORAGE_ACCOUNT_KEY")
+        monkeypatch.setenv("AZURE_STORAGE_SAS_TOKEN", stores.make_sas_token("rl"))
+    assert f"{lease.DURATION_S:.0f} s" in str(recwarn.pop(UserWarning).message)
+    assert lock.is_held(root)
+
+
+@on("azure")
+def test_both_libraries_take_an_address_of_another_cloud(root):
+    """The variable of the endpoint still leads to the local server."""
+    root = root.replace("core.windows.net", "core.usgovcloudapi.net")
+    with lock.hold(root):
+        stored.replace_rows([("a",)], THING, root, "monday")
+    assert RunTables(root, "monday").read(THING).to_pylist() == [{"name": "a"}]

@@ -104,3 +104,18 @@ def test_wrapped_lines_are_reported_as_wrapped(tmp_path: Path, width: int, prefi
     (tmp_path / "ticket.txt").write_text(cut, "utf-8")
     (unread,) = plan_inputs(tmp_path).unread
     assert unread.text_kind is TextKind.FLAWED_DUMP, "cut, not wrapped"
+
+
+@pytest.mark.parametrize("blanks", [b" ", b" \t  \r"])
+def test_blanks_at_the_ends_of_lines_change_no_entry(blanks: bytes) -> None:
+    texts = {file.stem: read_dump(file.stem) for file in DUMPS.glob("*.txt")}
+    decoded = {
+        name: text for name, text in texts.items() if any(part.entries for part in parse(text))
+    }
+    assert "46-transaction-state-4-30" in decoded
+    for name, text in decoded.items():
+        padded = text.replace(b"\n", blanks + b"\n") + blanks
+        assert [part.entries for part in parse(padded)] == [part.entries for part in parse(text)], (
+            name
+        )
+        assert list_doubts(padded) == list_doubts(text), name

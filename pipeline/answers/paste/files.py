@@ -21,6 +21,8 @@ _GZIP = b"\x1f\x8b"
 _OTHER_ARCHIVE = re.compile(rb"PK\x03\x04|\x28\xb5\x2f\xfd|\xfd7zXZ|BZh\d1AY|(?s:.{257})ustar[\0 ]")
 _HOLE = re.compile("\0{4,}")
 _BINARY = re.compile("[\0-\x06]")
+_HEADER_LENGTH = 16
+"""A binary file shows itself this early. Later, such bytes may be a key or value that a message quotes."""
 
 
 def read_text_file(file: str) -> str:
@@ -40,13 +42,13 @@ def read_text_file(file: str) -> str:
         )
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     text = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace")
-    is_binary = "\0" in text and _BINARY.search(_HOLE.sub("", text))
+    is_binary = "\0" in text and len(_BINARY.findall(text[:_HEADER_LENGTH])) > 1
     text = dedent(_HOLE.sub("\n", text)).strip()
     if not text or is_binary or _BINARY.match(text):
         raise UsageError(
             f"--from {file} holds no text in UTF-8. To audit Kafka's own files, use --input"
         )
-    return text
+    return text.replace("\0", "\ufffd")
 
 
 def _read_after_hole(stream: BinaryIO | gzip.GzipFile, file: str) -> bytes:

@@ -20,6 +20,7 @@ from pipeline.replay.known_defects import get_defect
 from pipeline.replay.log_coverage import NO_COORDINATOR, NOT_COPIED
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
+from pipeline.replay.version_bounds import parse_version
 from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas import silver
@@ -134,9 +135,26 @@ def is_ongoing(txn: PartitionTxn) -> bool:
     return txn.judgement in ("open", "past_deadline") or txn.reason_code in _STEPS_FOR_LISTED
 
 
-def advise_on_listed(txn: PartitionTxn) -> str | None:
+def advise_on_listed(txn: PartitionTxn, release: str | None = None) -> str | None:
     """Returns the step that decides whether it hangs, if it is suspect although its coordinator lists it."""
-    return _STEPS_FOR_LISTED.get(txn.reason_code)
+    version = parse_version(release)
+    if txn.reason_code != Reason.LAST_EPOCH or version is None:
+        return _STEPS_FOR_LISTED.get(txn.reason_code)
+    if get_defect(20090).affects(version):
+        return (
+            f"{ASK_CLUSTER}. If it is still open, it hangs, because Kafka {release} has that defect"
+        )
+    return f"audit again after its timeout. Kafka {release} does not have that defect"
+
+
+def hangs_in_given_release(facts: Facts, txn: PartitionTxn) -> bool:
+    """Whether it is still open at the last epoch, and `kafka_version` names brokers that cannot end it."""
+    version = parse_version(facts.config.kafka_version)
+    if txn.reason_code != Reason.LAST_EPOCH or version is None or not is_at_risk(txn):
+        return False
+    log = facts.coverage.partitions.get((txn.copy, txn.topic, txn.partition), NOT_COPIED)
+    is_still_open = log.is_current or find_visited(facts, txn) is not None
+    return is_still_open and get_defect(20090).affects(version)
 
 
 def is_at_risk(txn: PartitionTxn) -> bool:
@@ -232,7 +250,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
         coordinator = coverage.coordinators.get((copy, txn.coordinator_partition), coordinator)
     if (seen := find_visited(facts, txn)) and seen.doubt:
         return f"{FETCH_AGAIN}: {seen.doubt}"
-    if step := advise_on_listed(txn):
+    if step := advise_on_listed(txn, facts.config.kafka_version):
         return step
     if txn.reason_code == Reason.BROKEN_LOG:
         return f"copy the whole folder of the partition and audit again, or {ASK_CLUSTER}"

@@ -18,6 +18,7 @@ from pipeline.detect.hangs.open_transactions import (
     advise_rescue,
     explain_deadline,
     get_timing,
+    hangs_in_given_release,
     is_deleted,
     is_ongoing,
 )
@@ -116,9 +117,9 @@ def list_visit_doubts(facts: Facts) -> Iterator[Doubt]:
         yield from list_unanswered(visit)
     by_ending = defaultdict(set)
     for txn, *_ in list_unreplayed(facts):
-        if txn.judgement == UNACCOUNTED:
+        if txn.judgement == UNACCOUNTED and not hangs_in_given_release(facts, txn):
             ending = f". To find out, {FETCH_AGAIN}: {txn.reason}"
-            if step := advise_on_listed(txn):
+            if step := advise_on_listed(txn, facts.config.kafka_version):
                 ending = f" ({txn.reason}). To find out, {step}"
             by_ending[ending].add((txn.topic, txn.partition, txn.open_offset))
     for ending, places in by_ending.items():

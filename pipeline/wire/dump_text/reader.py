@@ -291,8 +291,11 @@ class _SectionReader:
             return
         if topic == TXN_TOPIC and keyed.UNKNOWN_TYPE.match(record.rest):
             return  # Brokers skip such a record too (KIP-915).
+        # A terminal pads lines with blanks. Only the name of a group can really end with one.
+        ends_with_group = "metadata::" in record.rest and " payload: " not in record.rest
+        rest = record.rest.rstrip("\r") if ends_with_group else record.rest.rstrip()
         try:
-            entry = keyed.parse_checked(_PARSERS[topic], record.rest.rstrip("\r"))
+            entry = keyed.parse_checked(_PARSERS[topic], rest)
         except WireError as error:
             self._note(
                 place,
