@@ -278,8 +278,9 @@ def test_a_rotated_log_is_read(tmp_path, store):
         (bytes(11) + b"\x50" + bytes(4) + b"\x02text", "--input"),
         (bytes(100), "--input"),
         (b"PK\x03\x04text", "--input"),
+        (b"PAR1\x15\x00\x15text", "--input"),
     ],
-    ids=["cut", "large", "segment", "hole", "zip"],
+    ids=["cut", "large", "segment", "hole", "zip", "parquet"],
 )
 def test_a_file_without_a_readable_log_is_refused(tmp_path, content, part):
     (tmp_path / "log").write_bytes(content)

@@ -222,7 +222,7 @@ def test_a_holder_whose_lease_was_taken_writes_nothing(
     "request_line",
     [
         rb"PUT \S+parquet",
-        rb"PUT \S+_lock\S+1\.json",
+        rb"PUT (?!\S+probe)\S+_lock\S+1\.json",
         rb"PUT \S+thing\S+0\.json",
         rb"PUT \S+thing\S+1\.json",
     ],

@@ -20,7 +20,7 @@ _BLOCK_BYTES = 1 << 20
 _GZIP = b"\x1f\x8b"
 _OTHER_ARCHIVE = re.compile(rb"PK\x03\x04|\x28\xb5\x2f\xfd|\xfd7zXZ|BZh\d1AY|(?s:.{257})ustar[\0 ]")
 _HOLE = re.compile("\0{4,}")
-_BINARY = re.compile("[\0-\x06]")
+_BINARY = re.compile("[\0-\x06\x10-\x19]")
 _HEADER_LENGTH = 16
 """A binary file shows itself this early. Later, such bytes may be a key or value that a message quotes."""
 
