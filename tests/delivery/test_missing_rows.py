@@ -351,14 +351,7 @@ def test_removed_rows_are_no_loss_and_a_loss_outlives_its_records(spark, tmp_pat
 
 def test_only_actions_and_a_whole_history_prove_a_loss(spark, tmp_path):
     # The first story moves the clock.
-    stories = [
-        older_than_its_checkpoint,
-        of_other_engines,
-        history_expired,
-        cloned,
-        deleted_beside_a_lost_id,
-    ]
-    tell(spark, tmp_path, stories)
+    tell(spark, tmp_path, [older_than_its_checkpoint, of_other_engines])
 
 
 @pytest.mark.full
@@ -415,8 +408,9 @@ def test_the_run_says_if_it_cannot_read_the_log(spark, tmp_path, monkeypatch):
             replayed_an_old_update,
             duplicates_of_erased_ids,
         ],
+        [history_expired, cloned, deleted_beside_a_lost_id],
     ],
-    ids=["retention", "restarts", "designs"],
+    ids=["retention", "restarts", "designs", "gaps"],
 )
 def test_each_night_reports_what_its_story_expects(spark, tmp_path, stories):
     tell(spark, tmp_path, stories)
