@@ -29,6 +29,10 @@ class MissingCause(StrEnum):
     OFFSET_SHARED = "offset_shared"
     MAYBE_TOMBSTONE = "maybe_tombstone"
     MAYBE_DUPLICATE = "maybe_duplicate"
+    MAYBE_NEWER_ROW = "maybe_newer_row"
+    MAYBE_RESENT = "maybe_resent"
+    MAYBE_DEAD_LETTER = "maybe_dead_letter"
+    KEY_DELETED = "key_deleted"
     DELETED = "deleted"
     REPLACED = "replaced"
     DELETED_OR_REPLACED = "deleted_or_replaced"
@@ -53,6 +57,99 @@ class MissingCause(StrEnum):
         return "removed" if self.is_removal else "lost"
 
 
+class InputCount(StrEnum):
+    """Each readable input record that a run covers is in exactly one of these."""
+
+    ARRIVED = "arrived"
+    MISSING = "missing"
+    PENDING = "pending"
+    DEAD_LETTER = "dead_letter"
+    BEFORE_START = "before_start"
+    EXCLUDED = "excluded"
+    REPLACED = "replaced"
+    DROPPED = "dropped"
+    UNCHECKED = "unchecked"
+
+    @property
+    def column(self) -> str:
+        return f"input_{self}_count"
+
+
+class OutputCount(StrEnum):
+    """Each row or record that a run reads of an output is in exactly one of these."""
+
+    MATCHED = "matched"
+    SURPLUS = "surplus"
+    EARLIER = "earlier"
+    UNMATCHED = "unmatched"
+    UNCHECKED = "unchecked"
+
+    @property
+    def column(self) -> str:
+        return f"output_{self}_count"
+
+
+_INPUT_DOCS = {
+    InputCount.ARRIVED: "are due and have their output, once or too often",
+    InputCount.MISSING: "are due and lack their output, whether they are lost or removed, proven or not",
+    InputCount.PENDING: "are not due yet",
+    InputCount.DEAD_LETTER: "have a dead letter instead of an output",
+    InputCount.BEFORE_START: "lie before the pipeline's start, and were not compared",
+    InputCount.EXCLUDED: "`where` or `tombstones: ignore` leaves out",
+    InputCount.REPLACED: "another record of their key or id stands for",
+    InputCount.DROPPED: "have no output, which `outputs_per_input` allows",
+    InputCount.UNCHECKED: "could not be compared",
+}
+_OUTPUT_DOCS = {
+    OutputCount.MATCHED: "belong to a covered input record",
+    OutputCount.SURPLUS: "are copies too many, or belong to aborted records",
+    OutputCount.EARLIER: "belong to older input than this run has compared",
+    OutputCount.UNMATCHED: "no input record in the copy accounts for",
+    OutputCount.UNCHECKED: "have no usable id or offset",
+}
+_OF_THIS_RUN = (
+    Column(
+        "covered_offset", "long", "The counts `input_*` cover the copy from this offset on.", True
+    ),
+    Column(
+        "readable_count",
+        "long",
+        "The covered records that are in no aborted or open transaction, by the headers of their batches. It is the "
+        "sum of `input_*`. Null if the headers do not tell.",
+        True,
+    ),
+    *(
+        Column(name.column, "long", f"The covered records that {doc}.", True)
+        for name, doc in _INPUT_DOCS.items()
+    ),
+    *(
+        Column(
+            name.column, "long", f"The outputs that {doc}. The first partition has them all.", True
+        )
+        for name, doc in _OUTPUT_DOCS.items()
+    ),
+    Column(
+        "are_updates_checked",
+        "boolean",
+        "With `upserts`, false if only the keys were compared.",
+        True,
+    ),
+    Column(
+        "unmatched_dead_letter_count",
+        "long",
+        "The dead letters in the copy whose record is not known. The first partition has them all.",
+        True,
+    ),
+    Column(
+        "expired_letter_count",
+        "long",
+        "The offsets of the dead-letter topics that left Kafka unmatched. Each partition has the total.",
+        True,
+    ),
+    Column("expired_letters_end_offset", "long", "Their records lie below this offset.", True),
+)
+
+
 def _count(name: str, doc: str) -> Column:
     return Column(f"{name}_count", "long", f"{doc} Null if nothing was compared.", True)
 
@@ -67,7 +164,8 @@ DELIVERY = Table(
     "delivery",
     "One row for each input partition of an application that is declared with `by` or with a table. The counts are "
     "totals, also in an incremental audit. Except for `arrived_count` and the rows that a table lacks, they can fall "
-    "when retention removes input. A pipeline that could not "
+    "when retention removes input. Only `input_*` and `output_*` count what this run covers, and do not overlap. "
+    "A pipeline that could not "
     "be compared has one row without a topic.",
     (
         *_PIPELINE,
@@ -208,6 +306,7 @@ DELIVERY = Table(
             "The version of the rules that say why a table lacks rows. Null before release 1.5.",
             True,
         ),
+        *_OF_THIS_RUN,
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),
@@ -287,4 +386,35 @@ DELIVERY_OUTPUT = Table(
     why_key_unchecked=COSTLY_KEY,
 )
 
-TABLES = (DELIVERY, DELIVERY_RANGE, DELIVERY_OUTPUT)
+DEAD_LETTER = Table(
+    "silver",
+    "dead_letter",
+    "One row for each dead letter of a pipeline and the input record that it stands for, including those that earlier "
+    "runs have matched. For a letter of another connector or topic, the input is null.",
+    (
+        *_PIPELINE,
+        Column("letter_topic", "string", "Dead-letter topic."),
+        Column("letter_topic_id", "string", "Its id, or an empty text if that is not known."),
+        Column("letter_partition", "int", "The partition of the letter."),
+        Column("letter_offset", "long", "The offset of the letter."),
+        Column("topic", "string", "Input topic.", True),
+        Column("partition", "int", "Input partition.", True),
+        Column("offset", "long", "The offset of the input record.", True),
+    ),
+    (
+        "group_id",
+        "output",
+        "letter_topic",
+        "letter_topic_id",
+        "letter_partition",
+        "letter_offset",
+        "topic",
+        "partition",
+        "offset",
+    ),
+    since=(1, 5),
+    history=OneRun.INDEPENDENT,
+    why_key_unchecked=COSTLY_KEY,
+)
+
+TABLES = (DELIVERY, DELIVERY_RANGE, DELIVERY_OUTPUT, DEAD_LETTER)

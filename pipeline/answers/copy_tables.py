@@ -18,6 +18,7 @@ from pipeline.coverage.doubts import read_doubts
 from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
 from pipeline.detect.hangs.left_behind import SUBTASK_END, LastCommit, LeftBehind, find_left_behind
 from pipeline.gold.affected_ranges import list_possible_losses
+from pipeline.model.delivery import Delivery
 from pipeline.model.finding import Finding
 from pipeline.model.query import RowT, Span, build_row
 from pipeline.model.summary import PartialSummary
@@ -30,6 +31,7 @@ from pipeline.tables.run_tables import RunTables
 from pipeline.tables.scan import Scan
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, ControlType
+from schemas.delivery import DELIVERY
 from schemas.spark_jobs import SPARK_JOB
 from schemas.table import Table
 
@@ -389,6 +391,11 @@ class CopyTables:
         """The rows of `silver.spark_job`. If that table is lost, the view of a job says so."""
         rows = self._tables.allow_lost().read(SPARK_JOB, only={"copy": [self._copy]})
         return list(rows.to_pylist())
+
+    @cached_property
+    def deliveries(self) -> list[Delivery]:
+        """If their table is lost, the view of a pipeline says so."""
+        return [Delivery(**row) for row in self._tables.allow_lost().read(DELIVERY).to_pylist()]
 
     def find_application(self, transactional_id: str) -> IdentifiedApplication:
         """Returns the application of an id. Those of all open transactions are looked up with the first one."""

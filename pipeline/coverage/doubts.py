@@ -47,6 +47,7 @@ class DoubtKind(StrEnum):
     UNMET_REQUIREMENT = "unmet_requirement"
     UNCOUNTED_APPLICATION = "uncounted_application"
     UNPROVEN_SKIP = "unproven_skip"
+    UNPROVEN_STALL = "unproven_stall"
     UNPROVEN_COUNT = "unproven_count"
     UNFINISHED_AUDIT = "unfinished_audit"
     NOT_READ_AGAIN = "not_read_again"

@@ -27,7 +27,8 @@ from contextlib import suppress
 
 from pyspark.sql import DataFrame
 
-from pipeline.delivery import tables
+from pipeline.delivery import keyed_rows, tables
+from pipeline.delivery.dead_letters import DeadLetters, LetterMatcher
 from pipeline.delivery.earlier import OutputState, find_earlier_run
 from pipeline.delivery.former_topics import (
     NO_END,
@@ -44,7 +45,7 @@ from pipeline.delivery.progress import (
     read_batches,
     read_commits,
 )
-from pipeline.delivery.selection import Selection, read_input, select_matching
+from pipeline.delivery.selection import InputRecords, Selection, read_input, select_matching
 from pipeline.delivery.upserts import read_earlier_losses, select_newest
 from pipeline.inputs.spark_checkpoint import SparkCheckpoint, UnreadableCheckpoint, read_checkpoint
 from pipeline.model.keys import Partition
@@ -119,13 +120,17 @@ class PipelineWindows:
         formers: For a table, the predecessors of the inputs that were created again.
         progress: How far the pipeline had read each input at the `Moments`.
         offsets: What its table holds, if that is compared by offsets and not by ids.
-        selection: Which records need an output, if it has `where` or `upserts`. `read` sets this and `offsets`.
+        selection: Which records need an output, if it has `where` or `upserts`. `read` sets this, `offsets` and
+            `dead_letters`.
 
     Raises:
         NotComparable, WrongTable
     """
 
-    def __init__(self, run: Run, logs: PipelineLogs, entry: DeclaredApplication) -> None:
+    def __init__(
+        self, run: Run, logs: PipelineLogs, entry: DeclaredApplication, hash_key: bytes
+    ) -> None:
+        self._hash_key = hash_key
         self.logs = logs
         self.entry = entry
         self._run = run
@@ -135,29 +140,59 @@ class PipelineWindows:
         keys = self._list_inputs()
         self.inputs = [log for key in keys if (log := logs.get(key))]
         self.absent = [key for key in keys if not logs.get(key)]
-        self.outputs = self._list_outputs()
+        self.outputs = self._list_outputs(entry.output_topics)
+        self._letter_logs = self._list_outputs(entry.dead_letters)
         if not self.inputs:
             raise self._describe_absence(self.absent[0])
-        if entry.needs_payloads:
-            self._require_payloads()
+        if entry.reads_input:
+            self._require_payloads([*self.inputs, *self.outputs])
+        self._require_payloads(self._letter_logs)
         self._first_writes = logs.find_first_writes(log for log in self.outputs if log.start)
         self._cut_ms = max((self._find_cut_ms(log) or NEVER for log in self.outputs), default=NEVER)
         starts = {log.key: log.start for log in self.inputs}
         self._moments = self._compute_moments()
         self.progress = self._read_progress(starts, self._allow_for_lag(self._moments))
-        self.tables = [tables.open_table(run.spark, table, entry.by) for table in entry.tables]
+        self.tables = [
+            tables.open_table(run.spark, table, entry.by, row_version=entry.version)
+            for table in entry.tables
+        ]
         self.offsets: tables.TableOffsets | None = None
         self.formers: FormerLogs = (
             find_former_logs(logs, self.earlier, self.checkpoint) if self.tables else {}
         )
         self._row_hashes: DataFrame | None = None
         self.selection: Selection | None = None
+        self.dead_letters: DeadLetters | None = None
+        self._records: InputRecords | None = None
 
-    def read(self, hash_key: bytes) -> None:
+    def read(self) -> None:
         """Reads its tables, and runs the steps before the comparison."""
-        self._read_table(hash_key)
-        if self.entry.where or self.entry.upserts:
-            self.selection = self._select_records(hash_key)
+        entry = self.entry
+        self._read_table()
+        if entry.dead_letters:
+            matcher = LetterMatcher(
+                run=self._run,
+                entry=entry,
+                logs=self._letter_logs,
+                inputs=self.inputs,
+                earlier=self.earlier,
+                graph=self._read_graph(),
+            )
+            records = self.read_records().rows if entry.by else None
+            self.dead_letters = matcher.match(records, self._hash_key)
+        if entry.upserts:
+            self.selection = self._select_newest()
+        elif entry.where:
+            self.selection = select_matching(self._records or self._read_input(with_changes=False))
+
+    def read_records(self) -> InputRecords:
+        """Reads the whole input with its changes, unless that was done before."""
+        self._records = self._records or self._read_input(with_changes=True)
+        return self._records
+
+    def _read_input(self, *, with_changes: bool) -> InputRecords:
+        windows = [self._cover_input(log, is_whole=True) for log in self.inputs]
+        return read_input(self._run, self.entry, windows, self._hash_key, with_changes=with_changes)
 
     @property
     def is_large(self) -> bool:
@@ -180,6 +215,8 @@ class PipelineWindows:
             return False
         if self.entry.selects_records or self.earlier.recreated_topics:
             return False
+        if self.entry.dead_letters or not self.earlier.has_declaration(self.entry):
+            return False
         if self.tables and any(row.has_faults for row in self.earlier.inputs.values()):
             return False
         return all(log.start <= self.get_earlier_due(log) for log in self.inputs)
@@ -198,6 +235,7 @@ class PipelineWindows:
             ignores_tombstones=entry.tombstones == "ignore",
             needs=self.selection.needs if self.selection else None,
             deduplicates=entry.deduplicates,
+            dead_letters=self.dead_letters.places if self.dead_letters else None,
         )
 
     def get_earlier_due(self, log: Log) -> int:
@@ -233,6 +271,7 @@ class PipelineWindows:
             progress.started_by if progress else None,
             earlier.start_offset if earlier else None,
             self._get_first_in_table(log),
+            log.readable_start if self.entry.starts == "earliest" else None,
         )
         return min((offset for offset in starts if offset is not None), default=None)
 
@@ -377,12 +416,12 @@ class PipelineWindows:
 
     def _is_own_topic(self, topic: str) -> bool:
         is_repartition = has_repartition_name(self.entry.name, topic)
-        return is_repartition or topic in self.entry.output_topics
+        return is_repartition or topic in (*self.entry.output_topics, *self.entry.dead_letters)
 
-    def _list_outputs(self) -> list[Log]:
+    def _list_outputs(self, topics: Sequence[str]) -> list[Log]:
         """A record can go to any partition, so the copy must have them all."""
         outputs = []
-        for topic in self.entry.output_topics:
+        for topic in dict.fromkeys(topics):
             for key in self.logs.list_partitions(topic):
                 log = self.logs.get(key)
                 if log is None:
@@ -400,8 +439,8 @@ class PipelineWindows:
             name = key.topic + suggest_nearest(key.topic, self.logs.topics)
         return NotComparable(DeliveryObstacle.NOT_COPIED, f"the copy has no log of {name}")
 
-    def _require_payloads(self) -> None:
-        for log in [*self.inputs, *self.outputs]:
+    def _require_payloads(self, logs: Sequence[Log]) -> None:
+        for log in logs:
             if log.end > log.start and not log.has_payloads:
                 raise NotComparable(
                     DeliveryObstacle.NOT_COPIED,
@@ -413,26 +452,31 @@ class PipelineWindows:
         """Returns its tables, one of them in an older version."""
         opened = list(self.tables)
         table = opened[table_number]
-        opened[table_number] = tables.open_table(self._run.spark, table.output, table.by, version)
+        opened[table_number] = tables.open_table(
+            self._run.spark, table.output, table.by, version, row_version=table.row_version
+        )
         return opened
 
-    def read_offsets(
-        self, opened: Sequence[tables.OpenedTable], hash_key: bytes | None = None
-    ) -> tables.TableOffsets:
+    def read_offsets(self, opened: Sequence[tables.OpenedTable]) -> tables.TableOffsets:
         """Reads its tables, or older versions of them, without the rows of former topics."""
+        keys = [*(log.key for log in self.inputs), *self.absent]
+        topics = {key.topic: key.topic for key in keys}
         if not self.entry.upserts:
             opened = leave_out_former_rows(opened, self.formers, self.entry.outputs_per_input)
-        keys = [*(log.key for log in self.inputs), *self.absent]
-        return tables.read_offsets(opened, {key.topic: key.topic for key in keys}, hash_key)
+            return tables.read_offsets(opened, topics)
+        if self.entry.has_offset_columns:
+            return keyed_rows.read_with_offsets(opened, topics, self._hash_key)
+        rows = keyed_rows.read_without_offsets(opened, self._hash_key)
+        return keyed_rows.infer_offsets(rows, self.read_records().rows)
 
-    def _read_table(self, hash_key: bytes) -> None:
+    def _read_table(self) -> None:
         if not self.tables:
             return
         ends = {}
-        if self.entry.by:
-            self._row_hashes = tables.hash_rows(self.tables, hash_key)
+        if self.entry.compares_ids:
+            self._row_hashes = tables.hash_rows(self.tables, self._hash_key)
         elif self.entry.upserts:
-            self.offsets = self.read_offsets(self.tables, hash_key)
+            self.offsets = self.read_offsets(self.tables)
         else:
             unmarked = self.formers
             self.formers = mark_subtracted(self.tables, self.formers)
@@ -451,22 +495,22 @@ class PipelineWindows:
             for key, former in self.formers.items()
         }
 
-    def _select_records(self, hash_key: bytes) -> Selection:
+    def _select_newest(self) -> Selection:
         entry = self.entry
         windows = [self._cover_input(log, is_whole=True) for log in self.inputs]
-        records = read_input(self._run, entry, windows, hash_key)
-        if not entry.upserts:
-            return select_matching(records)
         assert self.offsets
         assert self.offsets.keyed_rows is not None
         return select_newest(
-            records,
+            entry,
+            self.read_records(),
             self.offsets.keyed_rows,
             list(zip(self.inputs, windows, strict=True)),
             outrun={log.key for log in self.list_outrun_logs()},
             earlier_losses=read_earlier_losses(self._run, entry, self.earlier, self.logs.copied_ms),
             is_complete=not self.absent and all(log.is_intact for log in self.inputs),
-            applies_all=not entry.where and entry.tombstones == "compare",
+            dead_letters=self.dead_letters.places if self.dead_letters else None,
+            has_matched=self.earlier.has_declaration(entry)
+            and any(row.arrived_count for row in self.earlier.all_inputs.values()),
         )
 
     def list_outrun_logs(self) -> list[Log]:
@@ -474,7 +518,7 @@ class PipelineWindows:
         offsets = self.offsets
         assert offsets
         older = [log for log in self.inputs if not self._is_newer_than_tables(log)]
-        if not (older and self.entry.checkpoint):
+        if not (older and self.entry.checkpoint and self.entry.has_offset_columns):
             return older
         planned = self._read_planned_offsets(self.entry.checkpoint)
         if any(
@@ -530,7 +574,7 @@ class PipelineWindows:
 
     def _find_copied_ms(self) -> int:
         is_time_set = self._config.copy_started_ms or self._config.as_of_ms
-        if self.checkpoint is None or self.outputs or is_time_set:
+        if self.checkpoint is None or self.outputs or self._letter_logs or is_time_set:
             return self.logs.copied_ms
         # A Spark job leaves no time in the logs. The table is at least as new as its checkpoint.
         commit_times = [batch.committed_ms or 0 for batch in self.checkpoint.committed]
@@ -554,7 +598,13 @@ class PipelineWindows:
     ) -> dict[Partition, Progress]:
         if self.checkpoint is None:
             return read_commits(self.logs.facts, self.entry.name, starts, moments)
-        return read_batches(self.logs, self.checkpoint, starts, moments, is_table=not self.outputs)
+        return read_batches(
+            self.logs,
+            self.checkpoint,
+            starts,
+            moments,
+            is_table=not (self.outputs or self._letter_logs),
+        )
 
     def _cover_input(self, log: Log, *, is_whole: bool) -> LogWindow:
         earlier_due = self.get_earlier_due(log)
@@ -581,7 +631,7 @@ class PipelineWindows:
         )
 
     def _find_first_read(self, log: Log, *, is_whole: bool) -> int:
-        if not self.offsets:
+        if self.entry.compares_ids:
             return log.start if is_whole else self.get_earlier_due(log)
         if self.entry.upserts:
             return log.readable_start  # Compaction leaves the newest record of each key.

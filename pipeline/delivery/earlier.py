@@ -5,12 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple, TypeVar
 
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
+
 from pipeline.delivery.logs import PipelineLogs
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition
-from pipeline.settings.applications import DeclaredApplication
+from pipeline.settings.applications import DeclaredApplication, is_continued_by
 from pipeline.silver.run import Run
+from pipeline.tables.spark_reader import make_local_frame, to_frame
 from schemas.delivery import DELIVERY, DELIVERY_OUTPUT
+from schemas.table import Table
 
 
 class OutputState(NamedTuple):
@@ -45,6 +50,28 @@ class EarlierRun(NamedTuple):
     recreated_topics: frozenset[str] = frozenset()
 
     @property
+    def is_before_1_5(self) -> bool:
+        return bool(self.run_id) and all(
+            row.covered_offset is None for row in self.all_inputs.values()
+        )
+
+    def has_declaration(self, entry: DeclaredApplication) -> bool:
+        """Whether nothing was added to the declaration since."""
+        return entry.format_declaration() in {row.declaration for row in self.all_inputs.values()}
+
+    def has_same_rules(self, entry: DeclaredApplication) -> bool:
+        return self.has_declaration(entry) and not self.is_before_1_5
+
+    def read(self, run: Run, entry: DeclaredApplication, table: Table) -> DataFrame:
+        """Returns the pipeline's rows of a table, or no rows if there is no earlier run."""
+        if self.run_id is None:
+            return make_local_frame(run.spark, [], table.ddl())
+        rows = to_frame(run.spark, run.tables.open_other(self.run_id).scan(table))
+        return rows.where(
+            (F.col("group_id") == entry.name) & (F.col("output") == entry.output_name)
+        )
+
+    @property
     def has_truncated_input(self) -> bool:
         others = self.all_inputs.keys() - self.inputs.keys()
         return any(key.topic not in self.recreated_topics for key in others)
@@ -67,7 +94,8 @@ def find_earlier_run(run: Run, logs: PipelineLogs, entry: DeclaredApplication) -
         has_result = any(row.arrived_count is not None for row in rows)
         if not has_result:
             continue
-        if rows[0].declaration != entry.fingerprint or rows[0].copied_ms > logs.copied_ms:
+        is_same = is_continued_by(rows[0].declaration, entry.format_declaration())
+        if not is_same or rows[0].copied_ms > logs.copied_ms:
             continue
         states = [OutputState(**row) for row in tables.read(DELIVERY_OUTPUT, only=only).to_pylist()]
         all_inputs = {Partition(row.topic or "", row.partition or 0): row for row in rows}

@@ -72,7 +72,7 @@ class Judgement:
     def list_recounted(self) -> Iterator[CarriedPart]:
         """Yields where the total of the arrived records depends on the ranges that the earlier run has missed."""
         for key, row in self._earlier.inputs.items():
-            is_recounted = self._entry.by and self.count(Fate.RECOUNTED, key)
+            is_recounted = self._entry.compares_ids and self.count(Fate.RECOUNTED, key)
             if is_recounted and row.has_faults and self.leaves_out_counted(key):
                 for effect in (Effect.LOST, Effect.REMOVED):
                     start = self._due[key].start
@@ -95,7 +95,8 @@ class Judgement:
                 signs.append(earlier.has_only_records)
             offset_count = log.end - self._due[log.key].start
             if offset_count > 0 and log.is_intact:
-                record_count = self.count(Fate.DUE, log.key) + self.count(Fate.PENDING, log.key)
+                fates = Fate.DUE, Fate.PENDING, Fate.DEAD_LETTER
+                record_count = sum(self.count(fate, log.key) for fate in fates)
                 signs.append(record_count == offset_count and not log.may_be_compacted)
         return all(signs) if signs else None
 
@@ -359,7 +360,7 @@ class Judgement:
         Raises:
             NotComparable
         """
-        is_wrong = self._has_other_ids if self._entry.by else self._has_other_offsets
+        is_wrong = self._has_other_ids if self._entry.compares_ids else self._has_other_offsets
         if self._has_ever_matched or Fate.LOST in self._unproven:
             return
         if is_wrong():
@@ -384,8 +385,12 @@ class Judgement:
         offsets = self.windows.offsets
         if not (offsets and self.count(Fate.LOST)) or self.windows.has_topic_column:
             return False
-        if self._entry.upserts and self.count_arrived():
+        if self._entry.upserts and (self.count_arrived() or not self._entry.has_offset_columns):
             return False  # Its rows have the keys of the records.
+        if (letters := self.windows.dead_letters) and self.count(
+            Fate.LOST
+        ) <= letters.unmatched_count:
+            return False
         for key, extent in offsets.extents.items():
             if not self.count_arrived(key):
                 continue

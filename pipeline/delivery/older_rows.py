@@ -48,7 +48,7 @@ def check_older_rows(run: Run, judgement: Judgement, hash_key: bytes) -> OlderRo
         return None
     total = earlier or OlderRows()
     versions = windows.earlier.decided_versions
-    has_foreign_ids = windows.entry.by and not judgement.is_only_writer
+    has_foreign_ids = windows.entry.compares_ids and not judgement.is_only_writer
     if versions is None or judgement.doubt or has_foreign_ids:
         return total
     is_outdated = any(map(has_outdated_causes, windows.earlier.all_inputs.values()))
@@ -59,10 +59,10 @@ def check_older_rows(run: Run, judgement: Judgement, hash_key: bytes) -> OlderRo
     history = read_history(windows.tables, versions, is_upserted=windows.entry.upserts)
     for series in list(_list_series(history.removals))[:MAX_VERSIONS]:
         try:
-            if windows.entry.by:
+            if windows.entry.compares_ids:
                 count = _count_ids(run, windows, series, hash_key)
             else:
-                count = _count_keys(windows, series, hash_key)
+                count = _count_keys(windows, series)
         except WrongTable:
             continue  # VACUUM has deleted its files. The detector says that older rows are only partly checked.
         is_proven = not _may_have_unseen_tombstones(windows)
@@ -122,20 +122,24 @@ def _count_ids(
     return int(without_record.agg(F.sum("record_count")).collect()[0][0] or 0)
 
 
-def _count_keys(windows: PipelineWindows, series: Sequence[Removal], hash_key: bytes) -> int:
+def _count_keys(windows: PipelineWindows, series: Sequence[Removal]) -> int:
     """Counts the keys without a record that have lost their row, or have gone back to an older one."""
 
     def read(version: int) -> DataFrame:
         tables = windows.open_version(series[0].table_number, version)
-        rows = windows.read_offsets(tables, hash_key).keyed_rows
+        rows = windows.read_offsets(tables).keyed_rows
         assert rows is not None
-        return rows.where("key IS NOT NULL AND offset IS NOT NULL").select("key", "offset")
+        if windows.entry.has_offset_columns:
+            rows = rows.where("offset IS NOT NULL")
+        return rows.where("key IS NOT NULL").selectExpr("key", "coalesce(offset, version) AS age")
 
     assert windows.selection
     assert windows.selection.keys is not None
-    present = windows.selection.keys.selectExpr("key", "if(has_record, NULL, row_offset)")
-    kept = read(series[-1].version).union(present).toDF("kept_key", "kept_offset")
-    is_kept = F.expr("key = kept_key AND (kept_offset < offset) IS NOT TRUE")
+    present = windows.selection.keys.selectExpr(
+        "key", "if(has_record, NULL, coalesce(row_offset, row_rank))"
+    )
+    kept = read(series[-1].version).union(present).toDF("kept_key", "kept_age")
+    is_kept = F.expr("key = kept_key AND (kept_age < age) IS NOT TRUE")
     removed = read(series[0].version - 1).join(kept, is_kept, "left_anti")
     return removed.select("key").distinct().count()
 

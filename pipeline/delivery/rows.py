@@ -3,36 +3,49 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Any
 
 from pipeline.delivery.due_offsets import PipelineWindows
+from pipeline.delivery.input_counts import InputCounter, InputTally
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.logs import Log, PipelineLogs
 from pipeline.delivery.older_rows import OlderRows
+from pipeline.delivery.output_counts import count_outputs
 from pipeline.delivery.ranges import FaultKey
 from pipeline.delivery.stored_causes import CAUSE_VERSION
 from pipeline.delivery.table_zones import divide_log
 from pipeline.delivery.tables import find_written_ms
+from pipeline.delivery.waits import add_wait, find_waits
 from pipeline.inputs.spark_checkpoint import SparkCheckpoint
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition
 from pipeline.records.request import Fate, LogWindow
 from pipeline.settings.applications import DeclaredApplication
-from pipeline.silver.readable_records import Readable
-from schemas.delivery import DeliveryObstacle
+from schemas.delivery import DeliveryObstacle, InputCount, OutputCount
 from schemas.gold import Effect
 
 FaultCounts = Mapping[FaultKey, int]
+_NOT_COVERED: dict[str, Any] = dict.fromkeys(
+    [
+        "covered_offset",
+        "readable_count",
+        "unmatched_dead_letter_count",
+        *(name.column for name in InputCount),
+        *(name.column for name in OutputCount),
+    ]
+)
 
 
 def describe_pipeline(logs: PipelineLogs, entry: DeclaredApplication) -> Delivery:
     """Returns the columns that all rows of a pipeline share."""
-    return Delivery(*entry.key, entry.fingerprint, bool(entry.tables), logs.copied_ms)
+    return Delivery(*entry.key, entry.format_declaration(), bool(entry.tables), logs.copied_ms)
 
 
 def list_rows(
     judgement: Judgement,
     faults: FaultCounts,
     *,
+    counter: InputCounter,
     missing_before: FaultCounts,
     has_merged_updates: bool,
     is_log_unread: bool,
@@ -49,12 +62,13 @@ def list_rows(
         return counts.get(FaultKey(*entry.key, log.topic, log.partition, effect), 0)
 
     unexpected: int | None = sum(count(log, Fate.UNEXPECTED) for log in windows.outputs)
-    if windows.tables and entry.by:
+    if windows.tables and entry.compares_ids:
         unexpected = judgement.count_unexpected_rows()
         if unexpected is not None and not judgement.is_whole:
             unexpected = 0
     rows = [_describe_position(windows, log) for log in windows.inputs]
-    waits = _find_waits(windows, rows)
+    waits = find_waits(windows, rows)
+    compared = []
     for row, log, window in zip(rows, windows.inputs, judgement.request.inputs, strict=True):
         missed = count(log, Effect.LOST, missing_before) + count(
             log, Effect.REMOVED, missing_before
@@ -74,13 +88,16 @@ def list_rows(
             row = _add_table_state(judgement, row, log, count(log, Fate.UNCHECKED))
         if older_rows:
             row = older_rows.add_to(row)
-        wait = waits.get(log.replica_id)
-        if wait and not _may_run_later(windows, row, log, wait):
-            row = _add_wait(row, windows.earlier.inputs.get(log.key), wait, entry.pause_limit_ms)
+        row = _add_input_counts(windows, row, log, counter.count(judgement, log, window))
+        if wait := waits.get(log.replica_id):
+            row = add_wait(windows, row, log, wait)
         if doubt := judgement.doubt or _find_doubt(windows, row, log):
             obstacle, text = doubt
             row = row._replace(obstacle=obstacle, obstacle_text=text, compared_offset=None)
-        yield row
+        compared.append(row)
+    earlier_arrivals = sum(row.arrived_count or 0 for row in compared) - judgement.count_arrived()
+    yield _add_output_counts(judgement, compared[0], earlier_arrivals)
+    yield from compared[1:]
     for topic, partition in windows.absent:
         row = windows.earlier.inputs.get(Partition(topic, partition)) or describe_pipeline(
             windows.logs, entry
@@ -94,7 +111,33 @@ def list_rows(
             waiting_since_ms=None,
             obstacle=DeliveryObstacle.NOT_COPIED,
             obstacle_text=f"the copy has no log of {topic}-{partition}",
+            **_NOT_COVERED,
         )
+
+
+def _add_input_counts(
+    windows: PipelineWindows, row: Delivery, log: Log, tally: InputTally
+) -> Delivery:
+    if letters := windows.dead_letters:
+        row = row._replace(
+            expired_letter_count=letters.expired_count,
+            expired_letters_end_offset=letters.expired_ends[log.key],
+        )
+    columns: dict[str, Any] = {name.column: tally.counts[name] for name in InputCount}
+    return row._replace(
+        covered_offset=tally.covered_offset,
+        readable_count=tally.readable_count,
+        are_updates_checked=windows.entry.compares_updates if windows.entry.upserts else None,
+        **columns,
+    )
+
+
+def _add_output_counts(judgement: Judgement, row: Delivery, earlier_arrivals: int) -> Delivery:
+    if letters := judgement.windows.dead_letters:
+        row = row._replace(unmatched_dead_letter_count=letters.unmatched_count)
+    counts = count_outputs(judgement, earlier_arrivals)
+    columns: dict[str, Any] = {name.column: counts[name] for name in OutputCount}
+    return row._replace(**columns)
 
 
 def _describe_position(windows: PipelineWindows, log: Log) -> Delivery:
@@ -188,20 +231,6 @@ def _add_table_state(judgement: Judgement, row: Delivery, log: Log, gap_count: i
     )
 
 
-def _may_run_later(windows: PipelineWindows, row: Delivery, log: Log, wait: Readable) -> bool:
-    """Whether the records may just be waiting for the next start of a Spark job."""
-    if windows.checkpoint is None:
-        return False
-    if row.position is None:
-        # A job that subscribes to the topic finds a new partition with its next batch.
-        return all(batch.planned_ms <= wait.first_ms for batch in windows.checkpoint.committed)
-    earlier = windows.earlier.inputs.get(log.key)
-    if earlier is None or windows.entry.max_pause is not None or wait.is_broker_time:
-        return False
-    # Records were waiting in the earlier run too, and the job has since read them all.
-    return (earlier.position or 0) < (earlier.end_offset or 0) <= row.position
-
-
 def _find_restart(
     checkpoint: SparkCheckpoint, key: Partition, earlier: Delivery | None, start_offset: int
 ) -> int | None:
@@ -221,6 +250,9 @@ def _find_doubt(
         return None
     if passed > log.end and log.is_final and not windows.checkpoint:
         return DeliveryObstacle.NOT_COPIED, f"its offset lies beyond the end of {log.name}"
+    needs_no_output = row.input_dead_letter_count or row.input_replaced_count
+    if needs_no_output and not row.input_before_start_count:
+        return None
     start = windows.find_start(log)
     if not (row.arrived_count or windows.is_output_cut) and (start is None or start > log.end):
         first = max(progress.first_offset, log.start)
@@ -234,42 +266,3 @@ def _find_doubt(
                 )
             return DeliveryObstacle.NO_MATCH, text
     return None
-
-
-def _find_waits(windows: PipelineWindows, rows: list[Delivery]) -> dict[int, Readable]:
-    """Without a commit in a partition, only the records count that came after the group's first commit."""
-    logs = windows.logs
-    pairs = list(zip(windows.inputs, rows, strict=True))
-    first_ms = min((row.first_ms for row in windows.progress.values() if row.first_ms), default=0)
-    unread = [
-        log for log, row in pairs if row.position is None and log.end > log.start and first_ms
-    ]
-    firsts = logs.find_offsets_after(unread, first_ms)
-    if windows.checkpoint:
-        firsts = {log.key: log.start for log, row in pairs if row.position is None}
-    return logs.find_waits(
-        (log, max(position, log.start))
-        for log, row in pairs
-        if (position := firsts.get(log.key, row.position)) is not None
-        and max(position, log.start) < log.stable_end
-        and (row.position_ms or 0) < logs.copied_ms - windows.entry.pause_limit_ms
-    )
-
-
-def _add_wait(
-    row: Delivery, earlier: Delivery | None, wait: Readable, max_pause_ms: int
-) -> Delivery:
-    """A client can give a record any timestamp. An earlier copy shows whether the record was there."""
-    since_ms = wait.first_ms
-    is_proven = wait.is_broker_time
-    if earlier and wait.first_offset >= (earlier.end_offset or 0):
-        since_ms = max(since_ms, earlier.copied_ms)
-    elif earlier:
-        since_ms = min(since_ms, earlier.copied_ms)
-        is_proven |= (
-            bool(earlier.is_wait_proven) or row.copied_ms - earlier.copied_ms > max_pause_ms
-        )
-    return row._replace(
-        waiting_since_ms=max(since_ms, row.position_ms or 0),
-        is_wait_proven=is_proven and row.position is not None,
-    )

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pyarrow as pa
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import AnalysisException, ParseException, PySparkException
-from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import Column, DataFrame, Row, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.model.address import explain_missing_connector
@@ -66,13 +66,16 @@ _ID = _ColumnType(
     "a string, a number, a date or bytes, in the same form as in the record",
     rf"{_TEXT.pattern}|{_WHOLE.pattern}|decimal.*|double|binary|boolean|date",
 )
+_VERSION = _ColumnType(
+    "a whole number or a time", rf"{_TEXT.pattern}|{_WHOLE.pattern}|date|timestamp.*"
+)
 
 
 class OpenedTable(NamedTuple):
     """A table whose columns were checked. Only a Delta table has the last three attributes.
 
     Attributes:
-        rows: The columns of `by`, or else those of the offsets and the key.
+        rows: The columns of `by` or the key, of the offsets, and of `row_version`, as far as they are declared.
         sql_name: Its name in a statement.
         version: The version that `rows` reads.
         written_ms: When its newest version was written.
@@ -80,6 +83,7 @@ class OpenedTable(NamedTuple):
 
     output: TableOutput
     by: EventId | None
+    row_version: EventId | None
     rows: DataFrame
     sql_name: str | None
     version: int | None
@@ -112,7 +116,7 @@ class TableOffsets(NamedTuple):
         blocks: For `Request.offset_blocks`.
         extents: By topic and partition.
         rows_without_offset: Their topic, partition or offset is null or impossible. Each may be any input record.
-        keyed_rows: For `upserts`, the `topic`, `partition`, `offset` and hashed `key` of each row.
+        keyed_rows: For `upserts`, the `topic`, `partition`, `offset`, `version` and hashed `key` of each row.
     """
 
     blocks: DataFrame
@@ -122,7 +126,12 @@ class TableOffsets(NamedTuple):
 
 
 def open_table(
-    spark: SparkSession, output: TableOutput, by: EventId | None = None, version: int | None = None
+    spark: SparkSession,
+    output: TableOutput,
+    by: EventId | None = None,
+    version: int | None = None,
+    *,
+    row_version: EventId | None = None,
 ) -> OpenedTable:
     """Pins a version of a Delta table, by default the newest, and checks the columns. Raises `WrongTable`."""
     table = output.location
@@ -152,15 +161,19 @@ def open_table(
             ]
             columns = [select("by", name, _ID).alias(f"id{at}") for at, name in enumerate(names)]
         else:
-            types = {"topic": _TEXT, "partition": _WHOLE, "offset": _WHOLE, "key": _ID}
-            columns = [
-                select(setting, name, wanted).alias(setting)
-                for setting, wanted in types.items()
-                if (name := getattr(output, setting))
-            ]
+            columns = [select("key", output.key, _ID).alias("key")] if output.key else []
+        types = {"topic": _TEXT, "partition": _WHOLE, "offset": _WHOLE}
+        columns += [
+            select(setting, name, wanted).alias(setting)
+            for setting, wanted in types.items()
+            if (name := getattr(output, setting))
+        ]
+        if row_version:
+            columns.append(select("version", row_version.output, _VERSION).alias("version"))
     return OpenedTable(
         output=output,
         by=by,
+        row_version=row_version,
         rows=rows.select(columns),
         sql_name=source.sql_name,
         version=source.version,
@@ -310,7 +323,7 @@ def read_offsets(
         topics: The real name of each input topic, with its name in the run, which may be a pseudonym.
         hash_key: Also read the column `key`, for `keyed_rows`.
     """
-    location = _name_together(tables)
+    location = name_together(tables)
     is_pinned = all(table.version is not None for table in tables)
     with explain_failure(location):
         rows = unite([_place_rows(table, topics) for table in tables])
@@ -320,13 +333,7 @@ def read_offsets(
     topic_name = F.get(F.array(*map(F.lit, ["", *topics.values()])), "topic")
     blocks = blocks.withColumn("topic", topic_name)
     partitions = measure_partitions(blocks).collect()
-    extents = {
-        Partition(row.topic, row.partition): Extent(
-            row.first_offset, row.last_offset, row.row_count
-        )
-        for row in partitions
-        if row.partition is not None
-    }
+    extents = list_extents(partitions)
     unplaced = sum(row.row_count for row in partitions if row.partition is None and row.topic != "")
     if not extents and any(row.topic == "" for row in partitions):
         inputs = ", ".join(sorted(topics.values()))
@@ -341,12 +348,23 @@ def read_offsets(
     return TableOffsets(blocks, extents, unplaced, keyed_rows)
 
 
-def hash_kafka_key(hash_key: bytes) -> Column:
-    """Hashes the column `key`. A number in a table is the same key as its digits in a record."""
-    return F.unhex(F.sha2(F.concat(F.lit(hash_key.hex()), F.col("key").cast("string")), 256))
+def list_extents(partitions: Sequence[Row]) -> dict[Partition, Extent]:
+    """Takes the rows of `measure_partitions`."""
+    return {
+        Partition(row.topic, row.partition): Extent(
+            row.first_offset, row.last_offset, row.row_count
+        )
+        for row in partitions
+        if row.partition is not None
+    }
 
 
-def _name_together(tables: Sequence[OpenedTable]) -> Location:
+def hash_kafka_key(hash_key: bytes, column: str = "key") -> Column:
+    """A number in a table is the same key as its digits in a record."""
+    return F.unhex(F.sha2(F.concat(F.lit(hash_key.hex()), F.col(column).cast("string")), 256))
+
+
+def name_together(tables: Sequence[OpenedTable]) -> Location:
     return Location(" or ".join(table.output.location.name for table in tables), None)
 
 
@@ -373,7 +391,8 @@ def _place_rows(table: OpenedTable, topics: Mapping[str, str]) -> DataFrame:
         "topic",
         f"if({is_placed}, int(partition), NULL) AS partition",
         f"if({is_placed}, bigint(offset), NULL) AS offset",
-        "string(key) AS key" if table.output.key else "NULL AS key",
+        "string(key) AS key" if "key" in table.rows.columns else "NULL AS key",
+        *{"version"}.intersection(table.rows.columns),
     )
 
 
@@ -381,7 +400,7 @@ def hash_rows(tables: Sequence[OpenedTable], hash_key: bytes) -> DataFrame:
     """Reads the ids now, and keeps their hashes on the executors. Raises `WrongTable`."""
     assert tables[0].by is not None
     hash_batches = partial(_hash_batches, tables[0].by.input, hash_key)
-    with explain_failure(_name_together(tables)):
+    with explain_failure(name_together(tables)):
         hashes = [table.rows.mapInArrow(hash_batches, _HASHES) for table in tables]
         return unite(hashes).localCheckpoint()
 

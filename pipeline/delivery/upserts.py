@@ -14,34 +14,50 @@ newer record. Here the offsets 0 to 7 are due:
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Collection, Sequence
 
-from pyspark.sql import DataFrame
+from pyspark.sql import DataFrame, Row
 from pyspark.sql import functions as F
 
 from pipeline.delivery.earlier import EarlierRun
+from pipeline.delivery.key_states import ENDS_ROW, KeyState, add_states, join_keys
 from pipeline.delivery.logs import Log
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.delivery.selection import InputRecords, Selection
 from pipeline.model.keys import Partition
 from pipeline.model.text import format_count
+from pipeline.records.changes import ChangeKind
 from pipeline.records.offsets import reduce_to_blocks
 from pipeline.records.request import LogWindow, Need
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import Run
-from pipeline.tables.spark_reader import make_local_frame, to_frame
-from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle
+from pipeline.tables.spark_reader import make_local_frame
+from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, MissingCause, OutputCount
 
 _LOG = ["topic", "partition"]
 _PLACE = [*_LOG, "offset"]
 _BOUNDS = (
     "topic string, partition int, due_start bigint, due_end bigint, complete_from bigint, stable_end bigint, "
-    "may_hide_tombstone boolean"
+    "may_hide_records boolean"
 )
+_IS_ORPHAN = (
+    "has_record IS NULL AND row_offset >= due_start AND row_offset < least(complete_from, due_end)"
+)
+_MAY_BE_RESENT = "newest.has_source AND NOT newest.ends_row AND row_content IS NULL AND row_offset < complete_from"
+"""The record of the row has left Kafka, and may have been the first copy of the newest change."""
+_OUTPUT_COUNTS = {
+    OutputCount.MATCHED: "count_if(has_record AND row_count > 0 AND NOT is_spread)",
+    OutputCount.SURPLUS: "sum(if(has_record AND row_count > 0 AND NOT is_spread, row_count - 1, 0))",
+    OutputCount.EARLIER: "sum(if(is_lone AND row_offset < complete_from, row_count, 0))",
+    OutputCount.UNMATCHED: "sum(if(is_lone AND (row_offset < complete_from) IS NOT TRUE, row_count, 0))",
+    OutputCount.UNCHECKED: "sum(if(key IS NULL OR is_spread, row_count, 0))",
+}
 
 
 def select_newest(
+    entry: DeclaredApplication,
     records: InputRecords,
     rows: DataFrame,
     inputs: Sequence[tuple[Log, LogWindow]],
@@ -49,18 +65,22 @@ def select_newest(
     outrun: Collection[Partition],
     earlier_losses: DataFrame | None,
     is_complete: bool,
-    applies_all: bool,
+    dead_letters: DataFrame | None,
+    has_matched: bool,
 ) -> Selection:
-    """Raises `NotComparable` if the rows have other keys than their records.
+    """Raises `NotComparable` if the rows have other keys or versions than their records.
 
     Args:
         rows: `TableOffsets.keyed_rows`.
         outrun: The partitions of which the pipeline may have applied records that are newer than the copy.
-        earlier_losses: The places of records whose rows were missing already before the copy was made.
+        earlier_losses: The places of records that were not applied already before the copy was made.
         is_complete: The copy lacks no partition or file of the input.
-        applies_all: The pipeline drops neither records nor tombstones.
+        dead_letters: `DeadLetters.places`.
+        has_matched: An earlier run has compared the table under this declaration.
     """
-    _require_same_keys(records.rows, rows)
+    changes = _mark_dead_letters(records.rows, dead_letters)
+    if entry.has_offset_columns:
+        _require_same_keys(entry, changes, rows)
     limits = [
         (
             *log.key,
@@ -73,34 +93,119 @@ def select_newest(
         for log, window in inputs
     ]
     bounds = F.broadcast(make_local_frame(rows.sparkSession, limits, _BOUNDS))
-    keys = _join_keys(records.rows, rows, bounds).localCheckpoint()
-    is_orphan = "has_record IS NULL AND row_offset >= due_start AND row_offset < least(complete_from, due_end)"
-    (totals,) = keys.selectExpr(
-        "count_if(is_spread) AS spread_count",
-        f"count_if({is_orphan}) AS orphan_count",
-        f"min(if({is_orphan}, struct(topic, partition, row_offset), NULL)) AS orphan",
-    ).collect()
+    keys = join_keys(changes, rows, bounds, entry).localCheckpoint()
+    totals = _measure_keys(keys).crossJoin(_measure_records(changes)).collect()[0]
+    if not (has_matched or totals.unread_count):
+        _require_match(entry, totals)
     # If keys have changed their partition, the new one may have lost the tombstone of a key.
     has_moved_keys = totals.spread_count and any(log.start for log, _ in inputs)
-    if has_moved_keys or not is_complete:
-        keys = keys.withColumn("may_hide_tombstone", F.lit(True))
+    if has_moved_keys or totals.truncate_count or not is_complete:
+        keys = keys.withColumn("may_hide_records", F.lit(True))
     elif outrun and earlier_losses is not None:
         keys = _confirm_losses(keys, earlier_losses)
-    doubt = records.doubt
+    keys = add_states(keys.where("key IS NOT NULL"), entry, are_counters=totals.are_counters)
+    return Selection(
+        needs=_list_needs(changes, keys),
+        offset_blocks=reduce_to_blocks(_list_delivered(keys), is_pinned=False),
+        doubt=_find_doubt(entry, totals, is_complete=is_complete) or records.doubt,
+        keys=keys,
+        excused=_list_excused(entry, keys, totals),
+        output_counts=Counter({name: totals[name.column] or 0 for name in OutputCount}),
+    )
+
+
+def _mark_dead_letters(records: DataFrame, places: DataFrame | None) -> DataFrame:
+    if places is None:
+        return records.withColumn("is_dead_letter", F.lit(False))
+    marked = places.withColumn("is_dead_letter", F.lit(True))
+    return records.join(marked, _PLACE, "left").fillna({"is_dead_letter": False})
+
+
+def _measure_keys(keys: DataFrame) -> DataFrame:
+    """Versions that several keys begin with are probably counters, and not places in the log of a database."""
+    is_lone = (
+        "has_record IS NULL AND key IS NOT NULL AND NOT is_spread AND topic IS DISTINCT FROM ''"
+    )
+    has_both = "row_count > 0 AND NOT newest.ends_row"
+    return keys.withColumn("is_lone", F.expr(is_lone)).selectExpr(
+        "count_if(is_spread AND key IS NOT NULL) AS spread_count",
+        f"count_if(key IS NOT NULL AND {_IS_ORPHAN}) AS orphan_count",
+        f"min(if(key IS NOT NULL AND {_IS_ORPHAN}, struct(topic, partition, row_offset), NULL)) AS orphan",
+        f"count_if({_MAY_BE_RESENT}) AS maybe_resent_count",
+        "count_if(last_write < due_end AND last_write = last_offset) AS written_count",
+        "count_if(has_record AND row_count > 0) AS paired_count",
+        f"count_if({has_both}) AS compared_count",
+        f"count_if({has_both} AND row_rank IS NULL) AS unversioned_count",
+        "count(shown_offset) AS shown_count",
+        "count(DISTINCT first_version) < count(first_version) AS are_counters",
+        *(f"{count} AS {name.column}" for name, count in _OUTPUT_COUNTS.items()),
+    )
+
+
+def _measure_records(records: DataFrame) -> DataFrame:
+    is_truncate = f"kind = '{ChangeKind.TRUNCATE}'"
+    is_unread = f"is_selected AND problem IS NOT NULL AND NOT (is_dead_letter OR {ENDS_ROW} OR {is_truncate})"
+    return records.selectExpr(
+        f"count_if(is_committed AND {is_truncate}) AS truncate_count",
+        f"count_if({is_unread}) AS unread_count",
+        f"min(if({is_unread}, struct(topic, partition, offset, problem), NULL)) AS unread",
+    )
+
+
+def _require_match(entry: DeclaredApplication, totals: Row) -> None:
+    """If nothing fits, a wrong declaration is more likely than the loss of all."""
+    if totals.written_count and not (totals.paired_count or entry.has_offset_columns):
+        raise NotComparable(
+            DeliveryObstacle.NO_MATCH,
+            f"none of the keys that it has passed is in {entry.output_name}. Check that this is its output, and that "
+            "by names the same id on both sides",
+        )
+    if entry.version and totals.compared_count and not totals.shown_count:
+        raise NotComparable(
+            DeliveryObstacle.NO_MATCH,
+            "no row has the version of one of its records. Check that version names the same number, in the same "
+            "unit, on both sides",
+        )
+
+
+def _find_doubt(entry: DeclaredApplication, totals: Row, *, is_complete: bool) -> str | None:
+    if totals.unread_count:
+        topic, partition, offset, problem = totals.unread
+        return (
+            f"the id or version of {format_count(totals.unread_count, 'record')} cannot be read (first at offset "
+            f"{offset} of {topic}-{partition}): {problem}"
+        )
+    if entry.version and totals.unversioned_count:
+        return (
+            f"its table has {format_count(totals.unversioned_count, 'row')} without a valid version"
+        )
+    applies_all = not (entry.where or entry.dead_letters) and entry.tombstones == "compare"
     if totals.orphan_count and applies_all and is_complete:
         topic, partition, offset = totals.orphan
-        doubt = (
+        return (
             f"its table has rows for {format_count(totals.orphan_count, 'key')} of which compaction has left no "
             f"record, so it may have missed their tombstones. The first row has offset {offset} of {topic}-{partition}"
         )
-    checked = keys.where("NOT is_spread")
-    blocks = reduce_to_blocks(_list_delivered(checked), is_pinned=False)
-    return Selection(_list_needs(records.rows, checked), blocks, doubt, keys)
+    return None
+
+
+def _list_excused(entry: DeclaredApplication, keys: DataFrame, totals: Row) -> DataFrame | None:
+    if not entry.has_offset_columns:
+        cause = MissingCause.MAYBE_NEWER_ROW
+        keys = keys.where(f"state = '{KeyState.KEPT}' AND may_hide_records")
+        if not totals.are_counters:
+            keys = keys.where("(row_rank <= top_version) IS NOT TRUE")
+    elif totals.maybe_resent_count and not entry.version:
+        cause = MissingCause.MAYBE_RESENT
+        keys = keys.where(f"state = '{KeyState.OUTDATED}' AND {_MAY_BE_RESENT}")
+    else:
+        return None
+    return keys.selectExpr(*_LOG, "newest.offset", f"'{cause}' AS cause")
 
 
 def list_outdated(keys: DataFrame) -> DataFrame:
     """Returns as ranges the newest due records of the keys that have the row of an older record."""
-    return keys.where("row_offset < newest.offset AND NOT is_spread").selectExpr(
+    return keys.where(f"state IN ('{KeyState.OUTDATED}', '{KeyState.KEPT}')").selectExpr(
         *_LOG, "newest.offset AS first_offset", "newest.offset AS last_offset"
     )
 
@@ -118,91 +223,60 @@ def read_earlier_losses(
     ended_ms = (timing.get("now_ms") or ALWAYS) + timing.get("elapsed_s", 0) * 1000
     if ended_ms + run.config.clock_skew_ms > copied_ms:
         return None
-    ranges = to_frame(run.spark, run.tables.open_other(earlier.run_id).scan(DELIVERY_RANGE))
-    is_own = (F.col("group_id") == entry.name) & (F.col("output") == entry.output_name)
-    lost = ranges.where(is_own).where("effect = 'lost'")
+    lost = earlier.read(run, entry, DELIVERY_RANGE).where("effect = 'lost'")
     return lost.selectExpr(*_LOG, "explode(sequence(first_offset, last_offset)) AS offset")
 
 
-def _require_same_keys(records: DataFrame, rows: DataFrame) -> None:
+def _require_same_keys(entry: DeclaredApplication, records: DataFrame, rows: DataFrame) -> None:
     pairs = records.join(rows.withColumnRenamed("key", "row_key"), _PLACE)
     differing = pairs.where("key IS NOT NULL AND key IS DISTINCT FROM row_key")
     ((first,),) = differing.select(F.min(F.struct(*_PLACE))).collect()
     if first:
+        hint = "Check that by names the same id on both sides"
+        if not entry.by:
+            hint = "If the column key holds only a field of the Kafka key, name that field with by"
         raise NotComparable(
             DeliveryObstacle.NO_MATCH,
             f"the row for offset {first.offset} of {first.topic}-{first.partition} has another key than that record. "
-            "The column that key names must hold the Kafka key as it is. Also check that the table is of this topic",
+            f"{hint}. Also check that the table is of this topic",
         )
-
-
-def _join_keys(records: DataFrame, rows: DataFrame, bounds: DataFrame) -> DataFrame:
-    """Returns each key with its `newest` due record and its rows. `is_spread` says that it has several partitions."""
-    is_due = "is_selected AND offset >= due_start AND offset < due_end"
-    of_records = (
-        records.join(bounds, _LOG)
-        # A transaction that is open in the copy may have committed since.
-        .where("is_committed OR offset >= stable_end")
-        .selectExpr(
-            "key",
-            "struct(topic, partition) AS log",
-            "true AS has_record",
-            f"if({is_due}, struct(offset, is_tombstone), NULL) AS newest",
-            "if(is_tombstone, offset, NULL) AS tombstone_offset",
-        )
-    )
-    of_rows = rows.selectExpr(
-        "key",
-        "if(offset IS NOT NULL OR topic = '', struct(topic, partition), NULL) AS log",
-        "offset AS row_offset",
-    )
-    latest = ("log", "has_record", "newest", "tombstone_offset", "row_offset")
-    return (
-        of_records.unionByName(of_rows, allowMissingColumns=True)
-        .where("key IS NOT NULL")
-        .groupBy("key")
-        .agg(
-            *(F.max(name).alias(name) for name in latest),
-            F.expr("min(log) != max(log) AS is_spread"),
-            F.expr("count_if(has_record IS NULL) AS row_count"),
-        )
-        .select("*", "log.*")
-        .join(bounds, _LOG)
-    )
 
 
 def _confirm_losses(keys: DataFrame, earlier_losses: DataFrame) -> DataFrame:
-    """If a row was missing before the copy was made, a tombstone that explains this would be in the copy."""
+    """If a row was wrong before the copy was made, a record that explains this would be in the copy."""
     return (
         keys.withColumn("offset", F.col("newest.offset"))
         .join(earlier_losses.withColumn("was_missing", F.lit(True)), _PLACE, "left")
-        .withColumn("may_hide_tombstone", F.expr("may_hide_tombstone AND was_missing IS NULL"))
+        .withColumn("may_hide_records", F.expr("may_hide_records AND was_missing IS NULL"))
         .drop("offset")
     )
 
 
 def _list_delivered(keys: DataFrame) -> DataFrame:
     """Returns the rows that an appending job would have, if it wrote only the records that need an output."""
-    copies = """CASE WHEN newest IS NULL OR row_offset > newest.offset THEN row_count
-        WHEN newest.is_tombstone THEN if(row_count = 0, 1, 0)
-        WHEN row_offset = newest.offset THEN row_count ELSE 0 END"""
+    copies = f"CASE WHEN newest IS NULL OR state = '{KeyState.APPLIED}' THEN greatest(row_count, 1) ELSE 0 END"
     of_newest = f"array_repeat(coalesce(newest.offset, row_offset), int({copies}))"
     # A newer row also keeps its own offset, because that may be the offset of an aborted record.
     of_newer = "array(if(row_offset > newest.offset, row_offset, NULL))"
     offsets = f"explode(concat({of_newest}, {of_newer})) AS offset"
-    return keys.selectExpr(*_LOG, offsets).where("offset IS NOT NULL")
+    checked = keys.where(f"state IS DISTINCT FROM '{KeyState.UNKNOWN}'")
+    return checked.selectExpr(*_LOG, offsets).where("offset IS NOT NULL")
 
 
 def _list_needs(records: DataFrame, keys: DataFrame) -> DataFrame:
+    """The comparison leaves out the dead letters, and the records that are not due."""
     need = f"""CASE WHEN is_selected IS NOT TRUE THEN '{Need.EXCLUDED}'
+        WHEN is_dead_letter THEN '{Need.OUTPUT}'
+        WHEN key IS NULL OR is_spread THEN '{Need.UNKNOWN}'
         WHEN offset >= due_end THEN '{Need.OUTPUT}'
-        WHEN offset IS DISTINCT FROM newest.offset THEN '{Need.SUPERSEDED}'
-        WHEN row_count > 0 OR is_tombstone THEN '{Need.OUTPUT}'
-        WHEN tombstone_offset > offset THEN '{Need.SUPERSEDED}'
-        WHEN may_hide_tombstone THEN '{Need.OUTPUT_UNLESS_DELETED}'
+        WHEN offset < due_start AND offset = last_offset AND NOT ({ENDS_ROW} AND row_count = 0) THEN '{Need.OUTPUT}'
+        WHEN offset IS DISTINCT FROM newest.offset OR state = '{KeyState.EXPLAINED}' THEN '{Need.SUPERSEDED}'
+        WHEN state = '{KeyState.UNKNOWN}' THEN '{Need.UNKNOWN}'
+        WHEN state = '{KeyState.MISSING}' AND may_hide_records THEN '{Need.OUTPUT_UNLESS_DELETED}'
         ELSE '{Need.OUTPUT}' END"""
     return (
         records.where("is_committed")
-        .join(keys.drop(*_LOG), "key")
-        .selectExpr(*_PLACE, f"{need} AS need")
+        .join(keys.drop(*_LOG), "key", "left")
+        .selectExpr(*_PLACE, "is_tombstone", f"{need} AS need")
+        .localCheckpoint(eager=False)
     )

@@ -13,10 +13,12 @@ one finding for each pipeline, class and topic. Missing records that differ in s
 * `aborted`: A record of an aborted transaction is in the output.
 * `unexpected`: An output belongs to no input record.
 * `stalled`: Readable records have waited for longer than `max_pause`, and the position in their partition has not
-  moved. This is proven only if a broker's clock or an earlier run shows how long they have waited.
+  moved. This is proven only if a broker's clock or an earlier run shows how long they have waited. Otherwise it
+  keeps the run from passing only if you have set `max_pause`.
 
 Normal: Newer records are pending, and a later run decides them. Records from before the pipeline began are not expected
-in its output. Records that retention or compaction may have cut on either side are not checked.
+in its output, unless it has `starts: earliest`. Nor are those in its `dead_letters`.
+Records that retention or compaction may have cut on either side are not checked.
 
 Refuted by: A declaration that does not describe the pipeline, such as one that leaves out a filter or a dead-letter
 topic.
@@ -37,7 +39,7 @@ from pipeline.detect.applications.declared.delivery_causes import (
     find_events,
 )
 from pipeline.detect.applications.declared.missing_records import DELETABLE, Variant, explain_causes
-from pipeline.detect.common.detector import CausedBy, Detector, FindingClass, Lifetime
+from pipeline.detect.common.detector import CausedBy, Detector, FindingClass, Lifetime, Objection
 from pipeline.detect.consumers.classes import READS_UNCOMMITTED, SKIPPED
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
@@ -72,6 +74,7 @@ STALLED = FindingClass(
     PROVEN,
     "Records wait, and the pipeline makes no progress.",
     lifetime=Lifetime.RUN,
+    prevents_pass=Objection.LONG_PAUSE,
 )
 CLASSES = (LOST, REMOVED, REPEATED, ABORTED, UNEXPECTED, STALLED)
 MAX_RANGES = 10_000
@@ -220,9 +223,15 @@ def _name_owner(entry: DeclaredApplication) -> str:
     return f"Group {entry.name}" if entry.group else f"Spark job {entry.name}"
 
 
+def _name_identity(entry: DeclaredApplication) -> str:
+    if entry.by:
+        return entry.by.input
+    return "offset" if entry.has_offset_columns else "key"
+
+
 def _name_owed(entry: DeclaredApplication) -> str:
     if entry.upserts:
-        return "the newest record of each key. A tombstone has arrived if the row is gone"
+        return "the newest record of each key. A delete has arrived if the row is gone"
     unit = "each id" if entry.deduplicates else "each input"
     return f"{unit} that meets its condition" if entry.where else unit
 
@@ -248,7 +257,7 @@ def _describe(
             topic=topic,
             output=topic if topic in entry.output_topics else entry.output_name,
         ),
-        explanation=f"The audit compared the input with {output} by {entry.by.input if entry.by else 'offset'}, and "
+        explanation=f"The audit compared the input with {output} by {_name_identity(entry)}, and "
         f"found {format_count(arrived, 'due record')} there. The declaration asks for {entry.outputs_per_input} for "
         f"{_name_owed(entry)}.",
         advice=advise(entry, effect.value),
@@ -340,7 +349,9 @@ def _describe_stall(entry: DeclaredApplication, rows: Sequence[Delivery]) -> Fin
         advice=advise(entry, "stalled"),
         assumes=[
             *Assumption.TIMESTAMP_IS_ARRIVAL.unless(bool(oldest.is_wait_proven)),
-            *Assumption.STARTS_AT_BEGINNING.unless(oldest.position is not None),
+            *Assumption.STARTS_AT_BEGINNING.unless(
+                oldest.position is not None or entry.starts == "earliest"
+            ),
         ],
         refuted_by="a declaration whose max_pause is shorter than the pause between the pipeline's commits",
         topic=oldest.topic,
@@ -368,10 +379,10 @@ def _format_declaration(config: Config, finding: Finding) -> str | None:
     """Settings without any application may just be those of another audit, so they withdraw no declaration."""
     if entry := _find_entry(config, finding):
         if finding.is_of(REPEATED):
-            return entry.fingerprint + entry.delivery
+            return entry.format_declaration(entry.delivery)
         if finding.is_of(REMOVED) and DELETABLE in finding.instance_names[1:]:
-            return entry.fingerprint + entry.deletes
-        return entry.fingerprint
+            return entry.format_declaration(entry.deletes)
+        return entry.format_declaration()
     return "" if config.applications else None
 
 
@@ -381,7 +392,7 @@ def _is_repaired(facts: Facts, finding: Finding) -> bool:
     rows = _list_rows(facts, entry) if entry else []
     if not entry or any(row.obstacle for row in rows):
         return False
-    if finding.is_of(STALLED) or (finding.is_of(REPEATED) and not entry.by):
+    if finding.is_of(STALLED) or (finding.is_of(REPEATED) and entry.has_offset_columns):
         return True
     if finding.is_of(UNEXPECTED):
         return bool(entry.tables) and rows[0].unexpected_count == 0
@@ -445,14 +456,20 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
             f"{format_count(count, 'offset')} that retention or compaction may have cut, that a former topic has "
             "used, or without an id"
         )
-    if any(row.unexpected_count is None and not row.obstacle for row in rows):
-        yield "unexpected rows in a table that may reach further than the copy of its input"
+    if count := sum(row.input_before_start_count or 0 for row in rows):
+        yield f"{format_count(count, 'record')} before the start of a pipeline"
     if any(row.older_rows_removed is not None for row in rows):
         yield OLDER_ROWS_LIMIT
     for entry in facts.config.pipelines:
         own_rows = _list_rows(facts, entry)
         if any(row.is_log_unread for row in own_rows):
             yield sanitise(UNREAD_LOG_LIMIT.format(output=entry.output_name))
+        if count := sum(row.unexplained_row_count for row in own_rows):
+            yield sanitise(
+                f"{format_count(count, 'row')} of {entry.output_name} without a record in the copy"
+            )
+        if entry.upserts and not entry.compares_updates:
+            yield sanitise(f"updates of {entry.output_name}, which has neither version nor offsets")
         if any(row.dropped_count and row.has_merged_updates for row in own_rows):
             yield sanitise(
                 f"lost updates in {entry.output_name}, which a MERGE writes (if it has one row for each Kafka key, "

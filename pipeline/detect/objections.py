@@ -12,7 +12,7 @@ from typing import Any
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect import get_class
 from pipeline.detect.common.detector import Objection
-from pipeline.model.finding import CONSISTENT_WITH, MAJOR, Finding
+from pipeline.model.finding import CONSISTENT_WITH, MAJOR, PROVEN, Finding
 from pipeline.model.text import sanitise
 from pipeline.settings.applications import DeclaredApplication, read_stored_application
 from pipeline.silver.facts import group_rows
@@ -31,6 +31,10 @@ _DOUBTS = {
         DoubtKind.UNPROVEN_SKIP,
         "input of {topic} may have been deleted before the declared group {group} read it. See finding {id}",
     ),
+    Objection.LONG_PAUSE: (
+        DoubtKind.UNPROVEN_STALL,
+        "records of {topic} seem to have waited for {group} for longer than its max_pause. See finding {id}",
+    ),
 }
 
 
@@ -41,7 +45,9 @@ def list_objections(
 
     `declarations` are those that the audit had, as its summary stores them.
     """
-    by_group = group_rows(declarations, lambda entry: sanitise(entry.get("group") or ""))
+    by_group = group_rows(
+        declarations, lambda entry: sanitise(entry.get("checkpoint") or entry.get("group") or "")
+    )
     doubts: dict[tuple[str | None, Objection], Doubt] = {}
     for finding in findings:
         objection = get_class(finding).prevents_pass
@@ -66,4 +72,7 @@ def _holds(objection: Objection, finding: Finding, declared: Iterable[DeclaredAp
             has_passed_records = is_likely and finding.severity == MAJOR
             return has_passed_records and any(entry.is_group_only for entry in declared)
         case Objection.DELETED_INPUT:
-            return is_likely and any(not entry.is_compared for entry in declared)
+            return is_likely and any(entry.group and not entry.is_compared for entry in declared)
+        case Objection.LONG_PAUSE:
+            has_limit = any(entry.max_pause is not None for entry in declared)
+            return has_limit and finding.certainty != PROVEN

@@ -16,6 +16,7 @@ from pipeline.storage.arrow import build_arrow_schema
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.delivery import DELIVERY, InputCount
 
 _PARTLY_STORED = (TXN_TOPIC, OFFSETS_TOPIC)
 """`bronze.batch` does not hold all batches of these topics. The ingest checks their offsets while it reads them."""
@@ -150,6 +151,16 @@ def tabulate_silver_counts(profile: TablesProfile, run: Judged) -> Iterator[Row]
             tables[silver.PARTITION_TXN].sums["record_count"],
             sum(batches.get_segment_count(segment, "producer_records") for segment in replayed),
         )
+
+
+def tabulate_delivery_counts(profile: TablesProfile, run: Judged) -> Iterator[Row]:
+    """Compares the counts of each input partition of a pipeline with what the headers of its batches give."""
+    yield _compare("no pipeline", 0, 0)
+    for row in run.tables.allow_lost().read(DELIVERY).to_pylist():
+        if row["readable_count"] is not None:
+            what = f"{row['group_id']}: records of {row['topic']}-{row['partition']}"
+            counted = sum(row[name.column] or 0 for name in InputCount)
+            yield _compare(what, counted, row["readable_count"])
 
 
 def tabulate_gold_counts(profile: TablesProfile, run: Judged) -> Iterator[Row]:

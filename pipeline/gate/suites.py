@@ -108,6 +108,12 @@ def _build_count_suite() -> Iterator[Expected]:
         layers=("bronze", "silver"),
     )
     yield Expected(
+        "silver.delivery_counts",
+        "each readable input record of a pipeline is in exactly one count",
+        frames.tabulate_delivery_counts,
+        equal_counts,
+    )
+    yield Expected(
         "gold.row_counts",
         "the table of findings holds all findings",
         frames.tabulate_gold_counts,

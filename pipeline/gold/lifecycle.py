@@ -35,6 +35,7 @@ from pipeline.gold.proofs.reused_offsets import keep_marks, mark_truncated
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import INFO, Finding
+from pipeline.settings.applications import is_continued_by
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.truncations import TRUNCATIONS
 from schemas.codes import INTERNAL_TOPICS
@@ -315,10 +316,9 @@ class _Comparison:
         return get_detector(proof.finding.code).get_declaration(self._facts.config, proof.finding)
 
     def _has_other_declaration(self, proof: Proof) -> bool:
-        return proof.declaration is not None and self._get_declaration(proof) not in (
-            None,
-            proof.declaration,
-        )
+        if proof.declaration is None or (present := self._get_declaration(proof)) is None:
+            return False
+        return not is_continued_by(proof.declaration, present)
 
     def _lacks_declaration(self, proof: Proof) -> bool:
         return bool(proof.declaration) and self._get_declaration(proof) is None

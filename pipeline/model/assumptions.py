@@ -266,6 +266,27 @@ class Assumption(Enum):
         "a key that was deleted after the topic was copied",
         "Audit a newer copy into the same output.",
     )
+    NO_NEWER_ROW = Terms(
+        "The rows of these deleted keys were not written after the copy.",
+        "a key that was created again after the topic was copied",
+        "Audit a newer copy into the same output.",
+    )
+    IS_NEW_CHANGE = Terms(
+        "These changes do not repeat changes that have left Kafka.",
+        "a change that Debezium sent again, and that the pipeline rightly ignored",
+        "Declare the table's `version`, or compare some of its rows with the source database.",
+    )
+    NO_DEAD_LETTER = Terms(
+        "These records are not among the dead letters that could not be matched.",
+        "a dead letter without headers, or one that has left Kafka",
+        "Look for the records among the dead letters. For later ones, set the connector's "
+        "`errors.deadletterqueue.context.headers.enable` to true.",
+    )
+    KEEPS_DELETED_KEYS = Terms(
+        "The table must keep the rows of a key that the topic has deleted.",
+        "a pipeline that deletes a row for a tombstone or a delete event",
+        "If the table has one row for each key, declare `upserts: true`.",
+    )
     IS_FIRST_OF_ID = Terms(
         "These records do not repeat events that retention has removed from the input and the output.",
         "a duplicate that came after its first copy had expired",

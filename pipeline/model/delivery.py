@@ -57,8 +57,33 @@ class Delivery(NamedTuple):
     is_older_removal_proven: bool | None = None
     is_log_unread: bool | None = None
     cause_version: int | None = None
+    covered_offset: int | None = None
+    readable_count: int | None = None
+    input_arrived_count: int | None = None
+    input_missing_count: int | None = None
+    input_pending_count: int | None = None
+    input_dead_letter_count: int | None = None
+    input_before_start_count: int | None = None
+    input_excluded_count: int | None = None
+    input_replaced_count: int | None = None
+    input_dropped_count: int | None = None
+    input_unchecked_count: int | None = None
+    output_matched_count: int | None = None
+    output_surplus_count: int | None = None
+    output_earlier_count: int | None = None
+    output_unmatched_count: int | None = None
+    output_unchecked_count: int | None = None
+    are_updates_checked: bool | None = None
+    unmatched_dead_letter_count: int | None = None
+    expired_letter_count: int | None = None
+    expired_letters_end_offset: int | None = None
 
     @property
     def has_faults(self) -> bool:
         surplus = self.repeated_count or self.unexpected_count or self.aborted_count
         return bool(self.lost_count or self.removed_count or surplus)
+
+    @property
+    def unexplained_row_count(self) -> int:
+        """The rows without a record that are no finding, because the table may reach further than the copy."""
+        return (self.output_unmatched_count or 0) if self.unexpected_count is None else 0

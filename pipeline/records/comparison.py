@@ -58,6 +58,15 @@ _FATES_OF_EVENT = {
     Fate.DELIVERED: f"{_IS_INPUT} AND NOT has_duplicate AND in_target > greatest(least, 1) * (in_source - 1)",
     Fate.DUE: f"is_selective AND NOT is_aborted AND {_IS_DUE}",
     Fate.PENDING: f"is_selective AND NOT is_aborted AND zone = {Zone.PENDING}",
+    Fate.EARLIER_OUTPUT: f"is_target AND in_source + in_aborted = 0 AND zone = {Zone.EARLIER}",
+    Fate.UNMATCHED_OUTPUT: f"is_target AND in_source + in_aborted = 0 AND zone != {Zone.EARLIER}",
+    Fate.SURPLUS_OUTPUT: "is_target AND IF(in_source + open_inputs = 0, in_aborted > 0, number > allowed)",
+}
+_FATES_WITHOUT_ID = {
+    Fate.UNDECODED: "NOT is_aborted",
+    # Unless Spark selects the input, the reader has counted all pending records.
+    Fate.WITHOUT_ID: f"{_IS_INPUT} AND ({_IS_DUE} OR is_selective AND zone = {Zone.PENDING})",
+    Fate.UNCHECKED_OUTPUT: "is_target",
 }
 _IS_EXACT = f"""CASE fate
   WHEN '{Fate.LOST}' THEN in_source = 1 OR in_target = 0
@@ -80,7 +89,15 @@ _FATES_OF_RANGE = {
     Fate.DROPPED: "state = 'dropped'",
     Fate.STORED: "state = 'stored'",
     Fate.RECOUNTED: "state = 'recounted'",
+    Fate.DEAD_LETTER: "state = 'dead_letter'",
+    Fate.MATCHED_OUTPUT: "state IN ('readable', 'deletable', 'ahead')",
+    Fate.SURPLUS_OUTPUT: "state IN ('readable', 'deletable', 'ahead', 'stored', 'aborted')",
+    Fate.EARLIER_OUTPUT: "state = 'stored'",
 }
+_COUNT_OF_RANGE = f"""record_count * CASE
+  WHEN fate IN ('{Fate.MATCHED_OUTPUT}', '{Fate.EARLIER_OUTPUT}') THEN least(copies, most)
+  WHEN fate = '{Fate.SURPLUS_OUTPUT}' THEN copies - IF(state = 'aborted', 0, least(copies, most))
+  ELSE 1 END"""
 
 
 def compare(run: Run, requests: Sequence[Request], hash_key: bytes) -> DataFrame:
@@ -111,7 +128,9 @@ def _compare_ids(run: Run, requests: Mapping[int, Request], hash_key: bytes) -> 
             tombstones=tombstones,
             has_table=request.row_hashes is not None,
             deduplicates=request.deduplicates,
-            selects_input=request.deduplicates or request.needs is not None,
+            selects_input=request.deduplicates
+            or request.needs is not None
+            or request.dead_letters is not None,
         )
         for is_target, windows in ((False, request.inputs), (True, request.outputs)):
             for window in windows:
@@ -134,30 +153,49 @@ def _compare_ids(run: Run, requests: Mapping[int, Request], hash_key: bytes) -> 
 
 
 def _select_input(requests: Mapping[int, Request], events: DataFrame) -> DataFrame:
-    """Drops the input events that need no output. Adds the column `has_duplicate`."""
+    """Drops or sets aside the input events that need no output. Adds the columns `has_duplicate` and `aside`."""
     needs = unite_requests({number: request.needs for number, request in requests.items()})
     if needs is not None:
         excluded = needs.where(f"need = '{Need.EXCLUDED}'").withColumnRenamed("request", "rule")
         events = events.join(excluded, ["rule", "topic", "partition", "offset"], "left_anti")
+    events = events.selectExpr("*", "false AS has_duplicate", "string(NULL) AS aside")
+    letters = unite_requests({number: request.dead_letters for number, request in requests.items()})
+    if letters is not None:
+        events = _set_dead_letters_aside(events, letters.withColumnRenamed("request", "rule"))
     if any(request.deduplicates for request in requests.values()):
-        return _drop_duplicates(events)
-    return events.withColumn("has_duplicate", F.lit(False))
+        events = _set_duplicates_aside(events)
+    return events
 
 
-def _drop_duplicates(events: DataFrame) -> DataFrame:
+def _set_aside(events: DataFrame, condition: str, fate: Fate) -> DataFrame:
+    """Such events are only counted. Without a value in `is_tombstone`, they are not `ALIKE` the others of their id."""
+    events = events.withColumn("aside", F.expr(f"coalesce(aside, IF({condition}, '{fate}', NULL))"))
+    return events.withColumn("is_tombstone", F.expr("IF(aside IS NULL, is_tombstone, NULL)"))
+
+
+def _set_dead_letters_aside(events: DataFrame, letters: DataFrame) -> DataFrame:
+    """A record that was processed after all is compared like any other."""
+    same = "OVER (PARTITION BY hash_high, hash_low, rule, is_tombstone)"
+    needed = f"greatest(least, 1) * IF(deduplicates, 1, count_if({_IS_INPUT}) {same})"
+    lacks_output = f"remark IS NOT NULL OR count_if(is_target) {same} < {needed}"
+    marked = letters.withColumn("has_letter", F.lit(True))
+    events = events.join(marked, ["rule", "topic", "partition", "offset"], "left")
+    return _set_aside(events, f"has_letter AND {_IS_INPUT} AND ({lacks_output})", Fate.DEAD_LETTER)
+
+
+def _set_duplicates_aside(events: DataFrame) -> DataFrame:
     """Keeps the first input of each id, and prefers one that the pipeline has certainly read."""
     same = "PARTITION BY hash_high, hash_low, rule, is_tombstone, is_target, is_aborted"
     in_order = f"{same} ORDER BY zone, offset < started_by, reading, offset"
     has_duplicate = (
         f"deduplicates AND {_IS_INPUT} AND remark IS NULL AND count(*) OVER ({same}) > 1"
     )
-    return (
-        events.withColumn("has_duplicate", F.expr(has_duplicate))
-        .withColumn("is_first", F.expr(f"row_number() OVER ({in_order}) = 1"))
-        .where("is_first OR NOT has_duplicate")
-        # Two tombstones of one key need not be the same event.
-        .withColumn("most", F.expr("IF(deduplicates AND is_tombstone, NULL, most)"))
+    events = events.withColumn("has_duplicate", F.expr(has_duplicate))
+    events = _set_aside(
+        events, f"has_duplicate AND row_number() OVER ({in_order}) > 1", Fate.DUPLICATE
     )
+    # Two tombstones of one key need not be the same event.
+    return events.withColumn("most", F.expr("IF(deduplicates AND is_tombstone, NULL, most)"))
 
 
 def _count_offsets_to_read(run: Run, readings: Sequence[Reading]) -> DataFrame:
@@ -185,9 +223,11 @@ def _list_fates(conditions: Mapping[Fate, str]) -> str:
 
 
 def _classify_events(events: DataFrame) -> DataFrame:
-    fates = f"""CASE WHEN hash_high IS NULL THEN array(remark)
+    fates = f"""CASE WHEN hash_high IS NULL
+                        THEN array(remark, IF(remark = '{Fate.UNEXPECTED}', '{Fate.UNMATCHED_OUTPUT}', NULL))
+                     WHEN aside IS NOT NULL THEN array(IF(zone = {Zone.EARLIER}, NULL, aside))
                      WHEN remark IS NULL THEN {_list_fates(_FATES_OF_EVENT)}
-                     WHEN NOT is_aborted THEN array('{Fate.UNDECODED}') END"""
+                     ELSE {_list_fates(_FATES_WITHOUT_ID)} END"""
     counts = (
         f"count_if({test}) OVER {ALL_ALIKE} AS {name}" for name, test in _COUNTS_OF_ID.items()
     )
@@ -224,7 +264,8 @@ def _classify_copies(ranges: DataFrame) -> DataFrame:
         .selectExpr(
             "request",
             "false AS is_output",
-            *("fate", "topic", "partition", "first_offset", "last_offset", "record_count"),
+            *("fate", "topic", "partition", "first_offset", "last_offset"),
+            f"{_COUNT_OF_RANGE} AS record_count",
             f"IF(fate = '{Fate.REPEATED}', (copies - most) * record_count, 0) AS surplus_count",
             "is_exact",
             f"IF(state = 'deletable' AND fate = '{Fate.LOST}', '{MAYBE_DELETED}', NULL) AS remark",

@@ -121,7 +121,7 @@ def read_events(
     """Maps packed shares of `LogPart`, and the uncommitted transactions in them, to rows of `EVENT`."""
     for part, uncommitted in unpack_parts(batches):
         chosen = {
-            place: _choose_decoder(decoders, part.task.topic, place) for place in ("key", "value")
+            place: choose_decoder(decoders, part.task.topic, place) for place in ("key", "value")
         }
         yield from _read_part(part, uncommitted, chosen, hash_key)
 
@@ -137,7 +137,7 @@ def unpack_parts(batches: Iterator[pa.RecordBatch]) -> Iterator[tuple[LogPart, U
             yield part, Uncommitted(uncommitted)
 
 
-def _choose_decoder(decoders: Sequence[Decoder], topic: str, place: str) -> Decode:
+def choose_decoder(decoders: Sequence[Decoder], topic: str, place: str) -> Decode:
     for decoder in decoders:
         if fits(topic, decoder.settings.topic) and decoder.settings.part in (None, place):
             return decoder.decode
@@ -286,6 +286,9 @@ def _build_events(
     if is_counted:
         counts[Fate.DUE if identity else Fate.UNCHECKED] += int((zones == Zone.DUE).sum())
         counts[Fate.PENDING] += int((zones == Zone.PENDING).sum())
+    if isinstance(rule, DeliveryRule) and reading.is_target:
+        counts[Fate.OUTPUT] += count
+        counts[Fate.UNCHECKED_OUTPUT] += 0 if identity else count
     if identity is None:
         return
     hashes, reasons = ids.hash(identity)
@@ -323,7 +326,7 @@ def _build_events(
     yield pa.record_batch([columns[name] for name in EVENT.names], schema=EVENT)
 
 
-def _is_in_tombstone(identity: str) -> bool:
+def is_in_tombstone(identity: str) -> bool:
     return all(part.startswith(("key", "record")) for part in identity.split(","))
 
 
@@ -333,13 +336,13 @@ def _choose_identity(reading: Reading, is_tombstone: bool) -> str | None:
     identity = rule.per if isinstance(rule, Ordered) else reading.window.by
     if not is_tombstone:
         return identity
-    if isinstance(rule, Ordered | SameOrder) and not _is_in_tombstone(rule.per):
+    if isinstance(rule, Ordered | SameOrder) and not is_in_tombstone(rule.per):
         return None
     if not isinstance(rule, Flow | DeliveryRule):
-        return identity if _is_in_tombstone(identity) else "key"
+        return identity if is_in_tombstone(identity) else "key"
     if rule.tombstones == "ignore":
         return None
-    if all(map(_is_in_tombstone, rule.identities)):
+    if all(map(is_in_tombstone, rule.identities)):
         return identity
     return None if isinstance(rule, DeliveryRule) and rule.has_table else "key"
 
@@ -367,3 +370,5 @@ def read_table_events(
             "remark": rows["remark"],
         }
         yield pa.record_batch(columns).cast(EVENT)
+        total = {"reading": reading.number, "remark": Fate.OUTPUT, "weight": len(rows)}
+        yield pa.RecordBatch.from_pylist([total], EVENT)

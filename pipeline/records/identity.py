@@ -93,7 +93,7 @@ class Identities:
             documents, failures = _convert(Values(piece, nulls), self.decoders[place])
             reasons.update((start + row, why) for row, why in failures.items())
             for part, field in fields.items():
-                field.values.extend(_pick_field(documents, part))
+                field.values.extend(pick_field(documents, part))
         self.fields |= fields
 
     def _read_bytes(self, place: str) -> Values:
@@ -110,6 +110,11 @@ def hash_columns(columns: Sequence[Sequence[object]], identity: str, hash_key: b
         for part, column in zip(identity.split(","), columns, strict=True)
     ]
     return _hash_parts(parts, identity, hash_key)
+
+
+def rank_column(column: Sequence[object], part: str) -> Values:
+    """Returns each whole number or time as a 64-bit number, and None for any other value."""
+    return _convert(_format_values(part, Values(column, {})), partial(_to_rank, part))
 
 
 def _hash_parts(columns: Sequence[Values], identity: str, hash_key: bytes) -> Values:
@@ -156,7 +161,7 @@ def _read_header(name: bytes, headers: bytes) -> bytes:
     return value
 
 
-def _pick_field(values: list[Any], part: str) -> list[Any]:
+def pick_field(values: list[Any], part: str) -> list[Any]:
     for name in part.split(".")[1:]:
         values = [
             value.get(name) if type(value) is dict else _get_member(value, name) for value in values

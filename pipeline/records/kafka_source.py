@@ -12,6 +12,7 @@ from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.model.query import Span
+from pipeline.records.changes import CHANGE, ChangeReader
 from pipeline.records.events import LogPart, Reading, Uncommitted, unpack_parts
 from pipeline.records.matching import read_transactions, share_logs
 from pipeline.records.request import LogWindow
@@ -35,6 +36,7 @@ _RECORD = pa.schema(
         "is_committed": pa.bool_(),
     }
 )
+_WITH_CHANGE = pa.schema([*_RECORD, *CHANGE])
 SOURCE_COLUMNS = [name for name in _RECORD.names if name != "is_committed"]
 _BYTES_AT_ONCE = 16 << 20
 _BYTES_PER_ROW = 500
@@ -43,14 +45,22 @@ _MAX_TIMESTAMP_MS = 2**63 // 1000
 _Row = dict[str, object]
 
 
-def read_records(run: Run, windows: Sequence[LogWindow], *, with_headers: bool) -> DataFrame:
+def read_records(
+    run: Run,
+    windows: Sequence[LogWindow],
+    *,
+    with_headers: bool,
+    changes: ChangeReader | None = None,
+) -> DataFrame:
     """Returns the records in `LogWindow.read`. A row without an offset stands for records that cannot be read.
 
-    The additional column `is_committed` is false in a transaction that is aborted or open.
+    The additional column `is_committed` is false in a transaction that is aborted or open. With `changes`, the
+    rows also have the columns of `CHANGE`.
     """
     readings = [Reading(number, window) for number, window in enumerate(windows)]
     shares = share_logs(run, readings, read_transactions(run, readings, Span.HISTORY))
-    records = shares.mapInArrow(partial(_read_shares, with_headers), from_arrow_schema(_RECORD))
+    read = partial(_read_shares, with_headers or bool(changes and changes.needs_headers), changes)
+    records = shares.mapInArrow(read, from_arrow_schema(_WITH_CHANGE if changes else _RECORD))
     return _convert_timestamp(records)
 
 
@@ -64,7 +74,9 @@ def _convert_timestamp(records: DataFrame) -> DataFrame:
     return records.withColumn("timestamp", F.timestamp_millis(time_ms))
 
 
-def _read_shares(with_headers: bool, shares: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+def _read_shares(
+    with_headers: bool, changes: ChangeReader | None, shares: Iterator[pa.RecordBatch]
+) -> Iterator[pa.RecordBatch]:
     rows: list[_Row] = []
     size = 0
     for part, uncommitted in unpack_parts(shares):
@@ -73,11 +85,18 @@ def _read_shares(with_headers: bool, shares: Iterator[pa.RecordBatch]) -> Iterat
             value = row.get("value")
             size += _BYTES_PER_ROW + (len(value) if isinstance(value, bytes) else 0)
             if size >= _BYTES_AT_ONCE:
-                yield pa.RecordBatch.from_pylist(rows, _RECORD)
+                yield _to_batch(rows, changes)
                 rows = []
                 size = 0
     if rows:
-        yield pa.RecordBatch.from_pylist(rows, _RECORD)
+        yield _to_batch(rows, changes)
+
+
+def _to_batch(rows: list[_Row], changes: ChangeReader | None) -> pa.RecordBatch:
+    batch = pa.RecordBatch.from_pylist(rows, _RECORD)
+    if changes is None:
+        return batch
+    return pa.record_batch([*batch.columns, *changes.read(rows).columns], schema=_WITH_CHANGE)
 
 
 def _read_part(part: LogPart, uncommitted: Uncommitted, with_headers: bool) -> Iterator[_Row]:

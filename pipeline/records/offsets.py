@@ -168,12 +168,16 @@ def list_held_ranges(blocks: DataFrame, least: int) -> DataFrame:
 
 def count_copies(run: Run, requests: Mapping[int, Request]) -> DataFrame:
     """Does what `match_blocks` does, with the batches of this run and of the nights before it."""
-    replicas = format_replica_filter(
-        {window.replica_id for request in requests.values() for window in request.inputs}
-    )
+    replica_ids = {window.replica_id for request in requests.values() for window in request.inputs}
+    return match_blocks(requests, *read_batches(run, replica_ids))
+
+
+def read_batches(run: Run, replica_ids: set[int]) -> tuple[DataFrame, DataFrame]:
+    """Returns the batches and the transactions of some logs."""
+    replicas = format_replica_filter(replica_ids)
     batches = run.read(bronze.BATCH, _BATCH_COLUMNS, Span.NIGHTS).where(replicas)
     transactions = run.read(silver.PARTITION_TXN, _TXN_COLUMNS, Span.NIGHTS).where(replicas)
-    return match_blocks(requests, batches, transactions)
+    return batches, transactions
 
 
 def match_blocks(
@@ -185,7 +189,8 @@ def match_blocks(
     `pending` if it is readable. `earlier` offsets have too many rows, and are unchecked or lie before the due ones.
     Offsets without a fault are only counted, in rows that span all due offsets.
     With `Request.needs`, only a record that needs an output is `readable`. One that has a row against its need is
-    `excluded`, and one whose row a tombstone may have removed is `deletable`.
+    `excluded`, and one whose row a tombstone may have removed is `deletable`. A `dead_letter` needs no row. Pending
+    offsets that have rows already are also counted as `ahead`.
 
     All requests share one plan, because planning takes longer than comparing a small table.
     """
@@ -194,9 +199,10 @@ def match_blocks(
     needs = unite_requests({number: own.needs for number, own in requests.items()})
     windows = _make_windows(batches.sparkSession, requests)
     gapless = _select_gapless_batches(batches, windows)
-    log_blocks = _mark_batches(gapless, _list_uncommitted(transactions))
+    log_blocks = _mark_batches(gapless, list_uncommitted(transactions))
     blocks = _join_sides(_apply_needs(log_blocks, needs), table_blocks, windows)
-    by_copies = _divide_by_copies(blocks)
+    letters = unite_requests({number: own.dead_letters for number, own in requests.items()})
+    by_copies = _divide_by_copies(_apply_dead_letters(blocks, letters))
     by_state = _divide_by_state(by_copies)
     return _add_up(_list_ranges(by_state), windows)
 
@@ -229,7 +235,7 @@ def _select_gapless_batches(batches: DataFrame, windows: DataFrame) -> DataFrame
     return batches.join(F.broadcast(windows), "replica_id").where(is_in_window).where(is_gapless)
 
 
-def _list_uncommitted(transactions: DataFrame) -> DataFrame:
+def list_uncommitted(transactions: DataFrame) -> DataFrame:
     """Returns each aborted or open transaction, once for each `bucket` that it touches."""
     return transactions.where(
         f"is_transactional AND marker_type IS DISTINCT FROM {ControlType.COMMIT:d}"
@@ -243,12 +249,17 @@ def _list_uncommitted(transactions: DataFrame) -> DataFrame:
     )
 
 
-def _mark_batches(batches: DataFrame, uncommitted: DataFrame) -> DataFrame:
-    """Returns the blocks of the logs, with the masks `readable`, `aborted` and `marker`. Open records are in none."""
+def join_uncommitted(batches: DataFrame, uncommitted: DataFrame) -> DataFrame:
+    """The column `bucket` is null unless a batch is in one of these transactions."""
     is_in_transaction = F.expr(
         f"""replica_id = txn_replica_id AND producer_id = txn_producer_id AND is_transactional
         AND base_offset DIV {_BUCKET_OFFSETS} = bucket AND base_offset BETWEEN txn_first AND txn_last"""
     )
+    return batches.join(uncommitted, is_in_transaction, "left")
+
+
+def _mark_batches(batches: DataFrame, uncommitted: DataFrame) -> DataFrame:
+    """Returns the blocks of the logs, with the masks `readable`, `aborted` and `marker`. Open records are in none."""
     kinds = {
         "readable": "is_control IS NOT TRUE AND bucket IS NULL AND NOT has_needs",
         "aborted": f"is_control IS NOT TRUE AND marker_type = {ControlType.ABORT:d}",
@@ -257,7 +268,7 @@ def _mark_batches(batches: DataFrame, uncommitted: DataFrame) -> DataFrame:
     blocks = f"explode(sequence(base_offset DIV {_BITS}, last_offset DIV {_BITS}))"
     mask = _format_mask("greatest(base_offset, read_start)", "least(last_offset + 1, read_end)")
     return (
-        batches.join(uncommitted, is_in_transaction, "left")
+        join_uncommitted(batches, uncommitted)
         .withColumn("block", F.expr(blocks))
         .withColumn("mask", F.expr(mask))
         .groupBy(_REQUEST_BLOCK)
@@ -295,6 +306,18 @@ def _join_sides(log_blocks: DataFrame, table_blocks: DataFrame, windows: DataFra
     )
 
 
+def _apply_dead_letters(blocks: DataFrame, letters: DataFrame | None) -> DataFrame:
+    """Moves the records that have a letter and no row from `readable` to `dead_letter`."""
+    if letters is None:
+        return blocks.withColumn("dead_letter", F.expr("0L"))
+    masks = _place_in_blocks(letters).groupBy(_REQUEST_BLOCK).agg(F.bit_or("bit").alias("letters"))
+    return (
+        blocks.join(masks, _REQUEST_BLOCK, "left")
+        .withColumn("dead_letter", F.expr("coalesce(letters, 0L) & readable & ~delivered"))
+        .withColumn("readable", F.expr("readable & ~dead_letter"))
+    )
+
+
 def _divide_by_copies(blocks: DataFrame) -> DataFrame:
     """Returns a row for each block and number of `copies`, including 0. `mask` has the offsets with so many rows."""
     undelivered = "struct(0L AS copies, ~delivered AS mask)"
@@ -309,7 +332,7 @@ def _divide_by_state(by_copies: DataFrame) -> DataFrame:
     The state `unchecked` is inverted: it marks the offsets that were checked, which `_add_up` subtracts from all.
     """
     is_surplus = "(copies > most) IS TRUE"
-    checked = f"due & ({' | '.join(_LOG_MASKS)})"
+    checked = f"due & ({' | '.join(_LOG_MASKS)} | dead_letter)"
     masks = {
         "readable": "mask & due & readable",
         "aborted": "if(copies > 0, mask & due & aborted, 0L)",
@@ -322,6 +345,8 @@ def _divide_by_state(by_copies: DataFrame) -> DataFrame:
     }
     has_rows = "counted_below IS NOT NULL AND copies >= greatest(least, 1)"
     totals = {
+        "dead_letter": "mask & dead_letter & (due | ~settled)",
+        "ahead": "if(counted_below IS NOT NULL AND copies > 0, mask & readable & ~settled, 0L)",
         "dropped": "if(counted_below IS NOT NULL AND least = 0 AND copies = 0, mask & due & readable, 0L)",
         "stored": f"if({has_rows}, mask & settled & ~({checked}), 0L)",
         "recounted": f"if({has_rows}, mask & {_format_bits_below('counted_below')} & ~(due & aborted), 0L)",
@@ -329,7 +354,9 @@ def _divide_by_state(by_copies: DataFrame) -> DataFrame:
     masks |= totals
     cases = " ".join(f"WHEN '{state}' THEN {mask}" for state, mask in masks.items())
     # In nearly all blocks, the masks of the other states are empty.
-    needs_all_states = "delivered != readable OR (readable & ~due) != 0 OR deletable != 0"
+    needs_all_states = (
+        "delivered != readable OR (readable & ~due) != 0 OR (deletable | dead_letter) != 0"
+    )
     states = f"""CASE WHEN {needs_all_states} THEN array{tuple(masks)}
         WHEN copies = 0 THEN array('unchecked') ELSE array('readable', 'recounted') END"""
     is_fault = f"if(state IN ('readable', 'deletable'), copies < least OR {is_surplus}, copies > 0)"

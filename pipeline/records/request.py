@@ -50,6 +50,7 @@ class Request(NamedTuple):
         needs: The `topic`, `partition`, `offset` and `need` of the readable input, unless all of it needs an output.
             If offsets are compared, a record that it leaves out is unchecked.
         deduplicates: Of the input records with one id, only the first needs an output.
+        dead_letters: The `topic`, `partition` and `offset` of input records that may lack their output.
     """
 
     inputs: Sequence[LogWindow]
@@ -60,6 +61,7 @@ class Request(NamedTuple):
     ignores_tombstones: bool = False
     needs: DataFrame | None = None
     deduplicates: bool = False
+    dead_letters: DataFrame | None = None
 
 
 class Need(StrEnum):
@@ -72,6 +74,8 @@ class Need(StrEnum):
     """A later record of its key has taken its place."""
     EXCLUDED = "excluded"
     """The pipeline drops it."""
+    UNKNOWN = "unknown"
+    """Its key cannot be compared."""
 
 
 class Fate(StrEnum):
@@ -111,8 +115,34 @@ class Fate(StrEnum):
     """Input that is both dropped and recounted, if ids are compared."""
     UNDECODED = "undecoded"
     """Records whose id could not be read. Each may be the counterpart of any record of the other side."""
+    DEAD_LETTER = "dead_letter"
+    """Input of `Request.dead_letters` without an output. Like the next two, it is neither `DUE` nor `PENDING`."""
+    DUPLICATE = "duplicate"
+    """Input that `Request.deduplicates` leaves out."""
+    WITHOUT_ID = "without_id"
+    """Undecoded input from `LogWindow.due` on."""
+    OUTPUT = "output"
+    """All output, if ids are compared. The next five are parts of the output (see `schemas.delivery.OutputCount`)."""
+    MATCHED_OUTPUT = "matched_output"
+    """Only if offsets are compared."""
+    UNMATCHED_OUTPUT = "unmatched_output"
+    """Only if ids are compared."""
+    SURPLUS_OUTPUT = "surplus_output"
+    EARLIER_OUTPUT = "earlier_output"
+    UNCHECKED_OUTPUT = "unchecked_output"
 
 
+TALLIES = (
+    Fate.DUPLICATE,
+    Fate.WITHOUT_ID,
+    Fate.OUTPUT,
+    Fate.MATCHED_OUTPUT,
+    Fate.UNMATCHED_OUTPUT,
+    Fate.SURPLUS_OUTPUT,
+    Fate.EARLIER_OUTPUT,
+    Fate.UNCHECKED_OUTPUT,
+)
+"""These only make the counts add up, and decide nothing."""
 FAULTS = (Fate.LOST, Fate.REPEATED, Fate.ABORTED, Fate.UNEXPECTED)
 RESENT = "resent"
 """The remark of a repeat that may instead be the delivery of an aborted record with the same id."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -48,6 +49,9 @@ _MAX_OUTPUTS = 1_000_000
 """With this limit, no product with a number of records overflows."""
 _NOT_COMPARED = {"max_delay", "max_pause", "delivery", "deletes"}
 """The settings that can change without ending the nights and the proofs of a pipeline."""
+_ADDITIONS = ("dead_letters", "starts", "version")
+"""These can be added without that. Changing or removing one ends what was found with it."""
+_BEFORE_ADDITION = " +"
 
 
 class OutputsPerInput(WithoutBlanks):
@@ -110,7 +114,7 @@ class TableOutput(WithoutBlanks):
         table: the path of a Delta table, which contains a `/`, or the name of a table or view in Spark's catalog. The
             Python API also takes a DataFrame.
         query: instead of `table`, a `SELECT` statement in Spark SQL. The output holds only a hash of it.
-        key: the column with the key of the input record. Only `upserts` needs it.
+        key: the column with the key of the input record. Only `upserts` without `by` needs it.
         topic: the column with the topic of the input record. You can leave it out if there is only one input topic.
         partition: the column with its partition.
         offset: the column with its offset. A table without these columns is compared with `by`.
@@ -160,8 +164,8 @@ def _read_outputs(value: Any) -> Any:
         return _TOPICS.validate_python(value)
     if any(isinstance(item, str) or (isinstance(item, dict) and "by" in item) for item in items):
         raise ValueError(
-            "a list holds either names of topics or tables, and they share one by. Otherwise declare the application "
-            "once for each output, and say with where which records go there."
+            "a list holds either names of topics or tables, and they share one by. Name a dead-letter topic in "
+            "dead_letters. Otherwise declare the application once for each output, and say with where which records go there."
         )
     return _TABLES.validate_python(value)
 
@@ -236,7 +240,12 @@ class DeclaredApplication(WithoutBlanks):
         where: the application drops the records for which this condition is not true. It is Spark SQL on the columns
             of Spark's Kafka source.
         deduplicates: the application writes an event only once, however often it reads it. This needs `by`.
-        upserts: the table has one row for each Kafka key, that of its newest record, and none after a tombstone.
+        upserts: the table has one row for each key, that of its newest record, and none after a delete. The key is
+            what `by` names, or else the Kafka key.
+        version: with `upserts`, a whole number or a time of each record, and its column. It is written like `by`.
+            The highest version of a key wins.
+        dead_letters: the topics that get the records which it cannot process.
+        starts: with `earliest`, it began at the start of its input, so records before its first output are lost too.
         deletes: with `allowed`, rows that a `DELETE` or a `MERGE` has removed from the table are only counted.
     """
 
@@ -259,6 +268,9 @@ class DeclaredApplication(WithoutBlanks):
     where: SqlCondition | None = default_to(None)
     deduplicates: bool = default_to(False)
     upserts: bool = default_to(False)
+    version: EventIds | None = default_to(None)
+    dead_letters: Topics = default_to(())
+    starts: Annotated[Literal["first_output", "earliest"], ANY_CASE] = default_to("first_output")
     deletes: Annotated[Literal["reported", "allowed"], ANY_CASE] = default_to("reported")
 
     @field_validator("max_pause", mode="before")
@@ -299,7 +311,9 @@ class DeclaredApplication(WithoutBlanks):
         if self.outputs and not has_limits:
             raise ValueError("the setting outputs_per_input is missing")
         self._check_design()
-        if any((table.offset is None) == (self.by is None) for table in self.tables):
+        if not self.upserts and any(
+            (table.offset is None) == (self.by is None) for table in self.tables
+        ):
             raise ValueError(
                 "for a table, either name its columns partition and offset, or set by, but not both"
             )
@@ -321,6 +335,14 @@ class DeclaredApplication(WithoutBlanks):
             self._check_upserts()
         elif any(table.key for table in self.tables):
             raise ValueError("the column key has an effect only with upserts: true")
+        elif self.version:
+            raise ValueError("version has an effect only with upserts: true")
+        if (added := self.model_fields_set.intersection(_ADDITIONS)) and not self.is_compared:
+            raise ValueError(f"{min(added)} needs by, or a table among the outputs")
+        if both := set(self.dead_letters) & {*self.inputs, *self.output_topics}:
+            raise ValueError(
+                f"{min(both)} is in dead_letters, so leave it out of inputs and outputs"
+            )
         if self.deduplicates and not self.by:
             raise ValueError(
                 "deduplicates needs by, which says what makes two records the same event"
@@ -331,11 +353,17 @@ class DeclaredApplication(WithoutBlanks):
             raise ValueError("deletes needs a table among the outputs")
 
     def _check_upserts(self) -> None:
-        if self.by or self.deduplicates:
-            raise ValueError("upserts goes by the Kafka key, so leave out by and deduplicates")
-        if not self.tables or not all(table.key and table.offset for table in self.tables):
+        if self.deduplicates:
+            raise ValueError("with upserts each key has one row, so leave out deduplicates")
+        if not self.tables or not (self.by or all(table.key for table in self.tables)):
+            raise ValueError("upserts needs a table, and either by or the name of its column key")
+        if any(table.offset for table in self.tables) and not self.has_offset_columns:
+            raise ValueError("name the columns partition and offset for all tables, or for none")
+        if self.version and "," in self.version.input:
+            raise ValueError("version must name a single field")
+        if any("record" in ids.input.split(",") for ids in (self.by, self.version) if ids):
             raise ValueError(
-                "upserts needs a table, and the names of its columns key, partition and offset"
+                "with upserts, name the key, a field or a header instead of the whole record"
             )
         if self.outputs_per_input != OutputsPerInput(min=1, max=1):
             raise ValueError("with upserts each key has one row, so leave out outputs_per_input")
@@ -383,8 +411,42 @@ class DeclaredApplication(WithoutBlanks):
     @property
     def fingerprint(self) -> str:
         """Changes with the settings that say what is compared."""
-        text = self.model_dump_json(exclude=_NOT_COMPARED)
-        return hashlib.sha256(text.encode()).hexdigest()[:16]
+        return _hash_text(
+            self._as_kafka_key().model_dump_json(exclude={*_NOT_COMPARED, *_ADDITIONS})
+        )
+
+    def _as_kafka_key(self) -> DeclaredApplication:
+        """Each run checks the keys of rows with offsets. So `by` can replace the column `key` without a new start."""
+        if not (self.upserts and self.by and self.has_offset_columns):
+            return self
+        tables = tuple(
+            table.model_copy(update={"key": table.key or self.by.output}) for table in self.tables
+        )
+        return self.model_copy(update={"by": None, "outputs": tables if tables[1:] else tables[0]})
+
+    def format_declaration(self, suffix: str = "") -> str:
+        """Returns what is stored of it: the fingerprint, and a hash of each addition. See `is_continued_by`."""
+        values = self.model_dump(mode="json", include=set(_ADDITIONS))
+        additions = [
+            *(("dead_letters", topic) for topic in values.pop("dead_letters", ())),
+            *values.items(),
+        ]
+        hashes = sorted(_hash_text(json.dumps(addition)) for addition in additions)
+        return _BEFORE_ADDITION.join([self.fingerprint + suffix, *hashes])
+
+    @property
+    def has_offset_columns(self) -> bool:
+        return bool(self.tables) and all(table.offset for table in self.tables)
+
+    @property
+    def compares_ids(self) -> bool:
+        """Otherwise offsets are compared. With `upserts`, `by` only names the key."""
+        return bool(self.by) and not self.upserts
+
+    @property
+    def compares_updates(self) -> bool:
+        """With `upserts`, whether a row shows which record has written it."""
+        return bool(self.version) or self.has_offset_columns
 
     @property
     def is_compared(self) -> bool:
@@ -401,8 +463,13 @@ class DeclaredApplication(WithoutBlanks):
         return bool(self.where) or any(table.query for table in self.tables)
 
     @property
-    def needs_payloads(self) -> bool:
+    def reads_input(self) -> bool:
+        """Whether the payloads of its input are needed."""
         return bool(self.by or self.selects_records)
+
+    @property
+    def needs_payloads(self) -> bool:
+        return self.reads_input or bool(self.dead_letters)
 
     def redact(
         self, name: Callable[[str], str], topic: Callable[[str], str]
@@ -414,9 +481,19 @@ class DeclaredApplication(WithoutBlanks):
             "group": self.group and name(self.group),
             "checkpoint": self.checkpoint and self.checkpoint.redact(name),
             "inputs": tuple(map(topic, self.inputs)),
+            "dead_letters": tuple(map(topic, self.dead_letters)),
             "outputs": tables[0] if isinstance(self.outputs, TableOutput) else tables or topics,
         }
         return self.model_copy(update=changes)
+
+
+def _hash_text(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def is_continued_by(stored: str, present: str) -> bool:
+    """Whether a declaration is the stored one, with or without further additions."""
+    return set(stored.split(_BEFORE_ADDITION)) <= set(present.split(_BEFORE_ADDITION))
 
 
 def read_stored_application(entry: Mapping[str, Any]) -> DeclaredApplication:

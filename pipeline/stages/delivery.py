@@ -11,6 +11,8 @@ from pyspark.sql import DataFrame
 
 from pipeline.delivery import ranges
 from pipeline.delivery.due_offsets import PipelineWindows
+from pipeline.delivery.excuses import excuse_losses, may_have_excuses
+from pipeline.delivery.input_counts import InputCounter
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.logs import PipelineLogs
 from pipeline.delivery.missing_rows import explain_missing_rows
@@ -31,7 +33,7 @@ from pipeline.spark.tuning import allow_older_versions, tune_for_tables
 from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
 from pipeline.tables.spark_reader import to_frame
-from schemas.delivery import DELIVERY, DELIVERY_OUTPUT, DELIVERY_RANGE, TABLES
+from schemas.delivery import DEAD_LETTER, DELIVERY, DELIVERY_OUTPUT, DELIVERY_RANGE, TABLES
 
 STAGE = "comparing the inputs and outputs of pipelines"
 _PIPELINES_AT_ONCE = 4
@@ -80,12 +82,12 @@ class _Stage:
 
     def _open(self, entry: DeclaredApplication) -> PipelineWindows | None:
         with self._note_obstacle(entry):
-            return PipelineWindows(self._run, self._logs, entry)
+            return PipelineWindows(self._run, self._logs, entry, self._hash_key)
         return None
 
     def _read(self, windows: PipelineWindows) -> PipelineWindows | None:
         with self._note_obstacle(windows.entry):
-            windows.read(self._hash_key)
+            windows.read()
             return windows
         return None
 
@@ -147,20 +149,36 @@ class _Stage:
         self._older_rows[judgement] = check_older_rows(self._run, judgement, self._hash_key)
         if (missing and missing.has_merged_updates) or judgement.may_hide_lost_updates():
             self._with_merged_updates.add(judgement)
-        if missing is None:
+        windows = judgement.windows
+        lost = missing.ranges if missing else None
+        if may_have_excuses(windows):
+            losses = [
+                (*windows.entry.key, part)
+                for part in judgement.proven
+                if part.total.fate == Fate.LOST
+            ]
+            if lost is None and losses:
+                lost = ranges.select_proven(result, losses)
+            if lost is not None:
+                lost = excuse_losses(self._run, windows, lost)
+        if lost is None:
             return judgement.proven
-        if missing.is_log_unread:
+        if missing and missing.is_log_unread:
             self._with_unread_log.add(judgement)
-        self._ranges.append(missing.ranges)
+        self._ranges.append(lost)
         return [part for part in judgement.proven if part.total.fate != Fate.LOST]
 
     def write(self) -> None:
-        faults = self._write_ranges()
+        with ThreadPoolExecutor(1) as pool:
+            counter = pool.submit(InputCounter, self._run, self._judgements)
+            faults = self._write_ranges()
+        self._write_dead_letters()
         rows = sorted(self._rows, key=attrgetter("group_id", "output"))
         for own in self._judgements:
             rows += list_rows(
                 own,
                 faults,
+                counter=counter.result(),
                 missing_before=self._missing_before,
                 has_merged_updates=own in self._with_merged_updates,
                 is_log_unread=own in self._with_unread_log,
@@ -169,6 +187,13 @@ class _Stage:
         self._run.write_rows(list(map(attrgetter(*DELIVERY.names), rows)), DELIVERY)
         states = [state for own in self._judgements for state in own.list_output_states()]
         self._run.write_rows(states, DELIVERY_OUTPUT)
+
+    def _write_dead_letters(self) -> None:
+        rows = [letters.rows for own in self._judgements if (letters := own.windows.dead_letters)]
+        if rows:
+            self._run.write(unite(rows), DEAD_LETTER)
+        else:
+            self._run.write_rows([], DEAD_LETTER)
 
     def _write_ranges(self) -> FaultCounts:
         run = self._run

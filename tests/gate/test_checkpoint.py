@@ -75,7 +75,7 @@ def add_findings(*findings):
 def test_a_healthy_run_passes(tmp_path):
     checks = judge(tmp_path)
     assert checks.pop("gate.freshness").outcome == "not_asked"
-    assert [check.outcome for check in checks.values()] == ["passed"] * 19
+    assert [check.outcome for check in checks.values()] == ["passed"] * 20
 
 
 HOLE = update("batch", 1, base_offset=2, last_offset=2)

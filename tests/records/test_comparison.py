@@ -9,7 +9,7 @@ from pipeline import audit
 from pipeline.records.comparison import compare
 from pipeline.records.identity import hash_columns
 from pipeline.records.offsets import reduce_to_blocks
-from pipeline.records.request import FAULTS, RESENT, Fate, LogWindow, Request
+from pipeline.records.request import FAULTS, RESENT, TALLIES, Fate, LogWindow, Request
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.gate.test_record_gate import assert_answer, run_audit
@@ -207,7 +207,11 @@ def describe(row):
     "number", range(len(PIPELINES)), ids=[f"{case[0]} to {case[1]}" for case in PIPELINES]
 )
 def test_the_fates_of_records(audited, number):
-    rows = [row for row in audited[1] if row.request == number and row.fate != Fate.DELIVERED]
+    rows = [
+        row
+        for row in audited[1]
+        if row.request == number and row.fate not in (Fate.DELIVERED, *TALLIES)
+    ]
     assert ", ".join(sorted(map(describe, rows))) == PIPELINES[number][3]
 
 

@@ -6,10 +6,10 @@ from collections import Counter
 import pytest
 
 from pipeline.records.offsets import (
-    _list_uncommitted,
     _make_windows,
     _mark_batches,
     _select_gapless_batches,
+    list_uncommitted,
     match_blocks,
     measure_partitions,
     reduce_to_blocks,
@@ -41,7 +41,7 @@ def test_the_example_of_the_module(spark):
     assert dict(block.counts) == {1: 0b0010001, 2: 0b0001000}
 
     gapless = _select_gapless_batches(batches, _make_windows(spark, {0: Request(logs)}))
-    (block,) = _mark_batches(gapless, _list_uncommitted(transactions)).collect()
+    (block,) = _mark_batches(gapless, list_uncommitted(transactions)).collect()
     assert (block.readable, block.aborted, block.marker) == (0b1001111, 0b0010000, 0b0100000)
 
     ranges = match_blocks({0: Request(logs, offset_blocks=blocks)}, batches, transactions)

@@ -67,7 +67,9 @@ from pipeline.model.advice import Step
 from pipeline.model.finding import Finding
 from pipeline.model.group_tool import GroupTool
 from pipeline.model.text import format_count
+from pipeline.report.applications.delivery_gaps import list_gaps
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
+from pipeline.silver.facts import group_rows
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
@@ -160,7 +162,7 @@ def answer_group(copy: CopyTables, name: str) -> Iterator[Part]:
         return
     parts = list(_check_group(copy, group))
     objections = [part for part in parts if isinstance(part, Fact) and part.label.isupper()]
-    yield from objections or [_describe_unhindered(group)]
+    yield from [*objections, *_check_pipelines(copy, name)] or [_describe_unhindered(group)]
     yield from _describe_partitions(copy, group)
     yield from (part for part in parts if part not in objections)
     yield from _describe_history(copy, group, objections)
@@ -216,6 +218,15 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
     for finding in group.waits[:MAX_NAMED]:
         if finding.severity == "info":
             yield cite_finding("UNKNOWN", finding)
+
+
+def _check_pipelines(copy: CopyTables, name: str) -> Iterator[Fact]:
+    """The view of the application, which follows the answer, has the reasons."""
+    own = (row for row in copy.deliveries if row.group_id == name)
+    for output, rows in group_rows(own, lambda row: row.output).items():
+        if any(row.obstacle for row in rows) or any(list_gaps(rows)):
+            text = f"The delivery of group {name} to {output} was not fully checked."
+            yield Fact("UNKNOWN", text, "unchecked_delivery")
 
 
 def _describe_unhindered(group: _Group) -> Fact:

@@ -87,6 +87,7 @@ class Objection(Enum):
     OTHER_COUNT = auto()
     PASSED_RECORDS = auto()
     DELETED_INPUT = auto()
+    LONG_PAUSE = auto()
 
 
 class FindingClass(NamedTuple):

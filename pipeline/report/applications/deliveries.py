@@ -3,28 +3,38 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import takewhile
+from types import MappingProxyType
 from typing import NamedTuple
 
 from markupsafe import Markup
 
 from pipeline.detect.visibility import changes_reads
+from pipeline.model import delivery as stored
 from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary
-from pipeline.model.text import format_utc, sanitise
+from pipeline.model.text import format_count, format_utc, sanitise
 from pipeline.report import charts
+from pipeline.report.applications.delivery_gaps import list_gaps
 from pipeline.report.words import Row, join_some
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.stored import read_completed_runs
-from schemas.delivery import DELIVERY
+from schemas.delivery import DELIVERY, InputCount, OutputCount
 from schemas.gold import CURRENT
 
 _MAIN_OUTCOMES = ("arrived", "pending", "lost", "repeated")
 OUTCOMES = (*_MAIN_OUTCOMES, "removed", "unexpected", "aborted", "dropped", "unchecked")
 _DUE_OUTCOMES = ("arrived", "lost", "removed", "dropped")
+_NOT_COMPARED = {
+    InputCount.BEFORE_START: "before the start",
+    InputCount.EXCLUDED: "excluded by where or tombstones",
+    InputCount.REPLACED: "replaced",
+    InputCount.DEAD_LETTER: "in dead letters",
+    InputCount.UNCHECKED: "undecidable",
+}
 MAX_RUNS = 90
 MAX_LISTED_RUNS = 7
 
@@ -36,6 +46,8 @@ class DeliveryCount(NamedTuple):
         counts: By outcome. It is empty if nothing was compared.
         is_complete: Every partition was checked. Otherwise the true numbers may be higher.
         topics: The inputs and outputs.
+        not_compared: The records that this run covers and has not compared.
+        unmatched_count: The outputs without an input record in the copy.
     """
 
     run_id: str
@@ -44,6 +56,8 @@ class DeliveryCount(NamedTuple):
     is_complete: bool
     table_version: int | None
     topics: frozenset[str] = frozenset()
+    not_compared: Mapping[InputCount, int] = MappingProxyType({})
+    unmatched_count: int = 0
 
     def format_cell(self, outcome: str) -> str:
         if outcome not in self.counts:
@@ -58,6 +72,13 @@ class DeliveryCount(NamedTuple):
             for outcome, count in self.counts.items()
             if count or outcome in _MAIN_OUTCOMES
         )
+        others = [
+            f"{count:,} {_NOT_COMPARED[name]}" for name, count in self.not_compared.items() if count
+        ]
+        if others:
+            text += f"; not compared: {', '.join(others)}"
+        if (count := self.unmatched_count - self.counts.get("unexpected", 0)) > 0:
+            text += f"; {format_count(count, 'output')} without input in the copy"
         return text if self.is_complete else f"only partly checked: {text}"
 
 
@@ -67,12 +88,14 @@ class Delivery(NamedTuple):
     Attributes:
         runs: The last is this run.
         due_counts: The records that were due, by input topic.
+        gaps: Sentences about what this run has left out.
     """
 
     output: str
     is_table: bool
     runs: list[DeliveryCount]
     due_counts: Counter[str]
+    gaps: Sequence[str] = ()
 
     @property
     def latest(self) -> DeliveryCount:
@@ -107,6 +130,8 @@ class Delivery(NamedTuple):
             text += " Dropped records have no output, and the declaration allows that."
         if "unchecked" in self._list_outcomes():
             text += " Unchecked offsets may have been cut by retention or compaction, or used by a former topic."
+        if self.latest.not_compared.get(InputCount.REPLACED):
+            text += " For a replaced record, another record of its key or id counts."
         if self.runs[1:] and not all(run.is_complete for run in self.runs[-MAX_LISTED_RUNS:]):
             text += " A run with + or ? did not check everything."
         return text
@@ -150,8 +175,9 @@ def read_deliveries(tables: RunTables) -> dict[str, list[Delivery]]:
         due_counts: Counter[str] = Counter()
         for row in rows:
             due_counts[row["topic"]] += sum(row[f"{name}_count"] or 0 for name in _DUE_OUTCOMES)
+        gaps = list(list_gaps([stored.Delivery(**row) for row in rows]))
         deliveries[sanitise(name)].append(
-            Delivery(output, rows[0]["is_table"], counts[name, output], due_counts)
+            Delivery(output, rows[0]["is_table"], counts[name, output], due_counts, gaps)
         )
     return dict(deliveries)
 
@@ -209,6 +235,12 @@ def _sum_partitions(run_id: str, rows: Sequence[Row]) -> DeliveryCount:
     def list_values(column: str) -> list[int]:
         return [row[column] for row in rows if row[column] is not None]
 
+    not_compared = {name: sum(list_values(name.column)) for name in _NOT_COMPARED}
+    # Most of these are among the unchecked offsets, which are shown already.
+    not_compared[InputCount.UNCHECKED] = sum(
+        max((row[InputCount.UNCHECKED.column] or 0) - (row["unchecked_count"] or 0), 0)
+        for row in rows
+    )
     return DeliveryCount(
         run_id=run_id,
         copied_ms=max(list_values("copied_ms"), default=None),
@@ -216,4 +248,6 @@ def _sum_partitions(run_id: str, rows: Sequence[Row]) -> DeliveryCount:
         is_complete=not any(row["obstacle"] or row["arrived_count"] is None for row in rows),
         table_version=max(list_values("table_version"), default=None),
         topics=frozenset(topic for row in rows for topic in _list_topics(row)),
+        not_compared=not_compared,
+        unmatched_count=sum(list_values(OutputCount.UNMATCHED.column)),
     )

@@ -379,11 +379,13 @@ class _Context:
 
     def _list_own_doubts(self, name: str) -> list[str]:
         """A comparison can be incomplete without a doubt that names its application."""
-        return self._own_doubts.get(name) or [
+        deliveries = self._deliveries.get(name, ())
+        doubts = self._own_doubts.get(name) or [
             f"Not all of its input was compared with {delivery.output}. See silver.delivery."
-            for delivery in self._deliveries.get(name, ())
+            for delivery in deliveries
             if not delivery.latest.is_complete
         ]
+        return [*doubts, *(gap for delivery in deliveries for gap in delivery.gaps)]
 
     def _list_doubts(self, topics: Sequence[str]) -> list[str]:
         messages = dict.fromkeys(text for topic in topics for text in self._doubts.get(topic, ()))

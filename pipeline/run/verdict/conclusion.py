@@ -190,7 +190,7 @@ def _read_group_topics(tables: RunTables, config: Config) -> list[str]:
     }
     for entry in config.applications:
         if topics and fits(entry.name, patterns):
-            topics.update(entry.inputs or (), entry.output_topics)
+            topics.update(entry.inputs or (), entry.output_topics, entry.dead_letters)
     return sorted(topics)
 
 

@@ -15,11 +15,13 @@ MAY_BE_ERASED = (
 )
 DECLARE_UPSERTS = (
     "A MERGE updates rows of this table, but the declaration asks for rows of every record. If the table keeps only "
-    "the newest record of each key, declare `upserts: true` and its column `key`, and skip the other steps."
+    "the newest record of each key, declare `upserts: true` with `by` or its column `key`, and skip the other steps."
 )
 APPLY_ERASURES = (
     "If the data of some people has been erased from the table since, leave out their records."
 )
+KEEP_DELETED = "Do not write these records again, because that would bring deleted rows back."
+_SKIP_DELETED = "If the pipeline applies deletes, leave out each key that has been deleted since."
 _FILE_SINK = (
     "If the table is a folder with _spark_metadata, Spark reads only the files that are listed there, and ignores "
     "appended ones. Write the rows to another folder, and declare and read both."
@@ -54,6 +56,8 @@ def advise(
     warning = MAY_BE_ERASED if lacks_rows and not is_erasure_ruled_out else ""
     if is_former_topic:
         return Advice(warning, _FORMER_TOPIC)
+    if MissingCause.KEY_DELETED in causes:
+        return _advise_on_deleted_keys()
     if label == "repeated" and entry.delivery == "at_least_once":
         return Advice(
             "The declaration allows this. Readers of the output must tolerate duplicates."
@@ -65,7 +69,7 @@ def advise(
     )
     steps = {
         "lost": _repair_loss(entry, checkpoint_step, causes),
-        "removed": _repair_removal(causes),
+        "removed": _repair_removal(entry, causes),
         "repeated": _repair_repeats(entry, checkpoint_step),
         "aborted": _repair_aborted(entry),
         "unexpected": _explain_unexpected(),
@@ -82,6 +86,19 @@ def advise(
     )
 
 
+def _advise_on_deleted_keys() -> Advice:
+    return Advice(
+        KEEP_DELETED,
+        Step(
+            "If the table keeps one row for each key, declare `upserts: true` with `by`, and leave out `deduplicates` "
+            "and `tombstones`. Add `version`, so that updates are checked too."
+        ),
+        Step(
+            "Otherwise ask the owner of the table whether it should have these rows, and then accept the finding."
+        ),
+    )
+
+
 def advise_on_older_rows() -> Advice:
     return Advice(
         MAY_BE_ERASED,
@@ -90,7 +107,8 @@ def advise_on_older_rows() -> Advice:
         ),
         Step(
             "Only if the removal was a mistake, copy the missing rows from the version before it. Kafka no longer has "
-            "them, so do that before the next VACUUM. Do not restore the whole table, because that removes newer rows."
+            "them, so do that before the next VACUUM. Do not restore the whole table, because that removes newer rows. "
+            + _SKIP_DELETED
         ),
         Step("Accept the finding. The audit cannot see this repair."),
     )
@@ -111,17 +129,18 @@ def _name_client_defects(label: str) -> str:
 def _repair_loss(
     entry: DeclaredApplication, checkpoint_step: str, causes: Collection[MissingCause]
 ) -> list[str]:
-    identity = "ids" if entry.by else "topic, partition and offset"
+    identity = "topic, partition and offset" if entry.has_offset_columns else "ids"
     write = (
         "If Kafka still has the lost records, write their results directly to the output, with their original "
         f"{identity} (see docs/guides/repair.md). Do not send them to the input again, because they would count as "
         "new records. Moving the pipeline back would repeat all later records."
     )
     if entry.upserts:
-        write += (
-            " Merge them by key, and never replace a row that has a higher offset. For a tombstone, delete the row. "
-            "Leave out each key for which the topic has a newer record by now."
-        )
+        write += f" {_describe_merge(entry)}"
+    elif entry.tables and entry.by:
+        write += f" {_SKIP_DELETED}"
+    if entry.dead_letters:
+        write += " Leave out the records that are among the dead letters."
     if MissingCause.PASSED_UNSEEN in causes:
         write = (
             "Kafka no longer has the records. Get them from the system that produced them, and then accept the "
@@ -141,16 +160,26 @@ def _repair_loss(
     checks = []
     if entry.upserts:
         checks.append(
-            "Look up some of the keys in the table. If a row has a lower offset, check the conditions of the MERGE: "
-            "it must apply each newer record, never an older one, and delete the row for a tombstone."
+            "Look up some of the keys in the table. Check that the pipeline applies each newer change, and deletes the "
+            "row for a tombstone or a delete event. Keep any condition that ignores older versions"
+            + ("." if entry.version else ", and declare it with `version`.")
+        )
+    if entry.starts == "earliest":
+        checks.append(
+            "If the pipeline did not begin at the start of its input, remove `starts`, and audit again."
+        )
+    if entry.group and entry.tables:
+        checks.append(
+            "If the pipeline has stopped, start it and audit again first. Some sinks commit their offsets before "
+            "their rows, and add those rows after a restart."
         )
     if len(entry.tables) > 1:
         checks.append(
             "Check the conditions that choose the table. If a condition is null for a record, its negation is null too."
         )
     return [
-        "If the output can come later, raise `max_delay`. If the pipeline has dead letters, add their "
-        f"{'table' if entry.tables else 'topic'} to `outputs`. If it drops records on purpose, declare that with "
+        "If the output can come later, raise `max_delay`. If the pipeline has dead letters, name their "
+        f"topic in `dead_letters`{', or add their table to `outputs`' if entry.tables else ''}. If it drops records on purpose, declare that with "
         f"`where` or `deduplicates`.{design} In these cases, skip the other steps.",
         *checks,
         f"{checkpoint_step} Also check whether failOnDataLoss is false, and whether foreachBatch "
@@ -162,7 +191,17 @@ def _repair_loss(
     ]
 
 
-def _repair_removal(causes: Collection[MissingCause]) -> list[str]:
+def _describe_merge(entry: DeclaredApplication) -> str:
+    guard = "a newer row"
+    if entry.compares_updates:
+        guard = f"a row that has a higher {'version' if entry.version else 'offset'}, unless it is from before a delete"
+    return (
+        f"Merge them by key, and never replace {guard}. For a tombstone or a delete event, delete the row. Leave out "
+        "each key for which the topic has a newer record by now, including a delete."
+    )
+
+
+def _repair_removal(entry: DeclaredApplication, causes: Collection[MissingCause]) -> list[str]:
     if all(cause.can_be_allowed for cause in causes):
         check = "If rows of this table may be deleted, add `deletes: allowed` to its entry, and skip the other step."
     else:
@@ -173,7 +212,8 @@ def _repair_removal(causes: Collection[MissingCause]) -> list[str]:
     return [
         check,
         "Only if the removal was a mistake, append the rows from an older version of the table or from Kafka (see "
-        "docs/guides/repair.md). Do not restore the whole table, because that removes all newer rows.",
+        "docs/guides/repair.md). Do not restore the whole table, because that removes all newer rows."
+        + (f" {_SKIP_DELETED}" if entry.by or entry.upserts else ""),
     ]
 
 
@@ -184,7 +224,7 @@ def _repair_repeats(entry: DeclaredApplication, checkpoint_step: str) -> list[st
             "ones, and skip the other steps.",
             "Check that the pipeline reduces each batch to one record for each key. A MERGE inserts all records "
             "of a new key.",
-            "Of the rows of each of these keys, keep one with the highest offset.",
+            "Of the rows of each of these keys, keep the newest one.",
         ]
     return [
         "If duplicates are acceptable, set `delivery: at_least_once`. If one input gives several outputs on purpose, "

@@ -10,6 +10,10 @@ from schemas.delivery import MissingCause
 
 ASSUMPTIONS = {
     MissingCause.MAYBE_TOMBSTONE: Assumption.NO_UNSEEN_TOMBSTONE,
+    MissingCause.MAYBE_NEWER_ROW: Assumption.NO_NEWER_ROW,
+    MissingCause.MAYBE_RESENT: Assumption.IS_NEW_CHANGE,
+    MissingCause.MAYBE_DEAD_LETTER: Assumption.NO_DEAD_LETTER,
+    MissingCause.KEY_DELETED: Assumption.KEEPS_DELETED_KEYS,
     MissingCause.MAYBE_DUPLICATE: Assumption.IS_FIRST_OF_ID,
     MissingCause.MAYBE_REMOVED: Assumption.NO_ROWS_DELETED,
     MissingCause.DELETED_OR_REPLACED: Assumption.NO_ROWS_DELETED,
@@ -31,6 +35,10 @@ _SENTENCES = {
     "start of its new checkpoint.",
     MissingCause.MAYBE_REMOVED: "Neither an earlier audit nor an older version of the table shows whether the "
     "records had arrived.",
+    MissingCause.MAYBE_NEWER_ROW: "The topic has deleted these keys, but the table has rows for them.",
+    MissingCause.MAYBE_DEAD_LETTER: "As many dead letters could not be matched. They may belong to any of the missing "
+    "records.",
+    MissingCause.KEY_DELETED: "A later tombstone or delete event of their keys may have removed their rows.",
     MissingCause.EXPIRED: "The oldest rows are gone, and no history of the table shows why.",
     MissingCause.VANISHED: "No history of the table shows what has removed them.",
 }

@@ -1,0 +1,211 @@
+"""Finds the input record of each dead letter. This is a step before the comparison.
+
+Connect names the record in headers (`DeadLetterQueueReporter`), and copies its key, value and timestamp. A record can
+have several letters, and connectors can share a topic. `silver.dead_letter` keeps the matches beyond retention.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from pyspark.sql import Column, DataFrame
+from pyspark.sql import functions as F
+
+from pipeline.delivery.earlier import EarlierRun
+from pipeline.delivery.logs import Log
+from pipeline.delivery.obstacles import NotComparable
+from pipeline.delivery.selection import make_change_reader
+from pipeline.delivery.tables import hash_kafka_key
+from pipeline.model.keys import Partition
+from pipeline.records.kafka_source import read_records
+from pipeline.records.request import LogWindow
+from pipeline.replay.pseudonyms import is_private_topic
+from pipeline.settings.applications import DeclaredApplication
+from pipeline.silver.run import Run
+from pipeline.silver.topic_graph import TopicGraph
+from pipeline.tables.spark_reader import make_local_frame
+from schemas.delivery import DEAD_LETTER, DeliveryObstacle
+
+_PLACE = ["topic", "partition", "offset"]
+_LETTER_LOG = ["letter_topic", "letter_partition"]
+_LETTER = [*_LETTER_LOG, "letter_topic_id", "letter_offset"]
+_LOGS = "letter_topic string, letter_partition int, letter_topic_id string, log_start bigint, stable_end bigint"
+_GROUP_PREFIX = "connect-"
+_MAX_CONNECTORS = 1_000
+
+
+class DeadLetters(NamedTuple):
+    """The dead letters of one pipeline.
+
+    Attributes:
+        rows: For `silver.dead_letter`.
+        places: The `topic`, `partition` and `offset` of each input record that has a letter.
+        ends: The offset after the last such record.
+        unmatched_count: The letters in the copy whose record is not known.
+        expired_count: The same for the offsets that have left Kafka.
+        expired_ends: Those can only belong to input below these offsets.
+    """
+
+    rows: DataFrame
+    places: DataFrame
+    ends: dict[Partition, int]
+    unmatched_count: int
+    expired_count: int
+    expired_ends: dict[Partition, int]
+
+
+class LetterMatcher(NamedTuple):
+    """`logs` are the partitions of the pipeline's dead-letter topics."""
+
+    run: Run
+    entry: DeclaredApplication
+    logs: Sequence[Log]
+    inputs: Sequence[Log]
+    earlier: EarlierRun
+    graph: TopicGraph
+
+    def match(self, records: DataFrame | None, hash_key: bytes) -> DeadLetters:
+        """`records` are `InputRecords.rows`, if the pipeline has `by`. Raises `NotComparable`."""
+        letters = self._read_letters(hash_key)
+        recalled = self._recall()
+        new = letters.join(recalled, _LETTER, "left_anti")
+        known = recalled.union(self._match_headers(new, self._list_connectors(letters)))
+        if records is not None:
+            known = known.union(self._match_ids(new.where("NOT has_headers"), records))
+        known = known.localCheckpoint()
+        places = known.where("offset IS NOT NULL").select(_PLACE).distinct()
+        lasts = places.groupBy("topic", "partition").max("offset").collect()
+        expired_count = self._count_expired(known, letters)
+        owner = {"group_id": F.lit(self.entry.name), "output": F.lit(self.entry.output_name)}
+        return DeadLetters(
+            rows=known.withColumns(owner),
+            places=places,
+            ends={Partition(topic, number): last + 1 for topic, number, last in lasts},
+            unmatched_count=letters.join(known, _LETTER, "left_anti").count(),
+            expired_count=expired_count,
+            expired_ends={
+                log.key: self._find_expired_end(log, expired_count) for log in self.inputs
+            },
+        )
+
+    def _describe_logs(self) -> DataFrame:
+        rows = [(*log.key, log.topic_id or "", log.start, log.stable_end) for log in self.logs]
+        return F.broadcast(make_local_frame(self.run.spark, rows, _LOGS))
+
+    def _read_letters(self, hash_key: bytes) -> DataFrame:
+        """The columns `topic`, `partition`, `offset` and `connector` are what the headers say."""
+        for log in self.logs:
+            if not log.is_intact:
+                text = f"a part of {log.name} is damaged or was not copied"
+                raise NotComparable(DeliveryObstacle.NOT_COPIED, text)
+        windows = [
+            LogWindow(log.replica_id, *log.key, range(log.readable_start, log.end), range(0))
+            for log in self.logs
+        ]
+        reader = make_change_reader(self.run, self.entry, hash_key)
+        reader = reader._replace(input_topic=self.inputs[0].topic)
+        letters = read_records(self.run, windows, with_headers=True, changes=reader).selectExpr(
+            *(f"{name} AS letter_{name}" for name in _PLACE),
+            *("is_committed", "change_id AS key", "change_content AS content"),
+            f"{_format_header('topic')} AS topic",
+            f"try_cast({_format_header('partition')} AS int) AS partition",
+            f"try_cast({_format_header('offset')} AS bigint) AS offset",
+            f"{_format_header('connector.name')} AS connector",
+        )
+        has_headers = F.expr("(topic IS NOT NULL AND partition >= 0 AND offset >= 0) IS TRUE")
+        return (
+            letters.withColumns({"key": hash_kafka_key(hash_key), "has_headers": has_headers})
+            .join(self._describe_logs(), _LETTER_LOG)
+            # A transaction that is open in the copy may have committed since.
+            .where("is_committed IS NOT FALSE OR letter_offset >= stable_end")
+            .localCheckpoint()
+        )
+
+    def _recall(self) -> DataFrame:
+        """The letters of a former input stay known, but name no record of the present one."""
+        earlier = self.earlier
+        rows = earlier.read(self.run, self.entry, DEAD_LETTER)
+        formers = [
+            f"{topic}-{number}"
+            for topic, number in earlier.all_inputs.keys() - earlier.inputs.keys()
+        ]
+        return _keep_places(rows, ~F.concat_ws("-", "topic", "partition").isin(formers))
+
+    @property
+    def _names_input(self) -> Column:
+        return F.col("topic").isin(sorted({log.topic for log in self.inputs}))
+
+    def _list_connectors(self, letters: DataFrame) -> list[str]:
+        """Returns the connectors that have letters of the inputs."""
+        names = F.collect_set(F.when(self._names_input, F.col("connector")))
+        ((connectors, unread_topic),) = letters.select(
+            F.slice(F.sort_array(names), 1, _MAX_CONNECTORS),
+            F.expr("min(if(letter_offset IS NULL, letter_topic, NULL))"),
+        ).collect()
+        if unread_topic:
+            text = f"some records of {unread_topic} cannot be read, or their file was removed"
+            raise NotComparable(DeliveryObstacle.NOT_DECODED, text)
+        return list(connectors)
+
+    def _match_headers(self, letters: DataFrame, connectors: Sequence[str]) -> DataFrame:
+        """A group can have another name than its connector, or a pseudonym. In doubt, a letter stays unmatched."""
+        group = self.entry.name
+        own = [name for name in connectors if _GROUP_PREFIX + name == group]
+        others = [
+            name
+            for name in connectors
+            if name not in own and (own or self.graph.get_inputs(_GROUP_PREFIX + name))
+        ]
+        if len(connectors) == len(others) + 1 and not group.startswith(_GROUP_PREFIX):
+            own = [name for name in connectors if name not in others]
+        is_own = self._names_input & (F.col("connector").isNull() | F.col("connector").isin(own))
+        is_foreign = F.col("connector").isin(others)
+        if not (self.run.config.redact and any(is_private_topic(log.topic) for log in self.inputs)):
+            is_foreign |= ~self._names_input
+        return _keep_places(letters.where(F.col("has_headers") & (is_own | is_foreign)), is_own)
+
+    def _match_ids(self, letters: DataFrame, records: DataFrame) -> DataFrame:
+        """The value stands in for an id that cannot be read, and chooses among records with the same id."""
+        identity = "coalesce(key, content) AS id"
+        alike = "count(*) OVER (PARTITION BY id, content)"
+        of_letters = letters.selectExpr(*_LETTER, identity, "content").selectExpr(
+            *_LETTER, "id", "content AS letter_content", f"{alike} AS letters_alike"
+        )
+        candidates = (
+            records.where("is_committed")
+            .selectExpr(*_PLACE, identity, "content")
+            .join(of_letters, "id", "left_semi")
+            .selectExpr(
+                "*", f"{alike} AS records_alike", "count(*) OVER (PARTITION BY id) AS id_count"
+            )
+        )
+        is_certain = "content = letter_content AND records_alike <= letters_alike"
+        if self.entry.deduplicates:
+            is_certain = "true"
+        elif not self.entry.upserts:
+            is_certain += " OR id_count = 1"
+        return of_letters.join(candidates, "id").where(is_certain).select(*_LETTER, *_PLACE)
+
+    def _count_expired(self, known: DataFrame, letters: DataFrame) -> int:
+        if not (offset_count := sum(log.start for log in self.logs)):
+            return 0
+        seen = known.select(_LETTER).union(letters.select(_LETTER)).distinct()
+        of_logs = seen.join(self._describe_logs(), [*_LETTER_LOG, "letter_topic_id"])
+        return offset_count - of_logs.where("letter_offset < log_start").count()
+
+    def _find_expired_end(self, log: Log, expired_count: int) -> int:
+        row = self.earlier.inputs.get(log.key)
+        if row and row.expired_letter_count == expired_count:
+            return row.expired_letters_end_offset or 0
+        return log.end if expired_count else 0
+
+
+def _format_header(name: str) -> str:
+    """A letter that was sent to the input again and failed again has each header twice."""
+    headers = f"filter(headers, header -> header.key = '__connect.errors.{name}')"
+    return f"string(try_element_at({headers}, -1).value)"
+
+
+def _keep_places(letters: DataFrame, is_own: Column) -> DataFrame:
+    return letters.select(*_LETTER, *(F.when(is_own, F.col(name)).alias(name) for name in _PLACE))

@@ -1,0 +1,46 @@
+"""Says what the comparison of a pipeline has left out, although nothing kept it from running."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pipeline.model.delivery import Delivery
+from pipeline.model.text import format_count, plural
+
+UPDATES_NOT_CHECKED = (
+    "Updates were not checked, because only the keys could be compared. Declare version, or the columns partition "
+    "and offset."
+)
+
+
+def list_gaps(rows: Sequence[Delivery]) -> Iterator[str]:
+    """Takes the partitions of one pipeline. With any of these sentences, it counts as not fully checked."""
+
+    def add_up(column: str) -> int:
+        return sum(getattr(row, column) or 0 for row in rows)
+
+    output = rows[0].output
+    # A checkpoint says where its job began.
+    early_count = 0 if any(row.query_id for row in rows) else add_up("input_before_start_count")
+    has_result = any(row.arrived_count or row.dropped_count or row.has_faults for row in rows)
+    if early_count:
+        yield (
+            f"{format_count(early_count, 'record')} before its first output {plural(early_count, 'was', 'were')} not "
+            "checked. If it began at the start of its input, as a Connect sink does by default, declare starts: earliest."
+        )
+    elif not has_result and (count := add_up("input_excluded_count")):
+        yield f"Nothing was compared with {output}: its setting where or tombstones has excluded all {format_count(count, 'record')}."
+    elif not has_result and (add_up("input_pending_count") or add_up("input_unchecked_count")):
+        yield f"No record has been compared with {output} yet."
+    if any(row.are_updates_checked is False for row in rows):
+        yield UPDATES_NOT_CHECKED
+    if count := add_up("unexplained_row_count"):
+        yield (
+            f"{format_count(count, 'row')} of {output} {plural(count, 'has', 'have')} no record in the copy. Such "
+            "records may be newer than the copy, may have left Kafka, or may never have reached it."
+        )
+    if count := add_up("unmatched_dead_letter_count"):
+        yield (
+            f"{format_count(count, 'dead letter')} could not be matched with the input. Connect names the record only "
+            "with errors.deadletterqueue.context.headers.enable=true."
+        )
