@@ -164,6 +164,7 @@ def select_input_doubts(doubts: Iterable[Doubt]) -> list[Doubt]:
         DoubtKind.LOST_PROOF,
         DoubtKind.UNPROVEN_COUNT,
         DoubtKind.UNPROVEN_SKIP,
+        DoubtKind.UNPROVEN_STALL,
         DoubtKind.UNMET_REQUIREMENT,
         DoubtKind.UNFINISHED_AUDIT,
     )

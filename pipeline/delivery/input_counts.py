@@ -188,7 +188,9 @@ def _count_needs(
         for window in own.request.inputs
     ]
     place = ["request", "topic", "partition"]
-    zone = f"CASE WHEN offset < due_start THEN {Zone.EARLIER} WHEN offset < due_end THEN {Zone.DUE} ELSE {Zone.PENDING} END"
+    zone = (
+        f"if(offset < due_start, {Zone.EARLIER}, if(offset < due_end, {Zone.DUE}, {Zone.PENDING}))"
+    )
     totals = (
         needs.join(F.broadcast(make_local_frame(run.spark, bounds, _BOUNDS)), place)
         .where("offset >= read_start")

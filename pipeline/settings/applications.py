@@ -165,7 +165,8 @@ def _read_outputs(value: Any) -> Any:
     if any(isinstance(item, str) or (isinstance(item, dict) and "by" in item) for item in items):
         raise ValueError(
             "a list holds either names of topics or tables, and they share one by. Name a dead-letter topic in "
-            "dead_letters. Otherwise declare the application once for each output, and say with where which records go there."
+            "dead_letters. Otherwise declare the application once for each output, and say with where "
+            "which records go there."
         )
     return _TABLES.validate_python(value)
 

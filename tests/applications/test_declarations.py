@@ -12,7 +12,7 @@ from pipeline.answers.paste.files import read_text_file
 from pipeline.model.errors import ConfigError
 from pipeline.run.steps import step_settings
 from pipeline.run.verdict import rejudge
-from pipeline.settings.applications import read_stored_application
+from pipeline.settings.applications import is_continued_by, read_stored_application
 from pipeline.settings.config import Config, load
 from pipeline.settings.values import EMPTY
 from tests.applications.simulated import Broker, Service
@@ -69,6 +69,13 @@ def load_text(tmp_path, text):
         ("group: a, query: SELECT 1, outputs_per_input: 1, by: key", "outputs: "),
         ("group: a, outputs: {table: t, where: offset > 1}, by: key", "beside outputs"),
         ("group: a, outputs: {table: a.b, options: {user: u}}, by: key", "Spark"),
+        ("group: a, outputs: {table: t}, by: key, deduplicates: true, version: value.v", "upserts"),
+        ("group: a, outputs: {table: t}, by: key, upserts: true, version: [value.a, value.b]", "single"),
+        ("group: a, outputs: [{table: t}, {table: u, partition: p, offset: o}], by: key, upserts: true", "all tables"),
+        ("group: a, outputs: b, by: key, outputs_per_input: 1, dead_letters: b", "dead_letters"),
+        ("group: a, outputs: b, outputs_per_input: 1, dead_letters: c", "dead_letters needs by"),
+        ("group: a, starts: earliest", "starts needs by"),
+        ("group: a, outputs: b, by: key, outputs_per_input: 1, starts: latest", "earliest"),
         ("group: a, outputs: b, deduplicates: true", " by"),
         ("group: a, outputs: b, where: offset > 1", " by"),
         ("group: a, outputs: b, by: key, where: timestamp < now()", "applications.0.where: "),
@@ -152,6 +159,21 @@ def test_a_declaration_keeps_its_fingerprint_of_release_1_3():
     assert {compute(job | change) for change in same} == {"34052119150c163e"}
     assert compute(BILLING | {"by": "key"}) == "ca1acb6a1b518504"
     assert len({compute(job | {"where": where}) for where in (None, "true", "offset > 1")}) == 3
+
+
+def test_an_addition_continues_a_declaration_of_release_1_4_but_its_removal_does_not():
+    output = {"table": "t", "partition": "p", "offset": "o"}
+
+    def describe(**changes):
+        entry = {"group": "a", "upserts": True, "outputs": output | {"key": "id"}} | changes
+        return Config(applications=[entry]).applications[0].format_declaration()
+
+    assert describe() == describe(outputs=output, by="key.id") == "94fd72b52bee240d"
+    for addition in ({"starts": "earliest"}, {"dead_letters": "d"}, {"version": "value.lsn"}):
+        assert is_continued_by(describe(), describe(**addition))
+        assert not is_continued_by(describe(**addition), describe())
+    assert is_continued_by(describe(dead_letters="d"), describe(dead_letters=["c", "d"]))
+    assert not is_continued_by(describe(version="value.a"), describe(version="value.b"))
 
 
 def test_each_table_of_a_list_is_anchored_and_redacted(tmp_path):

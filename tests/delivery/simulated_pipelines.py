@@ -6,7 +6,7 @@ from pathlib import Path
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.spark_reader import make_local_frame
 from schemas import gold
-from schemas.delivery import DELIVERY
+from schemas.delivery import DELIVERY, InputCount, OutputCount
 from tests.applications.simulated import Producer
 from tests.spark.audits import run_audit
 from tests.support.builders import ABORT, COMMIT, Rec
@@ -109,6 +109,14 @@ def _encode(record):
     return Rec(str(record).encode())
 
 
+def check_counts(row):
+    inputs, outputs = (
+        [row[name.column] or 0 for name in side] for side in (InputCount, OutputCount)
+    )
+    assert min(inputs + outputs) >= 0, row
+    assert row["readable_count"] in (None, sum(inputs)), row
+
+
 class Night:
     """Audits a copy of the running broker. In its findings, a surplus copy stands for its input.
 
@@ -134,6 +142,7 @@ class Night:
         self.rows, self.findings, records = defaultdict(list), defaultdict(dict), defaultdict(list)
         for row in tables.read(DELIVERY).to_pylist():
             self.rows[Path(row["group_id"]).name].append(row)
+            check_counts(row)
         for row in tables.read(gold.AFFECTED_RANGE).to_pylist():
             offsets = range(row["first_offset"], row["last_offset"] + 1)
             records[row["finding_id"]] += [(row["topic"], row["partition"], at) for at in offsets]

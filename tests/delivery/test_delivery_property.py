@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 import pytest
 
 from pipeline.delivery import due_offsets
+from schemas.delivery import InputCount, OutputCount
 from tests.applications.simulated import Broker
 from tests.delivery.simulated_pipelines import KINDS, MAX_DELAY_MS, Night, Pipeline
 from tests.delivery.simulated_tables import TableJob, audit_tables
@@ -40,6 +41,20 @@ def apply_retention(pipeline, old_ends):
     for key in (*pipeline.inputs, *pipeline.outputs):
         if pipeline.rng.random() < 0.5:
             starts[key] = pipeline.rng.randint(starts.get(key, 0), old_ends[key])
+
+
+def check_sums(pipeline, rows):
+    """Holds the counts against what the broker and the table really have."""
+    for row in rows:
+        offsets = pipeline.broker.readable[row["topic"], row["partition"]]
+        covered = sum(offset >= row["covered_offset"] for offset in offsets)
+        assert sum(row[name.column] for name in InputCount) == row["readable_count"] == covered
+    if not pipeline.outputs:
+        assert count_outputs(rows) == len(pipeline.rows)
+
+
+def count_outputs(rows):
+    return sum(row[name.column] or 0 for row in rows for name in OutputCount)
 
 
 @pytest.mark.parametrize(
@@ -77,6 +92,7 @@ def test_each_fault_is_reported_once_and_no_correct_record(spark, tmp_path, monk
         for pipeline in pipelines:
             name, faults = pipeline.name, pipeline.list_faults()
             assert not night.list_obstacles(name), night.rows[name]
+            check_sums(pipeline, night.rows[name])
             assert len(night.all_findings[name]) == len(night.findings[name])
             for label, finding in night.findings[name].items():
                 assert set(finding["records"]) <= faults.get(label, set()), finding
@@ -152,6 +168,8 @@ def test_lost_and_removed_rows_are_told_apart(spark, tmp_path, seed):
                     reported[row["class"], row["severity"]] += row["records"]
                     assert row["certainty"] == "proven", row
             assert {kind: sorted(own) for kind, own in reported.items()} == job.list_missing()
+            if not job.generation:
+                assert count_outputs(night.rows[job.name]) == len(job.rows)
             if not job.is_upserted:
                 assert night.count(job.name, "arrived") <= len(job.rows)
             change_topic(job, is_faulty=job in faulty)

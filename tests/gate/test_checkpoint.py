@@ -18,6 +18,7 @@ from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import TRANSACTION_OUTPUT
+from schemas.delivery import DELIVERY
 from tests.report.rendered import list_numbers
 from tests.support import stored_output
 from tests.support.counts import choose_count
@@ -104,6 +105,17 @@ def test_a_fault_fails_its_expectation_with_evidence(tmp_path, name, change, evi
     check = judge(tmp_path, change)[name]
     assert (check.outcome, check.offences) == ("failed", len(check.evidence))
     assert has_parts(check.evidence[0], evidence)
+
+
+@pytest.mark.parametrize(
+    ("readable", "outcome"), [(49, "failed"), (43, "passed"), (None, "passed")]
+)
+def test_the_counts_of_a_pipeline_must_add_up(tmp_path, readable, outcome):
+    row = stored_output.row(
+        DELIVERY, input_arrived_count=40, input_missing_count=3, readable_count=readable
+    )
+    checks = judge(tmp_path, lambda tables: tables.update(delivery=[row]))
+    assert checks["silver.delivery_counts"].outcome == outcome
 
 
 @pytest.mark.spark

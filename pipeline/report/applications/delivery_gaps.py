@@ -26,10 +26,12 @@ def list_gaps(rows: Sequence[Delivery]) -> Iterator[str]:
     if early_count:
         yield (
             f"{format_count(early_count, 'record')} before its first output {plural(early_count, 'was', 'were')} not "
-            "checked. If it began at the start of its input, as a Connect sink does by default, declare starts: earliest."
+            "checked. If it began at the start of its input, as a Connect sink does by default, "
+            "declare starts: earliest."
         )
     elif not has_result and (count := add_up("input_excluded_count")):
-        yield f"Nothing was compared with {output}: its setting where or tombstones has excluded all {format_count(count, 'record')}."
+        records = format_count(count, "record")
+        yield f"Nothing was compared with {output}, because the setting where or tombstones excluded all {records}."
     elif not has_result and (add_up("input_pending_count") or add_up("input_unchecked_count")):
         yield f"No record has been compared with {output} yet."
     if any(row.are_updates_checked is False for row in rows):

@@ -179,8 +179,9 @@ def _repair_loss(
         )
     return [
         "If the output can come later, raise `max_delay`. If the pipeline has dead letters, name their "
-        f"topic in `dead_letters`{', or add their table to `outputs`' if entry.tables else ''}. If it drops records on purpose, declare that with "
-        f"`where` or `deduplicates`.{design} In these cases, skip the other steps.",
+        f"topic in `dead_letters`{', or add their table to `outputs`' if entry.tables else ''}. If it drops "
+        f"records on purpose, declare that with `where` or `deduplicates`.{design} In these cases, "
+        "skip the other steps.",
         *checks,
         f"{checkpoint_step} Also check whether failOnDataLoss is false, and whether foreachBatch "
         "skips writes, as it does if a new checkpoint keeps the old txnAppId."
