@@ -6,7 +6,7 @@ have several letters, and connectors can share a topic. `silver.dead_letter` kee
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from pyspark.sql import Column, DataFrame
@@ -41,7 +41,6 @@ class DeadLetters(NamedTuple):
     Attributes:
         rows: For `silver.dead_letter`.
         places: The `topic`, `partition` and `offset` of each input record that has a letter.
-        ends: The offset after the last such record.
         unmatched_count: The letters in the copy whose record is not known.
         expired_count: The same for the offsets that have left Kafka.
         expired_ends: Those can only belong to input below these offsets.
@@ -49,10 +48,29 @@ class DeadLetters(NamedTuple):
 
     rows: DataFrame
     places: DataFrame
-    ends: dict[Partition, int]
     unmatched_count: int
     expired_count: int
     expired_ends: dict[Partition, int]
+
+    def skip(self, positions: Mapping[Partition, int]) -> dict[Partition, int]:
+        """Moves each position past the consecutive records there that have a letter."""
+        rows = [(*key, offset) for key, offset in positions.items()]
+        starts = make_local_frame(
+            self.places.sparkSession, rows, "topic string, partition int, start bigint"
+        )
+        number = F.expr("row_number() OVER (PARTITION BY topic, partition ORDER BY offset)")
+        lasts = (
+            self.places.join(F.broadcast(starts), ["topic", "partition"])
+            .where("offset >= start")
+            .withColumn("number", number)
+            .where("offset = start + number - 1")
+            .groupBy("topic", "partition")
+            .max("offset")
+        )
+        return {
+            **positions,
+            **{Partition(topic, partition): last + 1 for topic, partition, last in lasts.collect()},
+        }
 
 
 class LetterMatcher(NamedTuple):
@@ -75,13 +93,11 @@ class LetterMatcher(NamedTuple):
             known = known.union(self._match_ids(new.where("NOT has_headers"), records))
         known = known.localCheckpoint()
         places = known.where("offset IS NOT NULL").select(_PLACE).distinct()
-        lasts = places.groupBy("topic", "partition").max("offset").collect()
         expired_count = self._count_expired(known, letters)
         owner = {"group_id": F.lit(self.entry.name), "output": F.lit(self.entry.output_name)}
         return DeadLetters(
             rows=known.withColumns(owner),
             places=places,
-            ends={Partition(topic, number): last + 1 for topic, number, last in lasts},
             unmatched_count=letters.join(known, _LETTER, "left_anti").count(),
             expired_count=expired_count,
             expired_ends={

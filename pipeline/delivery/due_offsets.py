@@ -190,6 +190,10 @@ class PipelineWindows:
         self._records = self._records or self._read_input(with_changes=True)
         return self._records
 
+    def read_keys(self) -> DataFrame:
+        """Reads the ids of its tables again, in the form of `read_records`."""
+        return keyed_rows.read_without_offsets(self.tables, self._hash_key).select("key")
+
     def _read_input(self, *, with_changes: bool) -> InputRecords:
         windows = [self._cover_input(log, is_whole=True) for log in self.inputs]
         return read_input(self._run, self.entry, windows, self._hash_key, with_changes=with_changes)

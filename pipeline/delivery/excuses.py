@@ -32,7 +32,7 @@ def _may_apply_deletes(windows: PipelineWindows) -> bool:
 
 
 def excuse_losses(run: Run, windows: PipelineWindows, missing: DataFrame) -> DataFrame:
-    """Takes and returns rows for `ranges.merge_ranges`. Raises `NotComparable`."""
+    """Takes and returns rows for `ranges.merge_ranges`. Raises `NotComparable` or `WrongTable`."""
     generations = [(*key, former.generation) for key, former in windows.formers.items()]
     ddl = "topic string, partition int, generation int"
     missing = missing.join(F.broadcast(make_local_frame(run.spark, generations, ddl)), _LOG, "left")
@@ -43,7 +43,9 @@ def excuse_losses(run: Run, windows: PipelineWindows, missing: DataFrame) -> Dat
     pieces = overlay(run.spark, layers).where("missing AND NOT dead_letter")
     pieces = pieces.select("*", "missing_note.*")
     if "excused" in layers:
-        pieces = _set_cause(pieces, f"{_IS_PROVEN} AND excused AND NOT settled", "excused_note")
+        pieces = _set_cause(
+            pieces, f"{_IS_PROVEN} AND excused AND NOT settled", "excused_note.cause"
+        )
     if "deleted" in layers:
         is_accused = _IS_PROVEN
         if windows.entry.deletes != "allowed":
@@ -69,7 +71,7 @@ def _list_layers(run: Run, windows: PipelineWindows) -> dict[str, DataFrame | Zo
         layers["dead_letter"] = _to_ranges(letters.places)
         layers["before_expiry"] = {key: range(end) for key, end in letters.expired_ends.items()}
     if windows.selection and windows.selection.excused is not None:
-        layers["excused"] = _to_ranges(windows.selection.excused, "cause AS note")
+        layers["excused"] = _to_ranges(windows.selection.excused, "struct(cause) AS note")
     if _may_apply_deletes(windows):
         layers["deleted"] = _to_ranges(_list_deleted(windows))
         # Release 1.4 had only this way to declare a table with deletes, and did not look for them.
@@ -83,15 +85,24 @@ def _to_ranges(places: DataFrame, *others: str) -> DataFrame:
 
 
 def _list_deleted(windows: PipelineWindows) -> DataFrame:
-    """Returns the records whose Kafka key was deleted, unless their id was written again afterwards."""
+    """Returns the records whose Kafka key was deleted later, unless the table has kept a row from before that."""
     of_key = "PARTITION BY topic, partition, kafka_key"
     records = windows.read_records().rows.where("is_committed AND kafka_key IS NOT NULL")
-    return records.selectExpr(
-        *_LOG,
-        "offset",
-        f"max(if({ENDS_ROW}, offset, NULL)) OVER ({of_key}) AS last_delete",
-        f"max(offset) OVER ({of_key}, key) AS last_of_id",
-    ).where(f"{'last_of_id' if windows.entry.deduplicates else 'offset'} <= last_delete")
+    deleted = (
+        records.selectExpr(
+            *(*_LOG, "offset", "kafka_key", "key"),
+            f"max(if({ENDS_ROW}, offset, NULL)) OVER ({of_key}) AS last_delete",
+            f"max(offset) OVER ({of_key}, key) AS last_of_id",
+        )
+        .where("offset <= last_delete")
+        .localCheckpoint()
+    )
+    if deleted.isEmpty():
+        return deleted
+    never_again = deleted.where("last_of_id <= last_delete")
+    kept = never_again.join(windows.read_keys(), "key", "left_semi")
+    excused = never_again if windows.entry.deduplicates else deleted
+    return excused.join(kept, [*_LOG, "kafka_key"], "left_anti")
 
 
 def _set_cause(pieces: DataFrame, condition: str, cause: str) -> DataFrame:

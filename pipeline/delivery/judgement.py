@@ -360,6 +360,7 @@ class Judgement:
         Raises:
             NotComparable
         """
+        self._require_each_topic()
         is_wrong = self._has_other_ids if self._entry.compares_ids else self._has_other_offsets
         if self._has_ever_matched or Fate.LOST in self._unproven:
             return
@@ -375,6 +376,22 @@ class Judgement:
                 f"{self._entry.output_name} lacks the newest due records of every partition. They may be lost, or "
                 "this is the table of another topic. If it is the right table, name its column for the topic with the "
                 "setting topic, or audit again after the pipeline has written more rows",
+            )
+
+    def _require_each_topic(self) -> None:
+        """A connector often reads several topics, and writes a table for each."""
+        entry = self._entry
+        topics = {log.topic for log in self.windows.inputs}
+        if entry.starts != "earliest" or entry.inputs or len(topics) == 1:
+            return
+        matched = {
+            log.topic for log in self.windows.inputs if self.find_first_row(log.key) is not None
+        }
+        matched |= {key.topic for key, row in self._earlier.all_inputs.items() if row.arrived_count}
+        if unmatched := {total.topic for total in self._totals[Fate.LOST]} - matched:
+            raise NotComparable(
+                DeliveryObstacle.NO_MATCH,
+                f"no record of {min(unmatched)} is in {entry.output_name}. Name the topics that go there with inputs",
             )
 
     def _may_be_shorter_topic(self) -> bool:

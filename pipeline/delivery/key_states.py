@@ -72,7 +72,7 @@ def join_keys(
         "max(if(is_of_row, content, NULL)) AS row_content",
         "max(version) AS top_version",
         f"min(if(kind = '{ChangeKind.WRITE}', version, NULL)) AS first_version",
-        f"count_if(is_due AND NOT {ENDS_ROW} AND rank IS NULL) > 0 AS lacks_version",
+        f"count_if(is_due AND kind = '{ChangeKind.WRITE}' AND rank IS NULL) > 0 AS lacks_version",
     )
     keys = _rank(both, entry).groupBy("key").agg(*map(F.expr, figures))
     return keys.select("*", "log.*").join(bounds, _LOG, "left")

@@ -14,6 +14,7 @@ newer record. Here the offsets 0 to 7 are due:
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from collections.abc import Collection, Sequence
 
@@ -47,6 +48,8 @@ _IS_ORPHAN = (
 )
 _MAY_BE_RESENT = "newest.has_source AND NOT newest.ends_row AND row_content IS NULL AND row_offset < complete_from"
 """The record of the row has left Kafka, and may have been the first copy of the newest change."""
+_LOG_POSITION = re.compile(r"(?i)[._](source[._]|lsn$|scn$)")
+_MIN_DISTINCT_VERSIONS = 10
 _OUTPUT_COUNTS = {
     OutputCount.MATCHED: "count_if(has_record AND row_count > 0 AND NOT is_spread)",
     OutputCount.SURPLUS: "sum(if(has_record AND row_count > 0 AND NOT is_spread, row_count - 1, 0))",
@@ -103,7 +106,9 @@ def select_newest(
         keys = keys.withColumn("may_hide_records", F.lit(True))
     elif outrun and earlier_losses is not None:
         keys = _confirm_losses(keys, earlier_losses)
-    keys = add_states(keys.where("key IS NOT NULL"), entry, are_counters=totals.are_counters)
+    keys = add_states(
+        keys.where("key IS NOT NULL"), entry, are_counters=_may_be_counters(entry, totals)
+    )
     return Selection(
         needs=_list_needs(changes, keys),
         offset_blocks=reduce_to_blocks(_list_delivered(keys), is_pinned=False),
@@ -122,11 +127,10 @@ def _mark_dead_letters(records: DataFrame, places: DataFrame | None) -> DataFram
 
 
 def _measure_keys(keys: DataFrame) -> DataFrame:
-    """Versions that several keys begin with are probably counters, and not places in the log of a database."""
     is_lone = (
         "has_record IS NULL AND key IS NOT NULL AND NOT is_spread AND topic IS DISTINCT FROM ''"
     )
-    has_both = "row_count > 0 AND NOT newest.ends_row"
+    has_both = "row_count > 0 AND NOT newest.ends_row AND newest.rank IS NOT NULL"
     return keys.withColumn("is_lone", F.expr(is_lone)).selectExpr(
         "count_if(is_spread AND key IS NOT NULL) AS spread_count",
         f"count_if(key IS NOT NULL AND {_IS_ORPHAN}) AS orphan_count",
@@ -137,7 +141,8 @@ def _measure_keys(keys: DataFrame) -> DataFrame:
         f"count_if({has_both}) AS compared_count",
         f"count_if({has_both} AND row_rank IS NULL) AS unversioned_count",
         "count(shown_offset) AS shown_count",
-        "count(DISTINCT first_version) < count(first_version) AS are_counters",
+        "count(first_version) AS first_version_count",
+        "count(DISTINCT first_version) AS distinct_version_count",
         *(f"{count} AS {name.column}" for name, count in _OUTPUT_COUNTS.items()),
     )
 
@@ -145,11 +150,21 @@ def _measure_keys(keys: DataFrame) -> DataFrame:
 def _measure_records(records: DataFrame) -> DataFrame:
     is_truncate = f"kind = '{ChangeKind.TRUNCATE}'"
     is_unread = f"is_selected AND problem IS NOT NULL AND NOT (is_dead_letter OR {ENDS_ROW} OR {is_truncate})"
+    # An incremental snapshot may have no place in the database's log.
+    is_unread += f" AND (key IS NULL OR kind != '{ChangeKind.SNAPSHOT}')"
     return records.selectExpr(
         f"count_if(is_committed AND {is_truncate}) AS truncate_count",
         f"count_if({is_unread}) AS unread_count",
         f"min(if({is_unread}, struct(topic, partition, offset, problem), NULL)) AS unread",
     )
+
+
+def _may_be_counters(entry: DeclaredApplication, totals: Row) -> bool:
+    """Whether a key that is created again can get a version that it has had. A place in a database's log cannot."""
+    if entry.version is None or totals.distinct_version_count < totals.first_version_count:
+        return True
+    has_many = totals.distinct_version_count >= _MIN_DISTINCT_VERSIONS
+    return not (has_many or _LOG_POSITION.search(entry.version.input))
 
 
 def _require_match(entry: DeclaredApplication, totals: Row) -> None:
@@ -192,9 +207,12 @@ def _find_doubt(entry: DeclaredApplication, totals: Row, *, is_complete: bool) -
 def _list_excused(entry: DeclaredApplication, keys: DataFrame, totals: Row) -> DataFrame | None:
     if not entry.has_offset_columns:
         cause = MissingCause.MAYBE_NEWER_ROW
-        keys = keys.where(f"state = '{KeyState.KEPT}' AND may_hide_records")
-        if not totals.are_counters:
-            keys = keys.where("(row_rank <= top_version) IS NOT TRUE")
+        may_be_new = f"state = '{KeyState.KEPT}'"
+        if _may_be_counters(entry, totals):
+            may_be_new += f" OR (state = '{KeyState.OUTDATED}' AND shown_offset IS NULL)"
+        else:
+            may_be_new += " AND (row_rank <= top_version) IS NOT TRUE"
+        keys = keys.where(may_be_new).where("may_hide_records")
     elif totals.maybe_resent_count and not entry.version:
         cause = MissingCause.MAYBE_RESENT
         keys = keys.where(f"state = '{KeyState.OUTDATED}' AND {_MAY_BE_RESENT}")

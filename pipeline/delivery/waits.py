@@ -19,20 +19,24 @@ def find_waits(windows: PipelineWindows, rows: list[Delivery]) -> dict[int, Read
     firsts = logs.find_offsets_after(unread, first_ms)
     if windows.checkpoint or windows.entry.starts == "earliest":
         firsts = {log.key: log.start for log, row in pairs if row.position is None}
-    # A Connect sink may commit only the records that have reached its task.
-    letter_ends = windows.dead_letters.ends if windows.dead_letters else {}
-    return logs.find_waits(
-        (log, max(position, log.start, letter_ends.get(log.key, 0)))
+    positions = {
+        log.key: max(position, log.start)
         for log, row in pairs
         if (position := firsts.get(log.key, row.position)) is not None
         and max(position, log.start) < log.stable_end
         and (row.position_ms or 0) < logs.copied_ms - windows.entry.pause_limit_ms
+    }
+    if positions and windows.dead_letters:
+        # A Connect sink may commit only the records that have reached its task.
+        positions = windows.dead_letters.skip(positions)
+    return logs.find_waits(
+        (log, positions[log.key]) for log in windows.inputs if log.key in positions
     )
 
 
 def add_wait(windows: PipelineWindows, row: Delivery, log: Log, wait: Readable) -> Delivery:
     """A client can give a record any timestamp. An earlier copy shows whether the record was there."""
-    if _may_run_later(windows, row, log, wait) or _may_be_done(windows, row, wait):
+    if _may_run_later(windows, row, log, wait) or _may_be_done(windows, row):
         return row
     entry = windows.entry
     earlier = windows.earlier.inputs.get(log.key)
@@ -45,6 +49,8 @@ def add_wait(windows: PipelineWindows, row: Delivery, log: Log, wait: Readable) 
         is_proven |= (
             bool(earlier.is_wait_proven) or row.copied_ms - earlier.copied_ms > entry.pause_limit_ms
         )
+    if (letters := windows.dead_letters) and wait.record_count <= letters.unmatched_count:
+        is_proven = False
     return row._replace(
         waiting_since_ms=max(since_ms, row.position_ms or 0),
         is_wait_proven=is_proven and (row.position is not None or entry.starts == "earliest"),
@@ -65,11 +71,8 @@ def _may_run_later(windows: PipelineWindows, row: Delivery, log: Log, wait: Read
     return (earlier.position or 0) < (earlier.end_offset or 0) <= row.position
 
 
-def _may_be_done(windows: PipelineWindows, row: Delivery, wait: Readable) -> bool:
+def _may_be_done(windows: PipelineWindows, row: Delivery) -> bool:
     """Whether a filter or an error may have kept all waiting records from the task of a Connect sink."""
-    if windows.checkpoint:
-        return False
-    if windows.entry.where and not (row.input_pending_count or row.input_unchecked_count):
-        return True
-    letters = windows.dead_letters
-    return letters is not None and wait.record_count <= letters.unmatched_count
+    has_left_out = row.input_excluded_count or row.input_dead_letter_count
+    may_have_work = row.input_pending_count or row.input_unchecked_count
+    return bool(has_left_out) and not (may_have_work or windows.checkpoint)

@@ -203,7 +203,11 @@ def _find_faults(facts: Facts) -> Iterator[Finding]:
             if row.copied_ms - (row.waiting_since_ms or row.copied_ms) > limit_ms
         )
         for of_topic in group_rows(stalled, attrgetter("topic")).values():
-            yield _describe_stall(entry, of_topic)
+            yield _describe_stall(
+                entry,
+                of_topic,
+                has_unmatched_letters=any(row.unmatched_dead_letter_count for row in rows),
+            )
 
 
 def _is_allowed(entry: DeclaredApplication, span: _Range) -> bool:
@@ -334,7 +338,9 @@ def _describe_older_rows(entry: DeclaredApplication, row: Delivery) -> Finding:
     )
 
 
-def _describe_stall(entry: DeclaredApplication, rows: Sequence[Delivery]) -> Finding:
+def _describe_stall(
+    entry: DeclaredApplication, rows: Sequence[Delivery], *, has_unmatched_letters: bool
+) -> Finding:
     oldest = min(rows, key=lambda row: (not row.is_wait_proven, row.waiting_since_ms))
     since_ms = oldest.waiting_since_ms or 0
     where = (
@@ -349,6 +355,7 @@ def _describe_stall(entry: DeclaredApplication, rows: Sequence[Delivery]) -> Fin
         advice=advise(entry, "stalled"),
         assumes=[
             *Assumption.TIMESTAMP_IS_ARRIVAL.unless(bool(oldest.is_wait_proven)),
+            *Assumption.NO_DEAD_LETTER.unless(oldest.is_wait_proven or not has_unmatched_letters),
             *Assumption.STARTS_AT_BEGINNING.unless(
                 oldest.position is not None or entry.starts == "earliest"
             ),

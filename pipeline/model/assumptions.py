@@ -267,7 +267,7 @@ class Assumption(Enum):
         "Audit a newer copy into the same output.",
     )
     NO_NEWER_ROW = Terms(
-        "The rows of these deleted keys were not written after the copy.",
+        "The rows of these keys were not written after the copy.",
         "a key that was created again after the topic was copied",
         "Audit a newer copy into the same output.",
     )

@@ -85,7 +85,7 @@ def shop(spark, tmp_path_factory):
     shop.add("late", "a1 b2 c3", "c3", OFFSETS)
     shop.add("earliest", "a1 b2 c3", "c3", OFFSETS, starts="earliest")
     shop.add("filtered", "a1 b2 b-", "", by=BY_VALUE, where=NOTHING)
-    shop.add("failed", "a1", "a1", OFFSETS, max_pause="1m").feed("b2")
+    shop.add("failed", "a1", "a1", OFFSETS, max_pause="1m").feed("b2 c?").reject("c?")
     shop.add("paused", "a1", "a1", OFFSETS).feed("b2")
     shop.audit(versions="g14")
     return shop
@@ -169,6 +169,7 @@ def test_counters_ignored_deletes_and_wrong_declarations(spark, tmp_path):
     shop.add("ignores", "a1 a~2 a- b3 b~4", "a1", tombstones="ignore", **versioned)
     expired = shop.add("expired", "a1 b2 a1", "a1 b2", OFFSETS, upserts=True, by=BY_KEY)
     shop.broker.log_starts[expired.log] = 1
+    shop.add("journal", "a1 a2 a~3", "a1 a3", by=LSN)
     wrong = [
         shop.add("other_unit", "a1000 b2000", "a1 b2", **versioned),
         shop.add("other_keys", "a1 b2", "x1 y2", starts="earliest", **versioned),
@@ -179,6 +180,7 @@ def test_counters_ignored_deletes_and_wrong_declarations(spark, tmp_path):
     assert shop.list_faults("placed") == {"lost": "b2 c-"}
     assert shop.list_faults("ignores") == {}
     assert shop.list_faults("expired") == {"is_new_change": "a1"}
+    assert shop.list_faults("journal") == {"lost": "a2"}
     for sink in wrong:
         assert shop.night.list_obstacles(sink.name) == {DeliveryObstacle.NO_MATCH}
         assert not shop.night.findings[sink.name]

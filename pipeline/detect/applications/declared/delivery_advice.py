@@ -187,7 +187,7 @@ def _repair_loss(
         "skips writes, as it does if a new checkpoint keeps the old txnAppId."
         if entry.checkpoint
         else "Check whether the application commits an offset before its output is stored, whether an error handler "
-        "skips records, and whether someone has moved the group's offsets.",
+        "skips records (in Connect, errors.tolerance=all), and whether someone has moved the group's offsets.",
         write,
     ]
 
@@ -267,5 +267,6 @@ def _end_stall() -> list[str]:
         "If the pipeline runs only from time to time, set `max_pause`. If it no longer reads this topic, name its "
         "present topics in `inputs`.",
         "If it has no offset in a partition, check whether it assigns its partitions itself, and lacks that one.",
-        "Otherwise check that it is running, and look in its log for a record that it cannot process.",
+        "Otherwise check that it is running, and look in its log for a record that it cannot process. For a "
+        "Connect sink, GET /connectors/NAME/status shows a failed task.",
     ]

@@ -35,7 +35,6 @@ _SENTENCES = {
     "start of its new checkpoint.",
     MissingCause.MAYBE_REMOVED: "Neither an earlier audit nor an older version of the table shows whether the "
     "records had arrived.",
-    MissingCause.MAYBE_NEWER_ROW: "The topic has deleted these keys, but the table has rows for them.",
     MissingCause.MAYBE_DEAD_LETTER: "As many dead letters could not be matched. They may belong to any of the missing "
     "records.",
     MissingCause.KEY_DELETED: "A later tombstone or delete event of their keys may have removed their rows.",
