@@ -7,7 +7,9 @@ Rule: The audit adds up the input and the output of the group's committed transa
 output for each input, then 100 consumed records and 98 written records mean that 2 are missing. An input record counts
 once, even if it was read again. A transaction is counted only if its commits, input and output were read completely and
 are not compacted. The sums start again each time that the group's offsets are reset. An incremental audit also counts
-[between the commits that compaction has left](../reference/application-checks.md#after-a-compaction).
+[between the commits that compaction has left](../reference/application-checks.md#after-a-compaction). If Kafka
+Streams purges a repartition topic, the audit
+[holds the source against the sink](../reference/application-checks.md#repartition-topics).
 * `missing_output`: The output is below the declared minimum.
 * `extra_output`: The output is above the declared maximum.
 * `missing_between_commits`, `extra_between_commits`: The same, where only the sums between two known commits could be
@@ -43,7 +45,18 @@ from pipeline.detect.applications.counting.occasions import (
     get_diagnosis,
 )
 from pipeline.detect.applications.declared.count_proofs import Behaviour, Deviation
-from pipeline.detect.applications.declared.counts import DeclaredCount, UncountedReason
+from pipeline.detect.applications.declared.counts import (
+    LASTING_REASONS,
+    DeclaredCount,
+    UncountedReason,
+)
+from pipeline.detect.applications.declared.repartitioned import (
+    OTHER_DECLARATIONS,
+    count_unchecked,
+    explain_difference,
+    explain_passage,
+    find_difference,
+)
 from pipeline.detect.applications.declared.stretch_findings import (
     EXTRA_BETWEEN_COMMITS,
     MISSING_BETWEEN_COMMITS,
@@ -52,12 +65,15 @@ from pipeline.detect.applications.declared.stretch_findings import (
     explain_sums,
     explain_uncounted,
     is_excused,
+    is_refuted,
 )
+from pipeline.detect.applications.declared.stretches import Passage
 from pipeline.detect.common.declarations import format_declaration
 from pipeline.detect.common.detector import Detector, FindingClass, Lifetime, Need
 from pipeline.detect.consumers.missing_offsets import list_short_returns
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, MAJOR, PROVEN, Finding
+from pipeline.model.summary import CountedStretch
 from pipeline.model.text import format_count, sanitise, suggest_nearest
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
@@ -98,8 +114,6 @@ COUNTED = FindingClass(
     replaced_by=[MISSING_OUTPUT, EXTRA_OUTPUT, MISSING_BETWEEN_COMMITS, EXTRA_BETWEEN_COMMITS],
 )
 CLASSES = (MISSING_OUTPUT, EXTRA_OUTPUT, MISSING_BETWEEN_COMMITS, EXTRA_BETWEEN_COMMITS, COUNTED)
-_LASTING = {InputReason.NOT_COPIED, OutputReason.MARKER_DISPUTED, SEVERAL_GROUPS}
-"""These reasons come neither from the age of a transaction nor from the moment of the copy."""
 _FIND_RECORDS = Step(
     "To find the affected records in a range that is not exact, use the rule `same_keys` of `gate.records`."
 )
@@ -153,6 +167,7 @@ class CountObstacle(Enum):
     PARTLY_COUNTED = auto()
     UNCOUNTED_STRETCH = auto()
     DELAYED_IN_STRETCH = auto()
+    SINK_DIFFERS = auto()
     SOME_PLAIN_COMMITS = auto()
     INITIAL_LOSS = auto()
     OUTPUT_WITHOUT_OFFSETS = auto()
@@ -180,6 +195,26 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 def _assess(facts: Facts) -> list[Assessment]:
     return assess_applications(facts) if facts.config.counted_applications else []
+
+
+def _list_counts(facts: Facts) -> list[DeclaredCount]:
+    return [checked.declared for assessment in _assess(facts) for checked in assessment.counts]
+
+
+def list_new_results(facts: Facts) -> list[CountedStretch]:
+    """Returns the full counts that this night stores for the next ones."""
+    stretches = (stretch for count in _list_counts(facts) for stretch in count.stretches)
+    return [stretch.new_result for stretch in stretches if stretch.new_result]
+
+
+def has_refuted(facts: Facts, finding: Finding) -> bool:
+    """Whether this run has counted the stretches of an earlier finding again, and they are right."""
+    return finding.is_of(MISSING_BETWEEN_COMMITS, EXTRA_BETWEEN_COMMITS) and any(
+        is_refuted(count, finding)
+        for count in _list_counts(facts)
+        if sanitise(count.account.group_id) == finding.group_id
+        and finding.topic in count.declaration.outputs
+    )
 
 
 def _describe_wrong(
@@ -282,7 +317,9 @@ def _explain_count(count: DeclaredCount, remarks: Sequence[str] = ()) -> Iterato
             f"{format_count(tally.input_records or 0, 'record')} and wrote {tally.output_records or 0:,} to "
             f"{', '.join(count.declaration.outputs)}."
         )
-    if count.counted_stretches:
+    if count.passage:
+        yield explain_passage(count, count.passage)
+    elif count.counted_stretches:
         yield explain_sums(count.counted_stretches)
     yield f"Its declaration asks for {count.declaration.outputs_per_input} for each input."
     if tally and tally.looped_records:
@@ -303,7 +340,9 @@ def _list_left_out(count: DeclaredCount) -> list[str]:
     if count.tally and (loose := count.tally.loose_records):
         parts.append(f"{format_count(loose, 'output record')} in transactions without offsets")
     if uncounted := [stretch for stretch in count.stretches if stretch.hindrances]:
-        parts.append(explain_uncounted(uncounted))
+        parts.append(explain_uncounted(count, uncounted))
+    if count.passage and (waiting := count_unchecked(count, count.passage)):
+        parts.append(f"up to {format_count(waiting, 'waiting record')}")
     return parts
 
 
@@ -348,11 +387,13 @@ def _explain_unchecked(facts: Facts, count: DeclaredCount) -> tuple[CountObstacl
         return CountObstacle.ONLY_PLAIN_COMMITS, (
             "it commits its offsets outside transactions, so nothing links its input to its output"
         )
+    if count.passage and (unchecked := _check_passage(facts, count, count.passage)):
+        return unchecked
     for stretch in count.stretches:
         if stretch.hindrances and not is_excused(facts.config, count, stretch):
             return (
                 CountObstacle.UNCOUNTED_STRETCH,
-                f"the audit could not count {explain_uncounted([stretch])}",
+                f"the audit could not count {explain_uncounted(count, [stretch])}",
             )
     if count.deviating_stretches and count.may_delay_output:
         return CountObstacle.DELAYED_IN_STRETCH, explain_delayed(count)
@@ -361,7 +402,7 @@ def _explain_unchecked(facts: Facts, count: DeclaredCount) -> tuple[CountObstacl
     left_out = "; ".join(_list_left_out(count))
     if tally is None and not count.stretches:
         return CountObstacle.NOTHING_COUNTED, f"no transaction could be counted ({left_out})"
-    is_lasting = any(reason.code in _LASTING for reason in count.left_out)
+    is_lasting = any(reason.code in LASTING_REASONS for reason in count.left_out)
     if is_lasting or (tally and count.later_count > tally.transaction_count):
         return (
             CountObstacle.PARTLY_COUNTED,
@@ -373,6 +414,29 @@ def _explain_unchecked(facts: Facts, count: DeclaredCount) -> tuple[CountObstacl
             f"its members committed the offsets of {records} outside transactions"
         )
     return None
+
+
+def _check_passage(
+    facts: Facts, count: DeclaredCount, passage: Passage
+) -> tuple[CountObstacle, str] | None:
+    if difference := find_difference(count, passage):
+        return CountObstacle.SINK_DIFFERS, explain_difference(count, passage, difference)
+    has_two_nights = sum(night >= 0 for night in passage.waiting) > 1
+    if has_two_nights or count.counted_stretches:
+        return None
+    if count.stretches and all(
+        is_excused(facts.config, count, stretch) for stretch in count.stretches
+    ):
+        return None
+    reason = f"its purged topic {', '.join(passage.topics)} allows no count of single transactions"
+    if count.stretches:
+        reason = f"the audit could not count {explain_uncounted(count, count.stretches)}"
+    else:
+        reason += ". With `by`, the audit would compare its records"
+    return (
+        CountObstacle.NOTHING_COUNTED,
+        f"{reason}. With --incremental, it counts from one night to the next",
+    )
 
 
 def list_obstacles(facts: Facts) -> Iterator[tuple[str, CountObstacle | Behaviour, str]]:
@@ -414,6 +478,15 @@ def _list_obstacles_of_group(
 
 
 def _explain_unproven(count: DeclaredCount, deviation: Deviation, behaviour: Behaviour) -> str:
+    has_loops = count.tally is not None and count.tally.looped_records > 0
+    if behaviour is Behaviour.STATE and (has_loops or count.initial_surplus is None):
+        # What entered or left these topics outside the counted transactions is not known.
+        return (
+            "its transactions do not add up, but records may wait in a state store or in one of its own inputs. "
+            f"{OTHER_DECLARATIONS}"
+        )
+    if behaviour is Behaviour.REMOVED_OUTPUT:
+        return behaviour.value.format(outputs=", ".join(count.declaration.outputs))
     amount = format_count(deviation.record_count, "record")
     direction = "fewer" if deviation.is_missing else "more"
     fault = "loss" if deviation.is_missing else "duplicate"
@@ -432,12 +505,14 @@ def _list_doubts(facts: Facts) -> Iterator[Doubt]:
 
 
 def _list_exceptions(facts: Facts) -> Iterator[str]:
-    counts = [checked.declared for assessment in _assess(facts) for checked in assessment.counts]
+    counts = _list_counts(facts)
     if total := sum(count.left_out.total() for count in counts):
         yield f"{format_count(total, 'transaction')} that could not be counted"
     stretches = (stretch for count in counts for stretch in count.stretches)
     if total := sum(stretch.input_records for stretch in stretches if stretch.hindrances):
-        yield f"up to {format_count(total, 'input record')} between compacted commits, which only `by` can check"
+        yield f"up to {format_count(total, 'input record')} of transactions that could not be added up"
+    if total := sum(count_unchecked(count, count.passage) for count in counts if count.passage):
+        yield f"up to {format_count(total, 'record')} that may wait in repartition topics"
 
 
 def _explain_skip(facts: Facts) -> str | None:

@@ -208,6 +208,21 @@ class AcceptedGap(TypedDict):
     purged_by: str | None
 
 
+class CountedStretch(TypedDict):
+    """The full count of a declared application in the night `run_id`. `Stretch` describes the other keys."""
+
+    run_id: str
+    group_id: str
+    declaration: str
+    since_ms: int
+    last_ms: int
+    input_records: int
+    output_records: int
+    deviation: int
+    ranges: list[tuple[str, int, int, int]]
+    counts_deleted_input: bool
+
+
 class _NightAdditions(TypedDict, total=False):
     """What release 1.2.0 did not store. `Night` describes `waiting_nights`, and `Facts` describes `settled_ms`."""
 
@@ -215,6 +230,7 @@ class _NightAdditions(TypedDict, total=False):
     accepted_gaps: list[AcceptedGap]
     waiting_nights: int
     settled_ms: int
+    counted_stretches: list[CountedStretch]
 
 
 class NightFacts(_NightAdditions):

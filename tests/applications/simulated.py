@@ -278,3 +278,48 @@ class Service:
             self.broker.log_starts[partition] = self.rng.choice(
                 [limit, self.rng.randint(start, limit)]
             )
+
+
+class RepartitionedService(Service):
+    """As in Kafka Streams, one transaction moves records from the source to a repartition topic, and others on.
+
+    Args:
+        split: The records that each source record becomes before it is repartitioned.
+
+    Attributes:
+        error: The next transaction that has enough output writes so many records too many.
+    """
+
+    def __init__(self, broker, name, *, split=1, **options):
+        super().__init__(broker, name, **options)
+        self.split = split
+        self.error = 0
+        self.sources = self.inputs
+        self.repartitions = [(f"{name}-by-repartition", number) for number in (0, 1)]
+        self.inputs = self.sources + self.repartitions
+        for partition in self.repartitions:
+            self.positions[partition] = 0
+            broker.logs[partition] = []
+        self.rebalance()
+
+    def feed(self, count=None):
+        for partition in self.sources:
+            self.broker.produce(partition, count or self.rng.randint(1, 6))
+
+    def process(self, instance, count, positions, outcome=COMMIT):
+        written = Counter()
+        for partition, end in positions.items():
+            start = self.positions[partition]
+            polled = sum(start <= offset < end for offset in self.broker.readable[partition])
+            if partition in self.sources:
+                written.update(self.rng.choices(self.repartitions, k=polled * self.split))
+            else:
+                written[self.output] += polled
+        if outcome == COMMIT and written[self.output] > abs(self.error):
+            written[self.output] += self.error
+            self.error = 0
+        self.choose_producer(instance).transact(written, self.name, positions, outcome)
+
+    def purge(self):
+        for partition in self.repartitions:
+            self.broker.log_starts[partition] = self.positions[partition]

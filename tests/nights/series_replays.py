@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pyarrow as pa
 
+from pipeline.detect.declared_application import list_new_results
 from pipeline.inputs.plan import build_plan
 from pipeline.run.start import StartedRun
 from pipeline.run.steps.handover import Origin
@@ -58,12 +59,13 @@ class Replayed(Tables):
         packed = (item for rows in states for item in rows["packed"].to_pylist())
         return sum(len(pa.ipc.open_stream(item).read_all()) if item else 1 for item in packed)
 
+    def _describe_night(self) -> dict:
+        return describe._describe_night(self.run, self.run.night)
+
     def _complete_night(self, sequence: int) -> None:
         """Writes the row of `gold.run` by which the next night finds this one."""
         run = self.run
-        summary = stored_output.summary(
-            run_id=run.run_id, night=describe._describe_night(run, run.night)
-        )
+        summary = stored_output.summary(run_id=run.run_id, night=self._describe_night())
         row = stored_output.row(
             gold.RUN,
             run_id=run.run_id,
@@ -72,3 +74,12 @@ class Replayed(Tables):
             summary=json.dumps(summary),
         )
         stored_output.write_table(run.output, gold.RUN, [row], run.run_id)
+
+
+class CountedNight(Replayed):
+    """A night that also leaves its ledger and its counts to the next one."""
+
+    def _describe_night(self) -> dict:
+        self["group_topic"]
+        results = list_new_results(self.run.to_facts())
+        return super()._describe_night() | {"counted_stretches": results}

@@ -12,7 +12,7 @@ from pipeline.detect.declared_application import CountObstacle
 from pipeline.detect.objections import list_objections
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
-from tests.nights.series_replays import Replayed
+from tests.nights.series_replays import CountedNight
 from tests.support.builders import ABORT
 from tests.support.counts import choose_count
 from tests.support.following import follow
@@ -148,12 +148,6 @@ def reset_that_no_night_has_seen(app):
 @case({"missing_output": 2}, on_first_day=lambda app: miscount(app, -2))
 def loss_that_a_night_has_seen(app):
     pass
-
-
-class CountedNight(Replayed):
-    def _complete_night(self, sequence):
-        self["group_topic"]  # The next night needs the ledger.
-        super()._complete_night(sequence)
 
 
 def audit_series(root, version, compacted):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
+from pipeline.settings.applications import CountedApplication
 from pipeline.settings.config import Config
 
 
@@ -37,12 +38,13 @@ def format_declaration(config: Config, finding: Finding) -> str | None:
         )
         return "; ".join(sorted(entry.fingerprint for entry in pipelines))
     own = [entry for entry in entries if finding.topic in entry.outputs] or entries
-    return "; ".join(
-        sorted(
-            f"{','.join(sorted(entry.outputs))}:{entry.outputs_per_input.min}:{entry.outputs_per_input.max}"
-            for entry in own
-        )
-    )
+    return "; ".join(sorted(map(format_terms, own)))
+
+
+def format_terms(declaration: CountedApplication) -> str:
+    """Returns all of a declaration on which the count of its group depends."""
+    limits = declaration.outputs_per_input
+    return f"{','.join(sorted(declaration.outputs))}:{limits.min}:{limits.max}"
 
 
 def format_limits(config: Config, _: Finding) -> str:

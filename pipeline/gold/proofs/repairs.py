@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from pipeline.coverage.fetched_copies import is_fetched
-from pipeline.detect import get_detector, served_offset, visibility
+from pipeline.detect import declared_application, get_detector, served_offset, visibility
 from pipeline.detect.applications.counting.profiles import read_profiles
 from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.served_aborts import extent as served_extent
@@ -108,7 +108,7 @@ def is_out_of_sight(logs: PresentLogs, proof: Proof) -> bool:
     if proof.lifetime is not Lifetime.RECORDS:
         return False
     if get_detector(finding.code).is_about_applications:
-        return _lacks_commits(logs, proof)
+        return _lacks_commits(logs, proof) and not declared_application.has_refuted(facts, finding)
     if not facts.is_continued:
         return False
     if get_detector(finding.code).is_about_health and _was_read_earlier(logs, proof):

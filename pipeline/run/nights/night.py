@@ -15,6 +15,7 @@ from pipeline.ingest.bronze import Ingested
 from pipeline.ingest.entry import Row
 from pipeline.ingest.resume import Resume, find_changed_segments, read_scans
 from pipeline.inputs.inventory import Plan, Replica
+from pipeline.model.query import Span
 from pipeline.model.replica_ids import drop_sign
 from pipeline.replay.log_coverage import NEVER
 from pipeline.run.nights.last_reads import find_gaps, find_last_reads
@@ -27,10 +28,11 @@ from pipeline.run.nights.previous_night import (
     open_night,
 )
 from pipeline.settings.config import Config
+from pipeline.silver.facts import group_rows
 from pipeline.tables.history import Progress, TopicPartition, read_progress
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
-from schemas.applications import GROUP_TOPIC
+from schemas.applications import GROUP_TOPIC, TRANSACTION_INPUT, TRANSACTION_OUTPUT
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 OVERLAP_RECORDS, MIN_OVERLAP_MS = 4_000, 60_000
@@ -198,12 +200,16 @@ class NightReader:
         """Whether a declared application gets a partition for which the nights have not waited.
 
         Without a new series, the transactions of those nights would stay unchecked, and no later night could pass.
+        A partition that was created since the previous night has no such transactions.
         """
         groups = [application.group for application in self._config.counted_applications]
         if not groups or not (added := self._list_added(previous) - self._list_awaited(previous)):
             return False
-        topics = {OFFSETS_TOPIC, *_read_group_topics(previous, group_id=groups, is_exact=[False])}
-        return any(topic in topics for topic, _ in added)
+        if any(topic == OFFSETS_TOPIC for topic, _ in added):
+            return True
+        topics = set(_read_group_topics(previous, group_id=groups, is_exact=[False]))
+        own = {key for key in added if key[0] in topics}
+        return bool(own) and (not own.isdisjoint(self._last_reads) or _was_in_use(previous, own))
 
     def _link_full_reads(
         self,
@@ -369,6 +375,17 @@ def _find_common_end(replica: ReplicaFacts, earlier: Progress, *, is_changed: bo
 def _read_group_topics(night: PreviousNight, **only: Collection[Any]) -> list[str]:
     tables = RunTables(night.history.output, night.history.run_id).allow_lost()
     return list(tables.read(GROUP_TOPIC, ["topic"], only)["topic"].to_pylist())
+
+
+def _was_in_use(night: PreviousNight, partitions: set[TopicPartition]) -> bool:
+    """Whether a commit or a transaction in the ledger of a night names one of some partitions."""
+    tables = RunTables(night.history.output, night.history.run_id).allow_lost()
+    for topic, keys in group_rows(partitions, lambda key: key[0]).items():
+        only: dict[str, Collection[Any]] = {"topic": [topic], "partition": [key[1] for key in keys]}
+        for table in (TRANSACTION_INPUT, TRANSACTION_OUTPUT):
+            if any(map(len, tables.scan(table, Span.LEDGER, ["partition"], only).pieces())):
+                return True
+    return False
 
 
 def _find_kept_since_ms(previous: PreviousNight) -> int:

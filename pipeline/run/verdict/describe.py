@@ -9,7 +9,7 @@ from pipeline.coverage.doubts import Doubt, store_doubts
 from pipeline.coverage.night import Night
 from pipeline.coverage.night_report import list_night_doubts, summarise_full_reads
 from pipeline.coverage.report import add_lost_brokers, summarise_coverage
-from pipeline.detect import extents
+from pipeline.detect import declared_application, extents
 from pipeline.detect.limits import count_limits
 from pipeline.model.credentials import sanitise_command_line
 from pipeline.model.finding import Finding
@@ -70,6 +70,8 @@ def describe_run(
         described["kafka_version"] = release
         described["known_defects"] = list_broker_defects(release)
     if night is not None:
+        if not unmet_needs.get(declared_application.CODE):
+            night["counted_stretches"] = declared_application.list_new_results(facts)
         described["night"] = night
     if origin.redaction is not None:
         described["redaction"] = origin.redaction

@@ -103,6 +103,9 @@ def select_rows(
             places.end_offset >= log.flushed_offset
         )
         is_provisional |= (is_waiting | is_unflushed) & places.is_in_history & standing.is_txn_due
+        # The next ledger needs all parts of a transaction that it counts again, even those that have left the log.
+        is_counted_again = judged.take_from_match(standing.is_delivered_again, otherwise=False)
+        is_provisional |= is_counted_again & standing.is_txn_due
 
         # 3. Their context.
         is_context = _find_context(partition, is_unusual, is_lacking, recent_ms)

@@ -71,7 +71,10 @@ _TRANSACTIONS = _define_source(
             row_number() OVER (
                 PARTITION BY ledger.copy, producer_id, transaction_key, if(transaction_key IS NULL, record_offset, 0),
                     group_id
-                ORDER BY outcome = 'undecided', {_LACKS_COMMITS}, output_records IS NULL, input_records IS NULL,
+                ORDER BY outcome = 'undecided',
+                    -- Up to release 1.4, a night could forget that a transaction had held offsets.
+                    (group_id IS NULL AND input_reason <=> '{InputReason.COMMITS_COMPACTED}') DESC,
+                    {_LACKS_COMMITS}, output_records IS NULL, input_records IS NULL,
                     found_output_records DESC, retained_input_records DESC
             ) AS choice
         FROM {{transaction_ledger}} AS ledger LEFT JOIN (
@@ -119,11 +122,15 @@ _SOURCES = {
 }
 
 
-def recall_ledger(facts: Facts) -> Facts:
-    """Returns facts whose queries with `Span.LEDGER` read the kept ledger. Without a compaction, nothing changes."""
+def recall_ledger(facts: Facts, *, needs_purged: bool = False) -> Facts:
+    """Returns facts whose queries with `Span.LEDGER` read the kept ledger.
+
+    Without a compaction, nothing changes, unless the caller needs the rows of records that were purged since.
+    """
     if facts.night is None or isinstance(facts.select, _SelectFromKept):
         return facts
-    if not facts.get_history().has_compaction_between_nights():
+    history = facts.get_history()
+    if not (needs_purged and history.summaries) and not history.has_compaction_between_nights():
         return facts
     return replace(facts, select=_SelectFromKept(facts.select))
 

@@ -35,7 +35,9 @@ class Behaviour(Enum):
         "They may be among the {others.transactional_records:,} that {outputs} got in transactions "
         "without offsets"
     )
-    REMOVED_OUTPUT = "They may have been written separately, to a part of {outputs} that is gone"
+    REMOVED_OUTPUT = (
+        "some of its output may have been written separately, to a part of {outputs} that is gone"
+    )
     STATE = "It also writes to other topics, so records may wait in a state store or in one of its own inputs"
     DETOUR = (
         "It wrote records to {detours}, from where another group may deliver them. To check that they arrive, add "

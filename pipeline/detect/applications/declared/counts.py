@@ -9,6 +9,7 @@ from typing import NamedTuple
 from pipeline.detect.applications.counting.accounts import (
     ACCOUNT_VIEWS,
     ACCOUNTS,
+    SEVERAL_GROUPS,
     Account,
     make_account_inputs,
 )
@@ -20,6 +21,7 @@ from pipeline.detect.applications.counting.transactions import (
     TRANSACTIONS,
 )
 from pipeline.detect.applications.declared.stretches import (
+    Passage,
     Stretch,
     Subject,
     count_stretches,
@@ -27,11 +29,14 @@ from pipeline.detect.applications.declared.stretches import (
 )
 from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span
+from pipeline.replay.application import has_repartition_name
 from pipeline.settings.applications import CountedApplication
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.topic_graph import Detour
 from schemas.applications import InputReason, OutputReason
 
+LASTING_REASONS = {InputReason.NOT_COPIED, OutputReason.MARKER_DISPUTED, SEVERAL_GROUPS}
+"""These reasons come neither from the age of a transaction nor from the moment of the copy."""
 _MIN_MADE_UP = 3
 _AT_THE_ENDS = (
     InputReason.FIRST_COMMIT,
@@ -122,7 +127,8 @@ class Tally(NamedTuple):
 _VIEWS = {
     **ACCOUNT_VIEWS,
     "looped": """
-        SELECT copy, number, producer_id, transaction_key, sum(output.record_count) AS looped_records
+        SELECT copy, number, producer_id, transaction_key, sum(output.record_count) AS looped_records,
+            max(count_reason) AS looped_reason
         FROM {transaction_output} AS output JOIN {loops} USING (copy, topic)
         GROUP BY ALL""",
     "judged": """
@@ -133,7 +139,7 @@ _VIEWS = {
             coalesce(looped_records, 0) AS looped_records,
             coalesce(found_output_records, 0) - output_records AS side_records,
             output_records - retained_input_records * min_outputs AS retained_surplus,
-            coalesce(input_reason, output_reason) AS reason
+            coalesce(input_reason, output_reason, if(min_outputs > 0, looped_reason, NULL)) AS reason
         FROM {account_txn}
             LEFT JOIN {looped} USING (copy, number, producer_id, transaction_key)""",
     "compared": """
@@ -223,6 +229,7 @@ class DeclaredCount(NamedTuple):
         later_count: How many of those follow the last counted one.
         initial_surplus: The `retained_surplus` of the group's first commits. None if the counting begins later.
         stretches: What could only be counted as a whole. `left_out` does not repeat their transactions.
+        passage: None unless its source is held against its sink. Then it has only stretches, and no tally.
     """
 
     account: Account
@@ -234,6 +241,7 @@ class DeclaredCount(NamedTuple):
     later_count: int
     initial_surplus: int | None
     stretches: Sequence[Stretch] = ()
+    passage: Passage | None = None
 
     @property
     def counted_stretches(self) -> list[Stretch]:
@@ -264,7 +272,7 @@ class DeclaredCount(NamedTuple):
 
     @property
     def deviating_stretches(self) -> list[Stretch]:
-        if self.is_made_up and self.may_delay_output:
+        if self.passage or (self.is_made_up and self.may_delay_output):
             return []
         return [stretch for stretch in self.stretches if stretch.deviation]
 
@@ -302,7 +310,7 @@ class DeclaredCount(NamedTuple):
         """Whether any number of records may wait within the application, in its stores or its own inputs."""
         tally = self.tally
         if tally is None:
-            return self.profile.is_streams
+            return self.profile.is_streams or self.passage is not None
         # A dead letter does not come back, so it makes no later transaction long.
         is_delayed = tally.has_short and tally.has_spare
         may_have_store = (
@@ -347,11 +355,19 @@ def count_declarations(
         )
         for account, profile in accounts.items()
     ]
-    subjects = {
-        count.account: _describe_subject(count) for count in counts if _may_have_stretches(count)
+    cut_topics = {
+        (log.copy, log.topic) for log in facts.replayed_logs.values() if log.history_start_offset
     }
-    stretches = count_stretches(facts, subjects, counted_groups)
-    return [_add_stretches(count, stretches.get(count.account, [])) for count in counts]
+    subjects = {}
+    for count in counts:
+        subject = _describe_subject(facts, count, cut_topics)
+        if subject.is_repartitioned or _may_have_stretches(count):
+            subjects[count.account] = subject
+    stretches, passages = count_stretches(facts, subjects, counted_groups)
+    return [
+        _add_stretches(count, stretches.get(count.account, []), passages.get(count.account))
+        for count in counts
+    ]
 
 
 def _may_have_stretches(count: DeclaredCount) -> bool:
@@ -361,15 +377,45 @@ def _may_have_stretches(count: DeclaredCount) -> bool:
     return has_uncounted or count.profile.has_lost_plain_commits
 
 
-def _describe_subject(count: DeclaredCount) -> Subject:
+def _describe_subject(
+    facts: Facts, count: DeclaredCount, cut_topics: set[tuple[int, str]]
+) -> Subject:
+    """Without a minimum, nothing has to arrive, so the single transactions are enough."""
+    copy, group, _ = count.account
+    loops = [topic for topic, detour in count.detours.items() if detour is Detour.LOOP]
+    is_purged = any(
+        (copy, topic) in cut_topics
+        and (count.profile.is_streams or has_repartition_name(group, topic))
+        for topic in loops
+    )
+    undeclared = facts.get_topic_graph(copy).get_outputs(group) - set(count.declaration.outputs)
     return Subject(
         offsets_partition=count.profile.offsets_partition,
-        loops=[topic for topic, detour in count.detours.items() if detour is Detour.LOOP],
+        loops=loops,
         has_loose_output=bool(count.tally and count.tally.loose_records),
+        is_repartitioned=is_purged and count.declaration.outputs_per_input.min > 0,
+        has_other_sinks=any(
+            count.detours.get(topic) not in (Detour.LOOP, Detour.STORE) for topic in undeclared
+        ),
     )
 
 
-def _add_stretches(count: DeclaredCount, candidates: Sequence[Stretch]) -> DeclaredCount:
+def _add_stretches(
+    count: DeclaredCount, candidates: Sequence[Stretch], passage: Passage | None
+) -> DeclaredCount:
+    if passage:
+        lasting = {
+            reason: total
+            for reason, total in count.left_out.items()
+            if reason.code in LASTING_REASONS
+        }
+        return count._replace(
+            tally=None,
+            left_out=Counter(lasting),
+            later_count=0,
+            stretches=candidates,
+            passage=passage,
+        )
     stretches = list(filter(_says_more, candidates))
     if not stretches:
         return count
@@ -403,7 +449,12 @@ def _says_more(stretch: Stretch) -> bool:
 
 def _find_detours(facts: Facts, account: Account) -> dict[str, Detour]:
     outputs = facts.config.counted_applications[account.number].outputs
-    detours = facts.get_topic_graph(account.copy).find_detours(account.group_id, outputs)
+    graph = facts.get_topic_graph(account.copy)
+    detours = graph.find_detours(account.group_id, outputs)
+    # After a purge and a compaction, only its name may show that the group writes a topic.
+    for topic in sorted(graph.get_inputs(account.group_id)):
+        if has_repartition_name(account.group_id, topic):
+            detours[topic] = Detour.LOOP
     return {topic: detour for topic, detour in detours.items() if topic not in outputs}
 
 

@@ -39,6 +39,7 @@ MISSING_BETWEEN_COMMITS = FindingClass(
     CONSISTENT_WITH,
     "Between two commits that compaction has left, the application wrote fewer records than declared.",
     advice=_ADVICE,
+    corrected_in=3,
     prevents_pass=Objection.OTHER_COUNT,
 )
 EXTRA_BETWEEN_COMMITS = FindingClass(
@@ -67,7 +68,7 @@ def _describe(count: DeclaredCount, stretches: Sequence[Stretch], *, is_missing:
     declaration = count.declaration
     records = abs(sum(stretch.deviation for stretch in stretches))
     is_input_read = not any(stretch.counts_deleted_input for stretch in stretches)
-    list_ranges = _list_inputs if is_missing else _list_outputs
+    effect = Effect.LOST if is_missing else Effect.UNEXPECTED
     finding = profile.describe(
         records,
         label=MISSING_BETWEEN_COMMITS.name if is_missing else EXTRA_BETWEEN_COMMITS.name,
@@ -82,7 +83,11 @@ def _describe(count: DeclaredCount, stretches: Sequence[Stretch], *, is_missing:
             *Assumption.OFFSETS_WERE_RECORDS.unless(is_input_read or not is_missing),
         ],
         places=[profile.cite(stretches[-1].sums.record_offset, "last commit of these sums")],
-        ranges=[span for stretch in stretches for span in list_ranges(stretch)],
+        ranges=[
+            AffectedRange(*span, effect, record_count=None, is_exact=False)
+            for stretch in stretches
+            for span in stretch.ranges
+        ],
     )
     first = stretches[0]
     return replace(
@@ -93,30 +98,18 @@ def _describe(count: DeclaredCount, stretches: Sequence[Stretch], *, is_missing:
     )
 
 
-def _list_inputs(stretch: Stretch) -> Iterator[AffectedRange]:
-    for move in stretch.sums.moves:
-        yield AffectedRange(
-            move.topic,
-            move.partition,
-            move.start_offset,
-            move.committed_offset - 1,
-            Effect.LOST,
-            record_count=None,
-            is_exact=False,
-        )
-
-
-def _list_outputs(stretch: Stretch) -> Iterator[AffectedRange]:
-    for part in stretch.outputs:
-        yield AffectedRange(
-            part.topic,
-            part.partition,
-            part.first_offset,
-            part.last_offset,
-            Effect.UNEXPECTED,
-            record_count=None,
-            is_exact=False,
-        )
+def is_refuted(count: DeclaredCount, finding: Finding) -> bool:
+    """Whether all stretches of an earlier finding are counted again, and none of them deviates in its direction."""
+    since_ms = (finding.first_timestamp_ms or 0) - 1
+    until_ms = finding.last_timestamp_ms or 0
+    stretches = [
+        stretch for stretch in count.stretches if since_ms <= stretch.sums.since_ms < until_ms
+    ]
+    has_older_damage = any(span.is_recalled for span in finding.ranges)
+    if has_older_damage or not stretches or stretches[0].sums.since_ms != since_ms:
+        return False
+    sign = -1 if finding.is_of(MISSING_BETWEEN_COMMITS) else 1
+    return not any(stretch.hindrances or stretch.deviation * sign > 0 for stretch in stretches)
 
 
 def explain_sums(stretches: Sequence[Stretch]) -> str:
@@ -136,7 +129,7 @@ def explain_delayed(count: DeclaredCount) -> str:
     )
 
 
-def explain_uncounted(stretches: Sequence[Stretch]) -> str:
+def explain_uncounted(count: DeclaredCount, stretches: Sequence[Stretch]) -> str:
     """Says how much input is not checked, why, and what would check it."""
     topics: dict[Hindrance, set[str]] = defaultdict(set)
     for stretch in stretches:
@@ -148,14 +141,23 @@ def explain_uncounted(stretches: Sequence[Stretch]) -> str:
     )
     consumed = sum(stretch.input_records for stretch in stretches)
     written = sum(stretch.output_records for stretch in stretches)
+    place = "between compacted commits"
+    if count.passage:
+        place = f"on the two sides of {', '.join(count.passage.topics)}"
     return (
         f"up to {format_count(consumed, 'input record')} and at least {format_count(written, 'output record')} "
-        f"between compacted commits, because {reasons}. With `by`, the audit would compare the records that are left"
+        f"{place}, because {reasons}. With `by`, the audit would compare the records that are left"
     )
 
 
 def is_excused(config: Config, count: DeclaredCount, stretch: Stretch) -> bool:
     """Whether a run can pass although a stretch is not counted. Like a gap, it holds up only its own night."""
+    if Hindrance.IN_FLIGHT in stretch.hindrances:
+        return config.incremental  # The next night counts it.
+    if count.passage and stretch.hindrances.keys() == {Hindrance.UNKNOWN_START}:
+        return (
+            False  # All its records were read, and Kafka Streams begins at `earliest` by default.
+        )
     if stretch.fits or not stretch.is_new or stretch.hindrances.keys() == {Hindrance.LOOSE_OUTPUT}:
         return True
     unread = stretch.hindrances.get(Hindrance.UNREAD_RECORDS, ())

@@ -10,7 +10,8 @@ wrote in that night, except for the output of the transactions outside the stret
     160                Tuesday   10           10       in the stretch, because the coordinator's records are gone
     165                Tuesday   5            5        alone
 
-So Tuesday's stretch has consumed 60 records, and written 58.
+So Tuesday's stretch has consumed 60 records, and written 58. All transactions of a group with `repartitions` are in
+stretches, see `repartitioned.py`.
 """
 
 from __future__ import annotations
@@ -25,14 +26,14 @@ from schemas.applications import InputReason, OutputReason
 
 _COUNTABLE_LATER = (InputReason.NOT_COPIED, InputReason.BEYOND_END, InputReason.INPUT_UNDECIDED)
 """The next night would have counted such a commit, if the cleaner had left it."""
+_LACKS_OUTPUT = (OutputReason.UNDECIDED, OutputReason.NOT_COPIED, OutputReason.MARKER_NOT_FOUND)
 _UNLINKED = (
-    OutputReason.UNDECIDED,
+    *_LACKS_OUTPUT,
     OutputReason.NOT_LINKED,
-    OutputReason.NOT_COPIED,
-    OutputReason.MARKER_NOT_FOUND,
     OutputReason.HISTORY_CUT,
     OutputReason.PARTITIONS_UNKNOWN,
 )
+_ENTRY_INPUTS = {**ACCOUNTS, "repartitions": "copy int, group_id string, number int, topic string"}
 
 
 class Move(NamedTuple):
@@ -73,7 +74,13 @@ class LeftOut(NamedTuple):
 
 
 class StretchSums(NamedTuple):
-    """One stretch. The oldest kept night has the number 0, and `record_offset` is the stretch's last commit."""
+    """One stretch. The oldest kept night has the number 0, and `record_offset` is the stretch's last commit.
+
+    Attributes:
+        unfinished_ms: Its last transaction that is not known to have been read whole.
+        lacking_ms: Its first transaction of which some output or marker is known to be missing from the copy.
+        has_plain_moves: An offset was moved outside a transaction.
+    """
 
     copy: int
     group_id: str
@@ -83,6 +90,9 @@ class StretchSums(NamedTuple):
     since_ms: int
     last_ms: int
     has_lost_history: bool
+    unfinished_ms: int | None
+    lacking_ms: int | None
+    has_plain_moves: bool
     left_out: list[LeftOut]
     moves: list[Move]
     written: list[StretchOutput] | None
@@ -96,11 +106,13 @@ _FOLLOW_COMMITS = f"""
     SELECT *, min(record_offset) OVER (PARTITION BY copy, group_id, decided_offset) AS entry_offset
     FROM (
         SELECT copy, group_id, topic, partition, record_offset, producer_id, transaction_key, append_ms, is_carried,
-            committed_offset, count_reason, outcome,
+            committed_offset, count_reason, outcome, is_transactional,
             if(outcome = 'superseded', 0, coalesce(record_count, -rewound_count)) AS records,
             coalesce(marker_offset, record_offset) AS decided_offset, coalesce(marker_ms, append_ms) AS at_ms,
             (count_reason IN {format_list(LACKS_COMMITS)}) IS TRUE AS follows_hole,
-            lag(if(outcome = 'committed', committed_offset, NULL)) IGNORE NULLS OVER of_partition AS known_offset,
+            coalesce(
+                first_offset, lag(if(outcome = 'committed', committed_offset, NULL)) IGNORE NULLS OVER of_partition
+            ) AS known_offset,
             dense_rank() OVER (PARTITION BY copy, group_id, topic, partition ORDER BY record_offset) AS commit_number
         FROM {{transaction_input}} LEFT SEMI JOIN {{groups}} USING (copy, group_id)
         WHERE outcome IN ('committed', 'superseded')
@@ -124,18 +136,23 @@ _LIST_ENTRIES = f"""
     SELECT copy, group_id, number, entry_offset, producer_id, transaction_key, append_ms, at_ms, output_reason,
         input_reason IS NOT NULL AS is_of_input, coalesce(input_reason, output_reason) AS reason,
         follows_hole OR (output_reason IN ('not_linked', 'partitions_unknown')) IS TRUE AS has_lost_history,
+        output_reason IS NOT NULL OR is_countable_later AS is_unfinished, is_plain_move,
         (
-            follows_hole OR input_reason IN {format_list((*LACKS_COMMITS, *_COUNTABLE_LATER))}
+            is_repartitioned OR follows_hole OR input_reason IN {format_list((*LACKS_COMMITS, *_COUNTABLE_LATER))}
             OR ((input_reason IS NULL OR input_reason = '{InputReason.BELOW_LOG_START}')
                 AND output_reason IN {format_list(_UNLINKED)})
         ) IS TRUE AS is_in_stretch
     FROM (
         SELECT copy, group_id, entry_offset, max(producer_id) AS producer_id, max(transaction_key) AS transaction_key,
-            min(append_ms) AS append_ms, max(at_ms) AS at_ms, bool_or(follows_hole) AS follows_hole
+            min(append_ms) AS append_ms, max(at_ms) AS at_ms, bool_or(follows_hole) AS follows_hole,
+            bool_or(count_reason IN {format_list(_COUNTABLE_LATER)}) IS TRUE AS is_countable_later,
+            bool_or(NOT is_transactional AND committed_offset <> known_offset) IS TRUE AS is_plain_move
         FROM {{commit}} GROUP BY copy, group_id, entry_offset
     ) JOIN {{accounts}} USING (copy, group_id) LEFT JOIN (
         SELECT copy, number, record_offset AS entry_offset, input_reason, output_reason FROM {{account_txn}}
-    ) USING (copy, number, entry_offset)"""
+    ) USING (copy, number, entry_offset) LEFT JOIN (
+        SELECT DISTINCT copy, number, true AS is_repartitioned FROM {{repartitions}}
+    ) USING (copy, number)"""
 """An entry is a known transaction or a plain commit, once for each account."""
 
 
@@ -152,6 +169,8 @@ class _Entry(NamedTuple):
     is_of_input: bool
     reason: str | None
     has_lost_history: bool
+    is_unfinished: bool
+    is_plain_move: bool
     is_in_stretch: bool
 
 
@@ -161,7 +180,7 @@ _ENTRIES = Query(
     sources={"group_txn": TRANSACTIONS},
     views={**ACCOUNT_VIEWS, "commit": _FOLLOW_COMMITS},
     needs=(),
-    inputs=ACCOUNTS,
+    inputs=_ENTRY_INPUTS,
     span=Span.LEDGER,
 )
 
@@ -247,9 +266,12 @@ _SUM_OUTPUTS = f"""
 
 _SUM_MEMBERS = f"""
     SELECT copy, group_id, number, night, since_ms, max(record_offset) AS record_offset, max(last_ms) AS last_ms,
+        max(unfinished_ms) AS unfinished_ms, min(lacking_ms) AS lacking_ms, bool_or(has_plain_moves) AS has_plain_moves,
         bool_or(has_lost_history) AS has_lost_history, collect_list(struct({", ".join(LeftOut._fields)})) AS left_out
     FROM (
         SELECT copy, group_id, number, night, since_ms, is_of_input, reason, count(*) AS transaction_count,
+            max(if(is_unfinished, at_ms, NULL)) AS unfinished_ms, bool_or(is_plain_move) AS has_plain_moves,
+            min(if(output_reason IN {format_list(_LACKS_OUTPUT)}, at_ms, NULL)) AS lacking_ms,
             max(entry_offset) AS record_offset, max(at_ms) AS last_ms, bool_or(has_lost_history) AS has_lost_history
         FROM {{member}} GROUP BY copy, group_id, number, night, since_ms, is_of_input, reason
     )
@@ -273,8 +295,8 @@ STRETCH_SUMS = Query(
     },
     needs=("nights",),
     inputs={
-        **ACCOUNTS,
-        "nights": "copy int, group_id string, night int, end_offset bigint, settled_ms bigint",
+        **_ENTRY_INPUTS,
+        "nights": "copy int, group_id string, night int, end_offset bigint, end_ms bigint, settled_ms bigint",
         "topics": "copy int, group_id string, number int, topic string",
     },
     span=Span.LEDGER,

@@ -1,28 +1,45 @@
 """Counts what a declared application did between the commits that compaction has left.
 
 `stretch_sums.py` says what belongs to a stretch. This module counts its input, and decides whether the sums are whole.
+
+Each run counts the stretches of all kept nights again, because it may have new evidence. But it may also have less, as
+when the input or an earlier run has expired. So a run stores its full counts in its summary, and these stay in force.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum
+from functools import partial
 from typing import NamedTuple
 
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect.applications.counting.accounts import Account, make_account_inputs
+from pipeline.detect.applications.counting.kept_ledger import recall_ledger
+from pipeline.detect.applications.declared.stretch_nights import KeptNights
 from pipeline.detect.applications.declared.stretch_sums import (
     STRETCH_SUMS,
     Move,
     StretchOutput,
     StretchSums,
 )
+from pipeline.detect.applications.declared.waiting_records import (
+    BACKLOGS,
+    PartitionBacklog,
+    Waiting,
+)
+from pipeline.detect.common.declarations import format_terms
 from pipeline.model.keys import GroupKey, TopicKey
-from pipeline.model.query import Query, Span
+from pipeline.model.query import Argument, Query, Span
+from pipeline.model.summary import CountedStretch
 from pipeline.settings.applications import CountedApplication
 from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.ledger.logs import describe_logs
 from pipeline.silver.readable_records import Offsets, count_readable
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+
+_BEGINNING = -1
+"""The number of the cut before the first night."""
 
 
 class Hindrance(Enum):
@@ -32,14 +49,59 @@ class Hindrance(Enum):
     WENT_BACK = "the group's offsets for {topics} went back"
     UNREAD_RECORDS = "the kept runs lack records of {topics}"
     LOOSE_OUTPUT = "the application also writes to {topics} in transactions without offsets"
+    OTHER_WRITERS = "nothing shows which of the producers of {topics} worked for the group"
+    UNFINISHED_OUTPUT = "the copy lacks a part or the outcome of what was written to {topics}"
+    IN_FLIGHT = "the application was still writing to {topics} while the logs were copied"
+    PLAIN_MOVES = "the group's offsets for {topics} were moved outside transactions"
 
 
 class Subject(NamedTuple):
-    """What has to be known of an account. `loops` are the inputs that it writes itself."""
+    """What has to be known of an account.
+
+    Attributes:
+        loops: The inputs that it writes itself.
+        is_repartitioned: It purges them, so only its source and its sink can be counted.
+        has_other_sinks: It writes to further topics than its outputs, loops and changelogs.
+    """
 
     offsets_partition: int
-    loops: Collection[str]
+    loops: Sequence[str]
     has_loose_output: bool
+    is_repartitioned: bool
+    has_other_sinks: bool
+
+
+class Passage(NamedTuple):
+    """The repartition topics of an account, and what waited there at the cut of each night."""
+
+    declaration: CountedApplication
+    topics: Sequence[str]
+    has_other_sinks: bool
+    waiting: Mapping[int, Waiting]
+
+    def get_waiting_before(self, night: int) -> Waiting:
+        earlier = [number for number in self.waiting if number < night]
+        return self.waiting[max(earlier)] if earlier else Waiting()
+
+    def measure(self, consumed: int, written: int, before: Waiting, after: Waiting) -> int:
+        """Compares the sums between two cuts with the declaration.
+
+        A waiting record gives as much output as a source record, or one record if it was split before it got there. If
+        it is on its way to another sink, it gives none.
+        """
+        limits = self.declaration.outputs_per_input
+        yields = [(limits.min, limits.max or 0), (1, 1)]
+        if self.has_other_sinks:
+            yields.append((0, 0))
+        deviations = []
+        for least_yield, most_yield in yields:
+            least = consumed * limits.min + (before.least - after.most) * least_yield
+            deviation = min(written - least, 0)
+            if limits.max is not None and not deviation:
+                most = consumed * limits.max + (before.most - after.least) * most_yield
+                deviation = max(written - most, 0)
+            deviations.append(deviation)
+        return min(deviations, key=abs)
 
 
 class Stretch(NamedTuple):
@@ -49,23 +111,23 @@ class Stretch(NamedTuple):
         is_new: It belongs to this night.
         input_records: With a hindrance, this is only an upper limit.
         deviation: The output above the maximum, or as a negative number that below the minimum.
+        ranges: The input of a short stretch, or the output of a long one: topic, partition, first and last offset.
         hindrances: Those that keep it from being counted, each with its topics.
         fits: All its output was read, and that is right for the most input that there can have been.
         counts_deleted_input: Deleted offsets were taken for records.
+        new_result: Its full count, unless an earlier run has stored the same.
     """
 
     sums: StretchSums
     is_new: bool
     input_records: int
-    outputs: list[StretchOutput]
+    output_records: int
     deviation: int
+    ranges: list[tuple[str, int, int, int]]
     hindrances: Mapping[Hindrance, Collection[str]]
     fits: bool
     counts_deleted_input: bool
-
-    @property
-    def output_records(self) -> int:
-        return _sum_records(self.outputs)
+    new_result: CountedStretch | None = None
 
     @property
     def follows_earlier_night(self) -> bool:
@@ -74,75 +136,106 @@ class Stretch(NamedTuple):
 
 def count_stretches(
     facts: Facts, subjects: Mapping[Account, Subject], counted_groups: Sequence[GroupKey]
-) -> dict[Account, list[Stretch]]:
-    """Returns the stretches of each account, the oldest first. Only an incremental audit has any."""
+) -> tuple[dict[Account, list[Stretch]], dict[Account, Passage]]:
+    """Returns the stretches of each account, the oldest first, and the passages of the repartitioned accounts.
+
+    Other accounts have stretches only in an incremental audit.
+    """
     is_compacted = any(
         log.history_start_offset
         for log in facts.replayed_logs.values()
         if log.topic in (OFFSETS_TOPIC, TXN_TOPIC)
     )
-    if facts.night is None or not subjects or not is_compacted:
-        return {}
-    declarations = facts.config.counted_applications
-    nights = _Nights(facts)
-    homes = {
-        GroupKey(account.copy, account.group_id): subject.offsets_partition
+    nights = {copy: KeptNights(facts, copy) for copy in {account.copy for account in subjects}}
+    subjects = {
+        account: subject
         for account, subject in subjects.items()
+        if subject.is_repartitioned or (is_compacted and nights[account.copy].is_series)
     }
-    rows = facts.select(
-        STRETCH_SUMS,
-        nights=[(*key, *end) for key, home in homes.items() for end in nights.list_ends(home)],
-        topics=[
+    if not subjects:
+        return {}, {}
+    all_sums, passages = _read_sums(facts, nights, subjects, counted_groups)
+    counter = _StretchCounter(facts, nights, all_sums)
+    stretches = (
+        counter.count(sums, subjects[sums.account], passages.get(sums.account)) for sums in all_sums
+    )
+    return group_rows(stretches, lambda stretch: stretch.sums.account), passages
+
+
+def _read_sums(
+    facts: Facts,
+    nights: Mapping[int, KeptNights],
+    subjects: Mapping[Account, Subject],
+    counted_groups: Sequence[GroupKey],
+) -> tuple[list[StretchSums], dict[Account, Passage]]:
+    declarations = facts.config.counted_applications
+    repartitions = sorted(
+        (*account, topic)
+        for account, subject in subjects.items()
+        for topic in subject.loops
+        if subject.is_repartitioned
+    )
+    select = recall_ledger(facts, needs_purged=bool(repartitions)).select
+    ends = {
+        (account.copy, account.group_id, end.night): end
+        for account, subject in subjects.items()
+        for end in nights[account.copy].list_ends(subject.offsets_partition)
+    }
+    arguments: dict[str, Argument] = {
+        **make_account_inputs(declarations, list(subjects), counted_groups),
+        "repartitions": repartitions,
+        "topics": [
             (*account, topic)
             for account, subject in subjects.items()
             for topic in (*declarations[account.number].outputs, *subject.loops)
         ],
-        clock_skew_ms=facts.config.clock_skew_ms,
-        **make_account_inputs(declarations, list(subjects), counted_groups),
+        "clock_skew_ms": facts.config.clock_skew_ms,
+    }
+
+    def list_ends() -> list[tuple[object, ...]]:
+        return [(copy, group, *end) for (copy, group, _), end in ends.items()]
+
+    read_offsets = {
+        (copy, group, topic, *offsets)
+        for copy, group, _, topic in repartitions
+        for offsets in nights[copy].list_read_offsets(topic)
+    }
+    backlogs = list(
+        select(BACKLOGS, nights=list_ends(), read_offsets=sorted(read_offsets), **arguments)
     )
-    all_sums = sorted(rows, key=lambda sums: sums.night)
-    counter = _InputCounter(facts, nights, all_sums)
-    stretches = (
-        _count(nights, sums, declarations[sums.number], subjects[sums.account], counter)
-        for sums in all_sums
-    )
-    return group_rows(stretches, lambda stretch: stretch.sums.account)
+    for row in backlogs:
+        key = row.copy, row.group_id, row.night
+        ends[key] = ends[key]._replace(settled_ms=row.cut_ms)
+    by_group = group_rows(backlogs, lambda row: (row.copy, row.group_id))
+    passages = {
+        account: Passage(
+            declarations[account.number],
+            subject.loops,
+            subject.has_other_sinks,
+            _sum_backlogs(by_group[account.copy, account.group_id], nights[account.copy]),
+        )
+        for account, subject in subjects.items()
+        if subject.is_repartitioned
+    }
+
+    all_sums = []
+    for sums in select(STRETCH_SUMS, nights=list_ends(), **arguments):
+        if passage := passages.get(sums.account):
+            if nights[sums.copy].lacks_beginning and not sums.night:
+                continue  # Its cut is only where the next stretch begins.
+            sums = sums._replace(
+                moves=[move for move in sums.moves if move.topic not in passage.topics]
+            )
+        all_sums.append(sums)
+    return sorted(all_sums, key=lambda sums: sums.night), passages
 
 
-class _Nights:
-    """What each night of the kept ledger has read. They are numbered from the oldest."""
-
-    def __init__(self, facts: Facts) -> None:
-        history = facts.get_history()
-        run_ids = history.list_version_nights()[::-1]
-        self._progress = [history.progress_by_run[run_id] for run_id in run_ids]
-        self._settled_ms = [*map(history.get_settled_ms, run_ids[:-1]), facts.settled_ms]
-        self._partitions = group_rows(set().union(*self._progress), lambda key: key[0])
-        self.newest = len(run_ids) - 1
-
-    def list_ends(self, offsets_partition: int) -> Iterator[tuple[int, int, int]]:
-        """Yields the last columns of the input `nights`."""
-        for night, progress in enumerate(self._progress):
-            if log := progress.get((OFFSETS_TOPIC, offsets_partition)):
-                yield night, log.end_offset, min(self._settled_ms[night], log.end_ms or 0)
-
-    def has_same_log(self, log: ReplicaFacts, night: int) -> bool:
-        """Whether a topic has kept its id since the night before a night."""
-        key = log.topic, log.partition
-        since = self._progress[max(night - 1, 0) :]
-        return all(progress[key].topic_id == log.topic_id for progress in since if key in progress)
-
-    def has_read(self, topic: str, night: int) -> bool:
-        """Whether the nights hold every batch that a topic got between a night and the one before it."""
-        for key in self._partitions[topic]:
-            before = [progress[key] for progress in self._progress[:night] if key in progress]
-            after = [progress[key] for progress in self._progress[night:] if key in progress]
-            if not after or (before and before[-1].topic_id != after[0].topic_id):
-                return False
-            read_until = before[-1].end_offset if before else 0
-            if max(after[0].start_offset, after[0].unbroken_offset) > read_until:
-                return False
-        return bool(self._partitions[topic])
+def _sum_backlogs(rows: Sequence[PartitionBacklog], nights: KeptNights) -> dict[int, Waiting]:
+    by_night = group_rows(rows, lambda row: row.night)
+    waiting = {night: Waiting.from_partitions(own) for night, own in by_night.items()}
+    if not nights.lacks_beginning:
+        waiting[_BEGINNING] = Waiting(least=0, most=0)
+    return waiting
 
 
 _TRANSACTIONAL_TOPICS = Query(
@@ -165,7 +258,9 @@ class _Input(NamedTuple):
 class _InputCounter:
     """Counts the records of the moves that the ledger has not counted, all at once."""
 
-    def __init__(self, facts: Facts, nights: _Nights, all_sums: Sequence[StretchSums]) -> None:
+    def __init__(
+        self, facts: Facts, nights: Mapping[int, KeptNights], all_sums: Sequence[StretchSums]
+    ) -> None:
         self._facts = facts
         self._nights = nights
         stored = []
@@ -200,7 +295,7 @@ class _InputCounter:
     def _find_log(self, sums: StretchSums, move: Move) -> ReplicaFacts | None:
         """Returns the log of a move, unless something else than retention has changed that part of it."""
         log = self._facts.replayed_logs.get((sums.copy, move.topic, move.partition))
-        if log is None or not self._nights.has_same_log(log, sums.night):
+        if log is None or not self._nights[sums.copy].has_same_log(log, sums.night):
             return None
         copied = self._facts.copied_logs[log.replica_id]
         # The cleaner may have removed a record after a night had read it, and before the group did.
@@ -218,52 +313,198 @@ def _locate(log: ReplicaFacts, move: Move) -> Offsets:
     return Offsets(log.replica_id, move.start_offset, move.committed_offset)
 
 
-def _count(
-    nights: _Nights,
-    sums: StretchSums,
-    declaration: CountedApplication,
-    subject: Subject,
-    counter: _InputCounter,
-) -> Stretch:
-    hindrances: dict[Hindrance, set[str]] = {}
-    inputs = [counter.count(sums, move) for move in sums.moves]
-    consumed = sum(part.records for part in inputs)
-    for move, part in zip(sums.moves, inputs, strict=True):
-        if part.hindrance:
-            hindrances.setdefault(part.hindrance, set()).add(move.topic)
+class _StretchCounter:
+    """Turns sums into stretches."""
 
-    written = sorted(sums.written or ())
-    looped = _sum_records(part for part in written if part.is_own and part.topic in subject.loops)
-    possible = [part for part in written if part.topic in declaration.outputs]
-    own = [part for part in possible if part.is_own]
+    def __init__(
+        self, facts: Facts, nights: Mapping[int, KeptNights], all_sums: Sequence[StretchSums]
+    ) -> None:
+        self._facts = facts
+        self._declarations = facts.config.counted_applications
+        self._settled_ms = facts.settled_ms
+        self._nights = nights
+        self._inputs = _InputCounter(facts, nights, all_sums)
+        self._logs = group_rows(facts.replayed_logs.values(), lambda log: (log.copy, log.topic))
+        self._stale_topics = {
+            (copy, topic)
+            for (copy, topic, _), log in describe_logs(facts).items()
+            if not log.has_true_end
+        }
 
-    def measure(outputs: Sequence[StretchOutput]) -> int:
-        return measure_deviation(declaration, consumed, _sum_records(outputs), looped)
+    def count(self, sums: StretchSums, subject: Subject, passage: Passage | None) -> Stretch:
+        """Returns this run's count, or that of an earlier run which knew more."""
+        nights = self._nights[sums.copy]
+        declaration = self._declarations[sums.number]
+        stretch = self._count_anew(sums, subject, passage)
+        stored = nights.get_result(sums.night, declaration)
+        # New evidence can move a cut. The stored sums then belong to other transactions.
+        if (
+            stored
+            and passage
+            and (stored["since_ms"], stored["last_ms"]) != (sums.since_ms, sums.last_ms)
+        ):
+            stored = None
+        kept = _restore(stretch, stored) if stored else None
+        if kept and (kept == stretch or _knows_less(stretch, kept)):
+            return kept
+        if stretch.hindrances:
+            return stretch
+        return stretch._replace(
+            new_result=_store(stretch, nights.get_run_id(sums.night), declaration)
+        )
 
-    # An instance may have begun and ended between two nights, so that none of its commits is left.
-    outputs = min(own, possible, key=lambda parts: abs(measure(parts)))
-    deviation = measure(outputs)
-    limits = declaration.outputs_per_input
-    if not deviation and limits.min == limits.max:
+    def _count_anew(self, sums: StretchSums, subject: Subject, passage: Passage | None) -> Stretch:
+        nights = self._nights[sums.copy]
+        declaration = self._declarations[sums.number]
+        inputs = [self._inputs.count(sums, move) for move in sums.moves]
+        consumed = sum(part.records for part in inputs)
+        written = sorted(sums.written or ())
+        loops = () if passage else subject.loops
+        looped = _sum_records(part for part in written if part.is_own and part.topic in loops)
+        measure: Callable[[int], int] = partial(
+            measure_deviation, declaration, consumed, looped=looped
+        )
+        if passage:
+            measure = partial(
+                passage.measure,
+                consumed,
+                before=passage.get_waiting_before(sums.night),
+                after=passage.waiting.get(sums.night, Waiting()),
+            )
+
+        # An instance may have begun and ended between two nights, so that none of its commits is left.
+        possible = [part for part in written if part.topic in declaration.outputs]
+        own = [part for part in possible if part.is_own]
+        choices = (possible, own) if passage else (own, possible)
+        outputs = min(choices, key=lambda parts: abs(measure(_sum_records(parts))))
+        deviation = measure(_sum_records(outputs))
+
         # With a fixed ratio, the output confirms that the input has reached its upper limit.
-        hindrances.clear()
-    topics = (*declaration.outputs, *subject.loops)
-    if unread := {topic for topic in topics if not nights.has_read(topic, sums.night)}:
-        hindrances.setdefault(Hindrance.UNREAD_RECORDS, set()).update(unread)
-    if deviation > 0 and subject.has_loose_output:
-        hindrances[Hindrance.LOOSE_OUTPUT] = set(declaration.outputs)
-    elif deviation > 0 and not sums.night:
-        # The producers may have written before the group's oldest known commit.
-        hindrances[Hindrance.UNKNOWN_START] = {move.topic for move in sums.moves}
-    return Stretch(
-        sums=sums,
-        is_new=sums.night == nights.newest,
-        input_records=consumed - looped,
-        outputs=outputs,
-        deviation=0 if hindrances else deviation,
-        hindrances=hindrances,
-        fits=not deviation and not unread,
-        counts_deleted_input=any(part.is_deleted for part in inputs),
+        limits = declaration.outputs_per_input
+        is_confirmed = not deviation and limits.min == limits.max
+        reasons = [
+            (part.hindrance, move.topic)
+            for move, part in zip(sums.moves, inputs, strict=True)
+            if part.hindrance
+        ]
+        if passage:
+            if not deviation:
+                reasons = [reason for reason in reasons if reason[0] is not Hindrance.UNKNOWN_START]
+            unread = list(self._check_passage(sums, passage))
+        else:
+            reasons = [] if is_confirmed else reasons
+            unread = []
+        unread += [
+            (Hindrance.UNREAD_RECORDS, topic)
+            for topic in (*declaration.outputs, *loops)
+            if not nights.has_read(topic, sums.night)
+        ]
+        if measure(_sum_records(own)) < 0 < measure(_sum_records(possible)):
+            reasons += [
+                (Hindrance.OTHER_WRITERS, part.topic) for part in possible if not part.is_own
+            ]
+        elif deviation > 0 and subject.has_loose_output:
+            reasons += [(Hindrance.LOOSE_OUTPUT, topic) for topic in declaration.outputs]
+        elif not sums.night and (deviation > 0 or (deviation and nights.lacks_beginning)):
+            # The producers may have written before the group's oldest known commit.
+            reasons += [(Hindrance.UNKNOWN_START, move.topic) for move in sums.moves]
+        elif deviation < 0:
+            reasons += self._check_output_end(sums)
+
+        hindrances: dict[Hindrance, set[str]] = {}
+        for hindrance, topic in reasons + unread:
+            hindrances.setdefault(hindrance, set()).add(topic)
+        return Stretch(
+            sums=sums,
+            is_new=sums.night == nights.newest,
+            input_records=consumed - looped,
+            output_records=_sum_records(outputs),
+            deviation=0 if hindrances else deviation,
+            ranges=_list_ranges(sums, outputs, deviation),
+            hindrances=hindrances,
+            fits=not deviation and not unread,
+            counts_deleted_input=any(part.is_deleted for part in inputs),
+        )
+
+    def _check_passage(
+        self, sums: StretchSums, passage: Passage
+    ) -> Iterator[tuple[Hindrance, str]]:
+        """A later cut makes up for an earlier one at which the waiting records are not known."""
+        if sums.has_plain_moves:
+            yield from ((Hindrance.PLAIN_MOVES, move.topic) for move in sums.moves)
+        later = [waiting for night, waiting in passage.waiting.items() if night >= sums.night]
+        if not any(waiting.is_known for waiting in later):
+            is_in_flight = any(waiting.is_in_flight for waiting in later)
+            hindrance = Hindrance.IN_FLIGHT if is_in_flight else Hindrance.UNFINISHED_OUTPUT
+            yield from ((hindrance, topic) for topic in passage.topics)
+
+    def _check_output_end(self, sums: StretchSums) -> Iterator[tuple[Hindrance, str]]:
+        """Yields the reasons for which the output that a stretch lacks may just not have been read."""
+        nights = self._nights[sums.copy]
+        for topic in self._declarations[sums.number].outputs:
+            logs = self._logs[sums.copy, topic]
+            read_ms = min((log.read_until_ms or 0 for log in logs), default=0)
+            complete_ms = max(self._settled_ms, read_ms - self._facts.config.clock_skew_ms)
+            lacks_settled = sums.lacking_ms is not None and sums.lacking_ms <= self._settled_ms
+            if lacks_settled or (sums.copy, topic) in self._stale_topics:
+                yield Hindrance.UNFINISHED_OUTPUT, topic
+            elif sums.lacking_ms or (sums.unfinished_ms or 0) > complete_ms:
+                yield Hindrance.IN_FLIGHT, topic
+            elif sums.night < nights.newest and not nights.has_read(topic, sums.night + 1):
+                yield Hindrance.UNREAD_RECORDS, topic
+
+
+def _list_ranges(
+    sums: StretchSums, outputs: Sequence[StretchOutput], deviation: int
+) -> list[tuple[str, int, int, int]]:
+    if deviation < 0:
+        return sorted(
+            (move.topic, move.partition, move.start_offset, move.committed_offset - 1)
+            for move in sums.moves
+        )
+    if deviation > 0:
+        return [
+            (part.topic, part.partition, part.first_offset, part.last_offset) for part in outputs
+        ]
+    return []
+
+
+def _knows_less(stretch: Stretch, kept: Stretch) -> bool:
+    """Whether a new count lacks evidence that a full one had. No evidence takes away output that was read."""
+    if stretch.hindrances or (stretch.counts_deleted_input and not kept.counts_deleted_input):
+        return True
+    return stretch.input_records == kept.input_records and stretch.deviation < min(
+        kept.deviation, 0
+    )
+
+
+def _store(stretch: Stretch, run_id: str, declaration: CountedApplication) -> CountedStretch:
+    return CountedStretch(
+        run_id=run_id,
+        group_id=declaration.group,
+        declaration=format_terms(declaration),
+        since_ms=stretch.sums.since_ms,
+        last_ms=stretch.sums.last_ms,
+        input_records=stretch.input_records,
+        output_records=stretch.output_records,
+        deviation=stretch.deviation,
+        ranges=stretch.ranges,
+        counts_deleted_input=stretch.counts_deleted_input,
+    )
+
+
+def _restore(stretch: Stretch, stored: CountedStretch) -> Stretch:
+    return stretch._replace(
+        sums=stretch.sums._replace(since_ms=stored["since_ms"], last_ms=stored["last_ms"]),
+        input_records=stored["input_records"],
+        output_records=stored["output_records"],
+        deviation=stored["deviation"],
+        ranges=[
+            (topic, partition, first, last) for topic, partition, first, last in stored["ranges"]
+        ],
+        hindrances={},
+        fits=not stored["deviation"],
+        counts_deleted_input=stored["counts_deleted_input"],
     )
 
 
