@@ -76,6 +76,7 @@ from pipeline.detect.applications.inferred.output_without_offsets import (
     describe_output_without_offsets,
 )
 from pipeline.detect.applications.inferred.plain_commits import find_offsets_outside
+from pipeline.detect.applications.inferred.refutations import is_output_compared
 from pipeline.detect.applications.inferred.rewinds import find_repeated_rewinds
 from pipeline.detect.common.declarations import format_declaration
 from pipeline.detect.common.detector import Detector, Need
@@ -91,8 +92,9 @@ def find(facts: Facts) -> Iterator[Finding]:
     yield from find_cancelled_pairs(facts, assessments)
     for assessment in assessments:
         yield from map(describe_deleted_input, assessment.deleted_input)
-        if assessment.output_without_offsets:
-            yield describe_output_without_offsets(assessment.output_without_offsets)
+        surplus = assessment.output_without_offsets
+        if surplus and not is_output_compared(facts, surplus):
+            yield describe_output_without_offsets(surplus)
     yield from find_offsets_outside(facts, read_profiles(facts))
     yield from find_repeated_rewinds(facts)
 

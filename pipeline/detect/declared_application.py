@@ -49,6 +49,7 @@ from pipeline.detect.applications.declared.counts import (
     LASTING_REASONS,
     DeclaredCount,
     UncountedReason,
+    list_absent_outputs,
 )
 from pipeline.detect.applications.declared.repartitioned import (
     OTHER_DECLARATIONS,
@@ -181,7 +182,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     for assessment in assessments:
         for count, deviations in assessment.counts:
             is_counted = count.tally is not None or count.counted_stretches
-            if not is_counted or _list_absent_outputs(facts, count):
+            if not is_counted or list_absent_outputs(facts, count):
                 continue
             yield from describe_deviating(count)
             for deviation in deviations:
@@ -354,12 +355,6 @@ def _explain(reason: UncountedReason) -> str:
     return OUTPUT_REASONS[OutputReason(reason.code)]
 
 
-def _list_absent_outputs(facts: Facts, count: DeclaredCount) -> list[str]:
-    """A misspelt topic holds no output, which must not be taken for a loss."""
-    topics = {replica.topic for replica in facts.replicas if replica.copy == count.account.copy}
-    return [topic for topic in count.declaration.outputs if topic not in topics]
-
-
 def _list_unselected(facts: Facts, count: DeclaredCount) -> list[str]:
     """Returns the topics of an application that were not read, and that `--topics` does not include."""
     patterns = facts.config.selection.topics
@@ -379,7 +374,7 @@ def _explain_unchecked(facts: Facts, count: DeclaredCount) -> tuple[CountObstacl
     tally = count.tally
     if unselected := _list_unselected(facts, count):
         return CountObstacle.UNSELECTED_TOPIC, f"--topics left out {', '.join(unselected)}"
-    if absent := _list_absent_outputs(facts, count):
+    if absent := list_absent_outputs(facts, count):
         topics = sorted({replica.topic for replica in facts.replicas})
         hint = "" if facts.config.redact else suggest_nearest(absent[0], topics)
         return CountObstacle.ABSENT_OUTPUT, f"its output {absent[0]} is not in the copy{hint}"
@@ -467,7 +462,7 @@ def _list_obstacles_of_group(
         if unchecked := _explain_unchecked(facts, count):
             yield unchecked
         for deviation in deviations:
-            if deviation.behaviour and not _list_absent_outputs(facts, count):
+            if deviation.behaviour and not list_absent_outputs(facts, count):
                 yield deviation.behaviour, _explain_unproven(count, deviation, deviation.behaviour)
     if assessment.list_initial_losses():
         reason = "it seems to have skipped input after an abort before its first commit"

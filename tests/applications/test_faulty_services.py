@@ -667,6 +667,29 @@ def automatic_commits_without_a_crash(app):
     automatic_commits_run_ahead_of_the_transactions(run_evenly(app))
 
 
+@unproven(Behaviour.PLAIN_OUTPUT, ("beside_transaction", "consistent_with", 4))
+def undecided_count_keeps_the_loss_after_an_automatic_commit(app):
+    run_evenly(app).feed(2)
+    app.positions |= app.poll("a")[1]
+    app.broker.commit("app", app.positions)
+    app.start("a")
+    run_evenly(app).broker.produce(app.output, 50)
+
+
+@case(SKIPPED)
+def second_output_is_short_after_an_abort(app):
+    for turn in range(30):
+        app.feed(4)
+        if turn == 20:
+            app.work("a", ABORT)
+        work_with(app, {app.output: 8, ("log", 0): 0 if turn == 20 else 8})
+
+
+@case(declared={})
+def right_count_refutes_a_loss(app):
+    second_output_is_short_after_an_abort(app)
+
+
 @names(("app-in", 1, 16, 17, "lost", None, False))
 @case(("beside_transaction", "consistent_with", None))
 def automatic_commit_is_the_last_of_its_partition(app):
@@ -849,7 +872,7 @@ def test_alarms_and_doubts(results, name):
     assert says in " ".join(map(str, judged.doubts))
     assert judged.decide_exit_code("app") == exit_code
     if doubt in (CountObstacle.PARTLY_COUNTED, CountObstacle.SOME_PLAIN_COMMITS, *Behaviour):
-        assert judged.findings == judged.list_alarms(), "no note may say that the count is right"
+        assert "counted" not in {row.label for row in judged.findings}
 
 
 @pytest.mark.slow

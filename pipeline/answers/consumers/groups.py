@@ -57,6 +57,7 @@ from pipeline.answers.logs.partitions import (
 )
 from pipeline.answers.logs.records import describe_next_data
 from pipeline.answers.producers.transactions import advise_on_open, describe_open
+from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect import committed_offset, offset_race, replica_divergence, spark_checkpoint
 from pipeline.detect.applications.classes import FORMER_INPUT
 from pipeline.detect.common.detector import FindingClass
@@ -218,6 +219,12 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
     for finding in group.waits[:MAX_NAMED]:
         if finding.severity == "info":
             yield cite_finding("UNKNOWN", finding)
+    if any(
+        doubt.group_id == group.name and doubt.kind is DoubtKind.UNCOUNTED_APPLICATION
+        for doubt in copy.doubts
+    ):
+        text = f"The audit could not fully check group {group.name} against its declaration."
+        yield Fact("UNKNOWN", text, "declaration")
 
 
 def _check_pipelines(copy: CopyTables, name: str) -> Iterator[Fact]:

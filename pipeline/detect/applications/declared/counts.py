@@ -370,6 +370,12 @@ def count_declarations(
     ]
 
 
+def list_absent_outputs(facts: Facts, count: DeclaredCount) -> list[str]:
+    """A misspelt topic holds no output, which must not be taken for a loss."""
+    topics = {replica.topic for replica in facts.replicas if replica.copy == count.account.copy}
+    return [topic for topic in count.declaration.outputs if topic not in topics]
+
+
 def _may_have_stretches(count: DeclaredCount) -> bool:
     if not count.profile.transactional_count:
         return False

@@ -15,6 +15,7 @@ from pipeline.detect.applications.assessment import Assessment
 from pipeline.detect.applications.classes import CANCELLED_OUT
 from pipeline.detect.applications.counting.imbalance_ranges import ImbalanceRanges
 from pipeline.detect.applications.counting.imbalances import CancelledPair, find_cancelled_pair
+from pipeline.detect.applications.inferred.refutations import is_settled
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MAJOR, Finding
@@ -35,15 +36,9 @@ _ADVICE = Advice(
 
 def find_cancelled_pairs(facts: Facts, assessments: Sequence[Assessment]) -> Iterator[Finding]:
     """Yields at most one finding for each group. All its output counts, so a retry topic gives no such pair."""
-    declared_groups = {
-        declaration.group for declaration in facts.config.applications if declaration.outputs
-    }
     for assessment in assessments:
         profile = assessment.profile
         if assessment.late_output or profile.consuming_count < _MIN_TRANSACTIONS:
-            continue
-        # Other declarations allow uneven counts, or have their records compared.
-        if profile.group_id in declared_groups and not _has_fixed_ratio(assessment):
             continue
         for balance in assessment.balances:
             if not balance.is_declared and (pair := find_cancelled_pair(balance)):
@@ -67,6 +62,9 @@ def _check_pair(facts: Facts, assessment: Assessment, pair: CancelledPair) -> It
         pair.loss.input_records == 1 or not long.input_records
     )
     is_alarming = has_commit_between and not may_be_filter_and_timer
+    sides = (side._replace(is_alarming=is_alarming) for side in (pair.loss, pair.surplus))
+    if all(is_settled(facts, assessment, side) for side in sides):
+        return
     amount = format_count(pair.loss.output_records, "record")
     ranges = ImbalanceRanges(facts, [pair.loss, pair.surplus])
     parts = ranges.list_ranges(pair.loss) + ranges.list_ranges(pair.surplus)

@@ -298,12 +298,19 @@ def find_deleted_input(
     counts_by_group = group_rows(counts, lambda count: count.profile.key)
     overtaken = [key for key, profile in profiles.items() if profile.is_overtaken]
     behind = sorted(facts.select(_BEHIND, groups=overtaken))
-    ratios = {
-        key: _find_least_ratio(profile, counts_by_group[key]) for key, profile in profiles.items()
+    declared_ratios = {
+        key: sum(count.declaration.outputs_per_input.min for count in of_group)
+        for key, of_group in counts_by_group.items()
     }
-    jumps = list(
-        facts.select(_JUMPS, groups=[(*key, ratio) for key, ratio in ratios.items() if ratio])
-    )
+    jumps = _read_jumps(facts, declared_ratios)
+    declared = {GroupKey(jump.copy, jump.group_id) for jump in jumps}
+    # A declaration without a minimum, or of only some outputs, leaves the usual ratio in force.
+    usual_ratios = {
+        key: profile.usual_ratio
+        for key, profile in profiles.items()
+        if profile.may_have_jumped and key not in declared
+    }
+    jumps += _read_jumps(facts, usual_ratios)
     topics = [TopicKey(commit.copy, commit.topic) for commit in behind]
     topics += [TopicKey(jump.copy, jump.topic) for jump in jumps]
     offsets = classify_topics(facts, topics)
@@ -311,9 +318,8 @@ def find_deleted_input(
     deleted = list(_judge_commits(facts, behind, profiles, offsets))
     for jump in jumps:
         key = GroupKey(jump.copy, jump.group_id)
-        if skipped := _judge_jump(
-            jump, profiles[key], counts_by_group[key], offsets[jump.copy, jump.topic]
-        ):
+        own_counts = counts_by_group[key] if key in declared else []
+        if skipped := _judge_jump(jump, profiles[key], own_counts, offsets[jump.copy, jump.topic]):
             deleted.append(skipped)
     return group_rows(deleted, lambda row: row.profile.key)
 
@@ -328,11 +334,11 @@ def describe_deleted_input(deleted: DeletedInput) -> Finding:
             return _describe_skipped(deleted)
 
 
-def _find_least_ratio(profile: Profile, counts: Sequence[DeclaredCount]) -> int:
-    """Returns the output that each input must give, or 0 if no jump can be found."""
-    if counts:
-        return sum(count.declaration.outputs_per_input.min for count in counts)
-    return profile.usual_ratio if profile.may_have_jumped else 0
+def _read_jumps(facts: Facts, ratios: dict[GroupKey, int]) -> list[_Jump]:
+    """`ratios` has the output that each input of a group must give."""
+    return list(
+        facts.select(_JUMPS, groups=[(*key, ratio) for key, ratio in ratios.items() if ratio])
+    )
 
 
 def _judge_commits(

@@ -29,6 +29,7 @@ from pipeline.detect.applications.inferred.dead_letters import find_dead_letter_
 from pipeline.detect.applications.inferred.late_output import describe_late_output
 from pipeline.detect.applications.inferred.passed_input import PassedInput, find_passed_input
 from pipeline.detect.applications.inferred.plus_one import find_missing_plus_one
+from pipeline.detect.applications.inferred.refutations import is_settled
 from pipeline.detect.applications.inferred.stale_owner import (
     describe_stale_owners,
     find_stale_owners,
@@ -44,6 +45,9 @@ _PLACES_CITED = 5
 _CONFIRM = Step(
     "To confirm it, declare the application in the setting `applications`, or compare the records with `gate.records`."
 )
+_COMPARE = Step(
+    "Its declaration has not decided this. To confirm it, check whether the records in these ranges have their output."
+)
 
 
 class _Subject(NamedTuple):
@@ -56,7 +60,6 @@ class _Subject(NamedTuple):
 def describe_imbalances(facts: Facts, assessments: Sequence[Assessment]) -> Iterator[Finding]:
     """Yields the findings about the imbalances of all groups, and about the mistakes that can cause some."""
     ranges = look_up_ranges(facts, assessments)
-    declared_groups = {entry.group for entry in facts.config.applications if entry.outputs}
     all_stale_owners = []
     remaining = []
     for assessment in assessments:
@@ -74,22 +77,18 @@ def describe_imbalances(facts: Facts, assessments: Sequence[Assessment]) -> Iter
         stale_owners, imbalances = find_stale_owners(profile, assessment.guest_commits, imbalances)
         all_stale_owners += stale_owners
 
-        if profile.group_id in declared_groups:
-            # Its declaration judges the counts. Only the class `stale_owner` is reported beside that.
-            imbalances = [
-                imbalance for imbalance in imbalances if imbalance.occasion is Occasion.REREAD
-            ]
+        # A former owner is reported beside a proof, because only that finding names the cause.
+        imbalances = [
+            imbalance
+            for imbalance in imbalances
+            if imbalance.occasion is Occasion.REREAD or not is_settled(facts, assessment, imbalance)
+        ]
         remaining += imbalances + assessment.list_initial_losses()
 
     yield from describe_stale_owners(facts, all_stale_owners, ranges)
     profiles = {assessment.profile.key: assessment.profile for assessment in assessments}
     findings = _describe_by_class(facts, remaining, profiles, ranges)
-    undeclared = [
-        assessment
-        for assessment in assessments
-        if assessment.profile.group_id not in declared_groups
-    ]
-    _add_plain_commits(facts, undeclared, findings)
+    _add_plain_commits(facts, assessments, findings)
     yield from findings.values()
 
 
@@ -101,13 +100,18 @@ def _describe_by_class(
     by_class = group_rows(
         imbalances, lambda imbalance: (imbalance.balance.account, get_diagnosis(imbalance).label)
     )
+    declared_groups = {entry.group for entry in facts.config.applications if entry.outputs}
     findings = {}
     for imbalance, dead_letter_topic in zip(imbalances, dead_letter_topics):
         subject = _Subject(imbalance.balance.key, get_diagnosis(imbalance).label)
         of_class = by_class[imbalance.balance.account, subject.label]
         if imbalance is of_class[0]:
             findings[subject] = _describe(
-                of_class, profiles[subject.group], ranges, dead_letter_topic
+                of_class,
+                profiles[subject.group],
+                ranges,
+                dead_letter_topic,
+                is_declared=subject.group.group_id in declared_groups,
             )
     return findings
 
@@ -155,6 +159,8 @@ def _describe(
     profile: Profile,
     ranges: ImbalanceRanges,
     dead_letter_topic: str | None,
+    *,
+    is_declared: bool,
 ) -> Finding:
     balance = imbalances[0].balance
     diagnosis = get_diagnosis(imbalances[0])
@@ -183,7 +189,7 @@ def _describe(
         advice=Advice(
             doubt and f"{doubt} In that case there is nothing to do.",
             diagnosis.advice,
-            "" if balance.is_declared else _CONFIRM,
+            _COMPARE if is_declared else _CONFIRM,
         ),
         assumes=diagnosis.assumes,
         places=[profile.cite(at, "commit with a wrong count") for at in offsets[-_PLACES_CITED:]],

@@ -133,13 +133,7 @@ class OutputWithoutOffsets(NamedTuple):
 def find_output_without_offsets(
     facts: Facts, profiles: Profiles
 ) -> dict[GroupKey, OutputWithoutOffsets]:
-    """Leaves out the pipelines, because `delivery` compares their records."""
-    pipelines = {pipeline.group for pipeline in facts.config.pipelines}
-    groups = [
-        key
-        for key, profile in profiles.items()
-        if profile.may_omit_offsets and profile.group_id not in pipelines
-    ]
+    groups = [key for key, profile in profiles.items() if profile.may_omit_offsets]
     rows = sorted(facts.select(_LAST_OUTPUT, groups=groups))
     by_group = group_rows(rows, lambda row: GroupKey(row.copy, row.group_id))
     return {key: OutputWithoutOffsets(profiles[key], outputs) for key, outputs in by_group.items()}
