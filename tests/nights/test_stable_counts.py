@@ -271,7 +271,8 @@ def test_output_of_unknown_producers_gives_no_shortfall(nights):
 def test_the_sink_is_held_against_the_source(nights):
     assert all("counter" not in night.obstacles for night in nights)
     assert nights[1].counts["counter"].passage.waiting[1].least > 2
-    for group, deviation in (("losing", -1), ("repeating", 2)):
+    # A surplus below the number of waiting records keeps the night from passing, but gets no number.
+    for group, deviation in (("losing", -1), ("repeating", 0)):
         count = nights[1].counts[group]
         assert group not in nights[0].obstacles
         assert nights[1].obstacles[group][0] is CountObstacle.SINK_DIFFERS
