@@ -450,7 +450,7 @@ def _says_more(stretch: Stretch) -> bool:
     """Whether a stretch says more than the reasons of its single transactions."""
     if stretch.fits or not stretch.hindrances or not stretch.is_new:
         return True
-    return stretch.follows_earlier_night and stretch.sums.has_lost_history
+    return stretch.follows_earlier_night and stretch.sums.compacted_ms is not None
 
 
 def _find_detours(facts: Facts, account: Account) -> dict[str, Detour]:

@@ -62,6 +62,9 @@ class KeptNights:
     def get_run_id(self, night: int) -> str:
         return self._nights[night].run_id
 
+    def get_settled_ms(self, night: int) -> int:
+        return self._nights[night].settled_ms
+
     def get_result(self, night: int, declaration: CountedApplication) -> CountedStretch | None:
         """Returns the last full count that an earlier run has made of a night's stretch."""
         key = self.get_run_id(night), declaration.group, format_terms(declaration)

@@ -77,6 +77,7 @@ class StretchSums(NamedTuple):
     """One stretch. The oldest kept night has the number 0, and `record_offset` is the stretch's last commit.
 
     Attributes:
+        compacted_ms: Its last transaction that has lost some of its history.
         unfinished_ms: Its last transaction that is not known to have been read whole.
         lacking_ms: Its first transaction of which some output or marker is known to be missing from the copy.
         has_plain_moves: An offset was moved outside a transaction.
@@ -89,7 +90,7 @@ class StretchSums(NamedTuple):
     record_offset: int
     since_ms: int
     last_ms: int
-    has_lost_history: bool
+    compacted_ms: int | None
     unfinished_ms: int | None
     lacking_ms: int | None
     has_plain_moves: bool
@@ -267,12 +268,13 @@ _SUM_OUTPUTS = f"""
 _SUM_MEMBERS = f"""
     SELECT copy, group_id, number, night, since_ms, max(record_offset) AS record_offset, max(last_ms) AS last_ms,
         max(unfinished_ms) AS unfinished_ms, min(lacking_ms) AS lacking_ms, bool_or(has_plain_moves) AS has_plain_moves,
-        bool_or(has_lost_history) AS has_lost_history, collect_list(struct({", ".join(LeftOut._fields)})) AS left_out
+        max(compacted_ms) AS compacted_ms, collect_list(struct({", ".join(LeftOut._fields)})) AS left_out
     FROM (
         SELECT copy, group_id, number, night, since_ms, is_of_input, reason, count(*) AS transaction_count,
             max(if(is_unfinished, at_ms, NULL)) AS unfinished_ms, bool_or(is_plain_move) AS has_plain_moves,
             min(if(output_reason IN {format_list(_LACKS_OUTPUT)}, at_ms, NULL)) AS lacking_ms,
-            max(entry_offset) AS record_offset, max(at_ms) AS last_ms, bool_or(has_lost_history) AS has_lost_history
+            max(entry_offset) AS record_offset, max(at_ms) AS last_ms,
+            max(if(has_lost_history, at_ms, NULL)) AS compacted_ms
         FROM {{member}} GROUP BY copy, group_id, number, night, since_ms, is_of_input, reason
     )
     GROUP BY copy, group_id, number, night, since_ms"""

@@ -110,7 +110,7 @@ class Stretch(NamedTuple):
     Attributes:
         is_new: It belongs to this night.
         input_records: With a hindrance, this is only an upper limit.
-        deviation: The output above the maximum, or as a negative number that below the minimum.
+        difference: The output above the maximum, or as a negative number that below the minimum.
         ranges: The input of a short stretch, or the output of a long one: topic, partition, first and last offset.
         hindrances: Those that keep it from being counted, each with its topics.
         fits: All its output was read, and that is right for the most input that there can have been.
@@ -122,12 +122,17 @@ class Stretch(NamedTuple):
     is_new: bool
     input_records: int
     output_records: int
-    deviation: int
+    difference: int
     ranges: list[tuple[str, int, int, int]]
     hindrances: Mapping[Hindrance, Collection[str]]
     fits: bool
     counts_deleted_input: bool
     new_result: CountedStretch | None = None
+
+    @property
+    def deviation(self) -> int:
+        """The difference, if both sides were counted."""
+        return 0 if self.hindrances else self.difference
 
     @property
     def follows_earlier_night(self) -> bool:
@@ -156,10 +161,11 @@ def count_stretches(
         return {}, {}
     all_sums, passages = _read_sums(facts, nights, subjects, counted_groups)
     counter = _StretchCounter(facts, nights, all_sums)
-    stretches = (
-        counter.count(sums, subjects[sums.account], passages.get(sums.account)) for sums in all_sums
-    )
-    return group_rows(stretches, lambda stretch: stretch.sums.account), passages
+    stretches = {
+        account: counter.count(own, subjects[account], passages.get(account))
+        for account, own in group_rows(all_sums, lambda sums: sums.account).items()
+    }
+    return stretches, passages
 
 
 def _read_sums(
@@ -331,11 +337,22 @@ class _StretchCounter:
             if not log.has_true_end
         }
 
-    def count(self, sums: StretchSums, subject: Subject, passage: Passage | None) -> Stretch:
+    def count(
+        self, all_sums: Sequence[StretchSums], subject: Subject, passage: Passage | None
+    ) -> list[Stretch]:
+        """Takes the sums of one account, the oldest first."""
+        stretches = [self._count_anew(sums, subject, passage) for sums in all_sums]
+        nights = self._nights[all_sums[0].copy]
+        for index in find_stale_positions(stretches, nights.get_settled_ms):
+            hindrances = {**stretches[index].hindrances, Hindrance.IN_FLIGHT: [OFFSETS_TOPIC]}
+            stretches[index] = stretches[index]._replace(hindrances=hindrances)
+        return [self._choose_count(stretch, passage) for stretch in stretches]
+
+    def _choose_count(self, stretch: Stretch, passage: Passage | None) -> Stretch:
         """Returns this run's count, or that of an earlier run which knew more."""
+        sums = stretch.sums
         nights = self._nights[sums.copy]
         declaration = self._declarations[sums.number]
-        stretch = self._count_anew(sums, subject, passage)
         stored = nights.get_result(sums.night, declaration)
         # New evidence can move a cut. The stored sums then belong to other transactions.
         if (
@@ -419,7 +436,7 @@ class _StretchCounter:
             is_new=sums.night == nights.newest,
             input_records=consumed - looped,
             output_records=_sum_records(outputs),
-            deviation=0 if hindrances else deviation,
+            difference=deviation,
             ranges=_list_ranges(sums, outputs, deviation),
             hindrances=hindrances,
             fits=not deviation and not unread,
@@ -452,6 +469,27 @@ class _StretchCounter:
                 yield Hindrance.IN_FLIGHT, topic
             elif sums.night < nights.newest and not nights.has_read(topic, sums.night + 1):
                 yield Hindrance.UNREAD_RECORDS, topic
+
+
+def find_stale_positions(
+    stretches: Sequence[Stretch], get_settled_ms: Callable[[int], int]
+) -> list[int]:
+    """Returns the indexes of the stretches that may end or begin at an outdated commit.
+
+    While a log is copied, the cleaner can remove a commit whose successor lies beyond the end of the copy. That night
+    then seems to have too much output, and the next one lacks as much.
+    """
+    indexes = []
+    for index, stretch in enumerate(stretches):
+        sums = stretch.sums
+        if stretch.difference <= 0 or (sums.compacted_ms or 0) <= get_settled_ms(sums.night):
+            continue
+        shortfall = -stretches[index + 1].difference if index + 1 < len(stretches) else 0
+        if stretch.is_new or shortfall > 0:
+            indexes.append(index)
+        if 0 < shortfall <= stretch.difference:
+            indexes.append(index + 1)
+    return indexes
 
 
 def _list_ranges(
@@ -498,7 +536,7 @@ def _restore(stretch: Stretch, stored: CountedStretch) -> Stretch:
         sums=stretch.sums._replace(since_ms=stored["since_ms"], last_ms=stored["last_ms"]),
         input_records=stored["input_records"],
         output_records=stored["output_records"],
-        deviation=stored["deviation"],
+        difference=stored["deviation"],
         ranges=[
             (topic, partition, first, last) for topic, partition, first, last in stored["ranges"]
         ],
