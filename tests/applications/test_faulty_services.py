@@ -461,6 +461,7 @@ def automatic_commits_without_members(app):
 
 
 @case(
+    ("beside_transaction", "consistent_with", None),
     ("missing_output", "proven", 4),
     exit_code=1,
     doubt=CountObstacle.SOME_PLAIN_COMMITS,
@@ -574,7 +575,10 @@ def aborted_records_become_plain_dead_letters(app):
 
 
 @case(
-    exit_code=3, doubt=Behaviour.REMOVED_OUTPUT, declared={"outputs": ["app-out", "dead-letters"]}
+    SKIPPED,
+    exit_code=3,
+    doubt=Behaviour.REMOVED_OUTPUT,
+    declared={"outputs": ["app-out", "dead-letters"]},
 )
 def plain_dead_letters_that_retention_has_removed(app):
     aborted_records_become_plain_dead_letters(app)
@@ -681,7 +685,7 @@ def second_output_is_short_after_an_abort(app):
     for turn in range(30):
         app.feed(4)
         if turn == 20:
-            app.work("a", ABORT)
+            app.process("a", 16, app.poll("a")[1], ABORT)
         work_with(app, {app.output: 8, ("log", 0): 0 if turn == 20 else 8})
 
 

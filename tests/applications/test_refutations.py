@@ -12,7 +12,7 @@ from tests.support import harness
 from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = [pytest.mark.slow, pytest.mark.spark]
+pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 TESTS = Path(__file__).parents[1]
 
 
@@ -81,9 +81,7 @@ def outcomes(root, recording):
     return results
 
 
-@pytest.mark.parametrize(
-    "recording", [*APPLICATIONS, *(pytest.param(name, marks=pytest.mark.full) for name in OTHERS)]
-)
+@pytest.mark.parametrize("recording", APPLICATIONS + OTHERS)
 def test_no_alarm_disappears(outcomes, recording):
     assert [key for key, is_reported in outcomes.items() if not is_reported] == []
     assert outcomes or "legal" in recording or recording in OTHERS

@@ -76,15 +76,16 @@ class KeptNights:
                 end_ms = log.end_ms or 0
                 yield NightEnd(number, log.end_offset, end_ms, min(night.settled_ms, end_ms))
 
-    def list_read_offsets(self, topic: str) -> Iterator[tuple[int, int, int, int]]:
-        """Yields each partition and night, with the first and the end offset of the batches that are known by then."""
+    def list_read_offsets(self, topic: str) -> Iterator[tuple[int, int, int, int, int]]:
+        """Yields each partition and night, with the first offset, the end offset and the last time of what is known."""
         for key in self._partitions[topic]:
             kept_offset = None
             for number, night in enumerate(self._nights):
                 if log := night.logs.get(key):
                     if kept_offset is None or not log.start_offset:
                         kept_offset = log.start_offset
-                    yield key[1], number, max(log.unbroken_offset, kept_offset), log.end_offset
+                    start_offset = max(log.unbroken_offset, kept_offset)
+                    yield key[1], number, start_offset, log.end_offset, log.end_ms or 0
 
     def has_same_log(self, log: ReplicaFacts, night: int) -> bool:
         """Whether a topic has kept its id since the night before a night."""

@@ -75,10 +75,10 @@ _SELECT_POSITIONS = """
     WHERE outcome = 'committed'"""
 
 _FIND_PURGES = """
-    SELECT copy, group_id, topic, partition, night, read_end,
+    SELECT copy, group_id, topic, partition, night, read_end, read_ms,
         min(CASE WHEN read_start = 0 THEN -1 WHEN committed_offset >= read_start THEN at_ms END) AS purged_ms
     FROM {read_offsets} LEFT JOIN {position} USING (copy, group_id, topic, partition)
-    GROUP BY copy, group_id, topic, partition, night, read_end"""
+    GROUP BY copy, group_id, topic, partition, night, read_end, read_ms"""
 """What was written after the group had reached the start of a copied log cannot have been purged from it."""
 
 _LIST_UNFINISHED = """
@@ -95,7 +95,10 @@ _LIST_UNFINISHED = """
         FROM {transaction_output} LEFT SEMI JOIN {repartitions} USING (copy, topic)
         GROUP BY copy, producer_id, transaction_key, topic, partition
     ) JOIN {entry} USING (copy, producer_id, transaction_key) JOIN {purge} USING (copy, group_id, topic, partition)
-    WHERE at_ms >= purged_ms AND (marker_offset IS NULL OR marker_offset >= read_end)"""
+        JOIN {nights} USING (copy, group_id, night)
+    WHERE at_ms >= purged_ms AND (marker_offset IS NULL OR marker_offset >= read_end)
+        -- A marker below the log start may have been read without being matched to its transaction.
+        AND (at_ms > settled_ms OR at_ms > read_ms + :clock_skew_ms)"""
 """The transactions of which a night may lack the input, the output, the commit, or the repartitioned records."""
 
 _CHOOSE_CUTS = """
@@ -152,7 +155,7 @@ BACKLOGS = Query(
     inputs={
         **STRETCH_SUMS.inputs,
         "read_offsets": "copy int, group_id string, topic string, partition int, night int, read_start bigint, "
-        "read_end bigint",
+        "read_end bigint, read_ms bigint",
     },
     span=Span.LEDGER,
 )
