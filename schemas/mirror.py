@@ -26,6 +26,7 @@ class Placement(StrEnum):
     IDENTICAL_RECORDS = "identical_records"
     COMPACTED = "compacted"
     BEFORE_START = "before_start"
+    SOURCE_EMPTY = "source_empty"
     NOT_REACHED = "not_reached"
     UNKNOWN = "unknown"
 

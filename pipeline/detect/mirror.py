@@ -108,6 +108,18 @@ MISSING_PARTITION = FindingClass(
         ),
     ),
 )
+MISSING_START = FindingClass(
+    CODE,
+    "missing_start",
+    (MAJOR,),
+    PROVEN,
+    "The target lacks the oldest records of the source, and its retention has not deleted them.",
+    Advice(
+        "If the target topic was created again, MirrorMaker goes on from its stored offsets, and does not copy "
+        "these records again.",
+        Step("If consumers of the target need them, mirror the topic again into a new one."),
+    ),
+)
 GROUP_WOULD_SKIP = FindingClass(
     CODE,
     "group_would_skip",
@@ -140,6 +152,7 @@ DETECTOR = Detector(
         FOREIGN_RECORDS,
         STOPPED,
         MISSING_PARTITION,
+        MISSING_START,
         GROUP_WOULD_SKIP,
         GROUP_BEFORE_TARGET,
     ),

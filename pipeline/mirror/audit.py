@@ -15,6 +15,7 @@ from pipeline.mirror import limits, resume_files, summary
 from pipeline.mirror.comparison import MirrorComparison, compare_sides
 from pipeline.mirror.opening import SCRATCH, BeginStage, OpenedSides, fetch_sides
 from pipeline.mirror.page import render_page_files
+from pipeline.mirror.previous_run import note_changes
 from pipeline.mirror.rows import list_offset_rows, to_partition_row
 from pipeline.mirror.stored_runs import StoredMirrorRun, list_stored_runs
 from pipeline.model.finding import Finding
@@ -66,7 +67,7 @@ def _find(config: Config, comparison: MirrorComparison) -> list[Finding]:
     def read_previous(table: Table) -> list[Row]:
         return stored.read_small_table(table, config.output, run_ids[-1]) if run_ids else []
 
-    rules.note_waiting_times(comparison, read_previous(MIRROR_PARTITION))
+    note_changes(comparison, read_previous(MIRROR_PARTITION), config.mirror.given_prefix)
     known = {row["finding_id"] for row in read_previous(gold.FINDING)}
     return [
         replace(finding, status="open" if finding.finding_id in known else "new")

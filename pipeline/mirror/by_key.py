@@ -35,6 +35,7 @@ class KeyMatching(Matching):
         self.origins[tail.target_at : tail.target_end] = tail.origins
         self.reached = int(tail.origins[-1]) + 1 if tail.length else 0
         self._begun = find_first(self._is_only_original, len(source)) if target.start_offset else 0
+        self.is_guessed = tail.length > 0 and self._count_cleaned_before_tail() >= tail.length
         self._newer_from = len(target) if is_source_current else self._find_newer()
         self._target_keys = Hashes(target.keys)
         self._committed_keys = Hashes(spill(map(self._keep_committed, source_blocks), np.uint64))
@@ -59,6 +60,19 @@ class KeyMatching(Matching):
             distance, length = view.hashes.backwards.find_longest(wanted, near=count)
             tails.append(CopiedStretch(end - length, view, count - distance - length, length))
         return max(tails, key=lambda tail: tail.length)
+
+    def _count_cleaned_before_tail(self) -> int:
+        """Counts the source's offsets without a record since the match before the tail. Its originals may lie there."""
+        source = self.source
+        if not source.has_holes:
+            return 0
+        first = int(self._tail.origins[0])
+        copies = self.last_copies
+        before = find_last(
+            lambda at: (copies[at] != ABSENT) & (copies[at] < self._tail.target_at), first
+        )
+        offset_before = -1 if before == ABSENT else source.get_offset(before)
+        return source.get_offset(first) - offset_before - (first - before)
 
     def _find_newer(self) -> int:
         """Returns where records can be newer than the source's copy. A short or recurring tail can itself be newer."""
@@ -134,7 +148,7 @@ class KeyMatching(Matching):
         source = self.source
         tail = self._tail
         is_whole = not source.has_holes and not source.start_offset
-        is_tail_telling = tail.length >= _TELLING_LENGTH
+        is_tail_telling = tail.length >= _TELLING_LENGTH and not self.is_guessed
         if state is CopyState.ABORTED:
             hashes = self.target.hashes.values[[first, last]]
             is_proven = is_whole or (is_tail_telling and last >= tail.target_at)

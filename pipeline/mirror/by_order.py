@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from functools import cache, cached_property
-from itertools import islice, pairwise
+from heapq import nlargest
+from itertools import pairwise
+from operator import attrgetter
 
 import numpy as np
 
-from pipeline.mirror.alignment import list_stretches
+from pipeline.mirror.alignment import CopiedStretch, list_stretches
 from pipeline.mirror.logs import HashedLog, Outcome
 from pipeline.mirror.matching import CopyState, Matching, Weighed
 from pipeline.mirror.sequences import ABSENT, fill, find_first, find_last, number, spill, split
@@ -17,6 +19,8 @@ from schemas.mirror import Placement
 
 MAX_STRETCHES = 20_000
 """Each takes a search. So many mean a filter or another writer, and the rest of the partition is not checked."""
+_TRIES_PER_RECORD = 50
+"""Among few different values, each search has to consider much of the log. This limits that work."""
 _TELLING_LENGTH = 64
 """So many records are not equal by chance, even if they have only two different values."""
 _MIN_ANCHORED = 4
@@ -26,14 +30,20 @@ _SAMPLES = 8
 class OrderMatching(Matching):
     def __init__(self, source: HashedLog, target: HashedLog, *, is_source_current: bool) -> None:
         super().__init__(source, target, is_source_current=is_source_current)
-        stretches = list_stretches(source, target, is_source_current=is_source_current)
-        self._stretches = list(islice(stretches, MAX_STRETCHES))
-        self.is_complete = next(stretches, None) is None
-        self._begun = min((int(row.origins[0]) for row in self._stretches), default=0)
+        self._stretches: list[CopiedStretch] = []
+        self._align()
+        self._lowest = min((int(row.origins[0]) for row in self._stretches), default=0)
+        # If the mirror has gone back, the target may have deleted the first copies of the records after these.
+        has_deleted = target.start_offset and self._stretches
+        self._begun = int(self._stretches[0].origins[0]) if has_deleted else self._lowest
+        longest = nlargest(_SAMPLES, self._stretches, key=attrgetter("length"))
+        has_cut_start = bool(longest and (source.start_offset or target.start_offset))
+        self.is_guessed = has_cut_start and not any(map(self._fits_only_once, longest))
         self.reached = max((int(row.origins[-1]) + 1 for row in self._stretches), default=0)
         self.origins = fill(len(target), ABSENT)
         self.last_copies = fill(len(source), ABSENT)
         self._first_copies = fill(len(source), ABSENT)
+        highest = ABSENT
         for stretch in self._stretches:
             self.origins[stretch.target_at : stretch.target_end] = stretch.origins
             for block in split(stretch.target_end, stretch.target_at):
@@ -41,12 +51,41 @@ class OrderMatching(Matching):
                 earlier = self._first_copies[origins]
                 self._first_copies[origins] = np.where(earlier == ABSENT, number(block), earlier)
                 self.last_copies[origins] = number(block)
+                is_late = (earlier == ABSENT) & (origins < highest) & (origins >= self._begun)
+                self.is_reordered |= bool(is_late.any())
+                highest = max(highest, int(origins[-1]))
         self.source_states = spill(map(self._classify_source, split(len(source))), np.int8)
         self.target_states = spill(map(self._classify_target, split(len(target))), np.int8)
         self._excuse_unmatched()
         self._count_in_target = cache(target.hashes.count)
         self._count_in_source = cache(source.hashes.count)
         self._count_unaborted = cache(source.unaborted.hashes.count)
+
+    def _align(self) -> None:
+        source = self.source
+        most_tried = _TRIES_PER_RECORD * max(len(source), MAX_STRETCHES)
+        for stretch in list_stretches(
+            source, self.target, is_source_current=self.is_source_current
+        ):
+            if (
+                len(self._stretches) == MAX_STRETCHES
+                or stretch.view.hashes.tried_count > most_tried
+            ):
+                self.is_complete = False
+                return
+            self._stretches.append(stretch)
+
+    def _fits_only_once(self, stretch: CopiedStretch) -> bool:
+        hashes = stretch.view.hashes
+        values = hashes.values[stretch.view_at : stretch.view_at + stretch.length]
+        if find_first(lambda block: hashes.is_unique(values[block]), len(values)) < len(values):
+            return True
+        if len(values) < _TELLING_LENGTH:
+            return False
+        half = values[: len(values) // 2]
+        first_at, _ = hashes.find_longest(half, near=0)
+        _, later_length = hashes.find_longest(half, first_at, first_at + 1)
+        return first_at == stretch.view_at and later_length < len(half)
 
     def _classify_source(self, block: slice) -> Array:
         is_unknown = self.is_unmatched or not self.is_complete
@@ -92,7 +131,7 @@ class OrderMatching(Matching):
         """The source positions from the first to the last record whose copy cannot be that of another record."""
         hashes = self.source.hashes
         known: list[int] = []
-        for stretch in self._stretches:
+        for stretch in () if self.is_guessed else self._stretches:
             origins = stretch.origins
             if stretch.length < _TELLING_LENGTH:
                 origins = origins[hashes.is_unique(hashes.values[origins])]
@@ -140,8 +179,14 @@ class OrderMatching(Matching):
         """After a restart of the mirror, the last copies repeat the least. But they must come in order."""
         if not self.is_source_current and not self._is_anchored:
             return 0, Placement.IDENTICAL_RECORDS
+        if self.is_guessed:
+            hashes = self.target.hashes.values
+            place = find_first(
+                lambda at: self.source.hashes.contains(hashes[at], position), len(hashes)
+            )
+            return place, Placement.IDENTICAL_RECORDS
         view = self.source.unaborted
-        needed = view.positions[view.locate(max(position, self._begun)) :]
+        needed = view.positions[view.locate(max(position, self._lowest)) :]
         place = self._find_earliest(self.last_copies, needed)
         first_place = self._find_earliest(self._first_copies, needed)
         if place != first_place and self.origins[place] != self.origins[first_place]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import NamedTuple
 
@@ -45,12 +45,15 @@ class SideGroups(NamedTuple):
 
 @dataclass(frozen=True)
 class MirrorComparison:
+    """`vanished_topics` had a mirror in the previous run, and have none now."""
+
     source: MirrorSide
     target: MirrorSide
     topics: TopicPairs
     source_groups: SideGroups
     target_groups: SideGroups
     results: list[PairResult]
+    vanished_topics: set[str] = field(default_factory=set)
 
     @cached_property
     def foreign_topics(self) -> set[str]:

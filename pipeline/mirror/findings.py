@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Any
 
 from pipeline.detect import mirror as classes
 from pipeline.gold.findings import complete_finding, sort_by_severity
@@ -17,25 +16,6 @@ from pipeline.model.finding import CRITICAL, MAJOR, MINOR, Finding
 from pipeline.model.text import format_count, format_span, format_utc
 from pipeline.settings.sections import Mirror
 from schemas.mirror import PairStatus
-
-
-def note_waiting_times(comparison: MirrorComparison, earlier: Iterable[Mapping[str, Any]]) -> None:
-    """Completes `waiting_since_ms` from this run and from the previous run's rows of `gold.mirror_partition`."""
-    rows = {(row["target_topic"], row["partition"]): row for row in earlier}
-    for result in comparison.results:
-        if result.waiting_offset is None or result.status is PairStatus.MISSING:
-            continue
-        times_ms = [result.waiting_since_ms]
-        if row := rows.get((result.pair.target.topic, result.pair.target.partition)):
-            if row["target_end_offset"] == result.target_offsets.stop:
-                times_ms.append(row["waiting_since_ms"])
-            elif result.waiting_offset < (row["source_end_offset"] or 0):
-                result.has_advanced = True
-        result.is_lag_undated = not (
-            any(times_ms) or result.has_advanced or result.pair.target.has_grown
-        )
-        times_ms.append(comparison.source.read_by_ms)
-        result.waiting_since_ms = min(filter(None, times_ms), default=None)
 
 
 def find(comparison: MirrorComparison, settings: Mirror) -> list[Finding]:
@@ -102,6 +82,15 @@ def _find_lost(result: PairResult, comparison: MirrorComparison) -> Iterator[Fin
             explanation=f"The records are committed in {source}. {how} The offsets are those of the source.",
             first_offset=draft.ranges[0].first_offset,
             last_offset=draft.ranges[-1].last_offset,
+        )
+    oldest = result.ranges.get(CopyState.OLDER, {})
+    for draft, records in _draft(result, oldest, [Assumption.MIRROR_COPIES_HISTORY]):
+        yield replace(
+            draft,
+            label=classes.MISSING_START.name,
+            title=f"{target} on the target lacks the first {records} of the source",
+            explanation=f"They come before the first record of {source} that the target has, and retention has "
+            "deleted nothing there. The offsets are those of the source.",
         )
 
 

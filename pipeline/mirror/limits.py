@@ -36,6 +36,8 @@ def list_doubts(comparison: MirrorComparison, findings: Sequence[Finding]) -> It
     yield from _name_partitions(comparison, _list_partition_doubts)
     for topic in sorted(comparison.foreign_topics):
         yield f"{topic} on the target has records that the source lacks, so no resume offset is safe there."
+    if vanished := sorted(comparison.vanished_topics):
+        yield f"The mirror of {join_some(vanished)} is gone since the previous run."
     unproven = [
         finding.finding_id[:12]
         for finding in findings
@@ -50,6 +52,10 @@ def _list_partition_doubts(result: PairResult) -> Iterator[str]:
         yield cause
     if result.status is not PairStatus.COMPARED:
         return
+    if result.is_cut:
+        yield "a copy ends below its high watermark, so it lacks records"
+    if result.is_overtaken:
+        yield "the source has deleted records that were lag in the previous run, and the target has not got all of them"
     if result.target_counts[CopyState.UNCHECKED]:
         yield "the target has records that may be newer than the copy of the source"
     elif result.source_counts[CopyState.UNCHECKED]:
@@ -88,7 +94,13 @@ def _list_partition_limits(result: PairResult) -> Iterator[str]:
     for group_id, offsets in result.pair.groups.items():
         if offsets.source is not None and offsets.source < result.source_offsets.start:
             yield f"group {group_id} is before the start of the source, so it may skip more and repeat less"
-    if result.source_counts[CopyState.OLDER]:
+    if result.is_guessed and not result.is_by_key:
+        yield "its records are too alike to tell lag and loss from retention"
+    if result.is_reordered:
+        yield "the target has some records in another order, which does not count as a fault"
+    if target.is_compacted and not source.is_compacted:
+        yield "only the target is compacted, so consumers there can miss earlier values of a key"
+    if result.source_counts[CopyState.OLDER] > result.unbegun_count:
         yield "only the source has the oldest records. The target has deleted them, or never had them"
     if result.target_counts[CopyState.UNCOMMITTED]:
         yield "the target has records whose transaction is still open on the source"

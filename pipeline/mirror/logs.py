@@ -54,6 +54,7 @@ class MirrorLog(NamedTuple):
         deleted_below, copied_from: See `CopiedLog`.
         is_fetched: A fetch leaves out no batch, so a hole in the copy is one in the log.
         fetched_end: The high watermark, if a fetch has noted it.
+        high_watermark: The one in the checkpoint of the copy, which may be older.
         has_grown, may_skip_offsets: See `FetchedLog`.
     """
 
@@ -64,6 +65,7 @@ class MirrorLog(NamedTuple):
     copied_from: int = 0
     is_fetched: bool = False
     fetched_end: int | None = None
+    high_watermark: int = 0
     is_compacted: bool = False
     has_retention: bool = True
     has_grown: bool = False

@@ -43,6 +43,8 @@ class Matching(ABC):
         last_copies: For each source record its last copy, or `ABSENT`.
         reached: The mirror has copied no source record from this one on. It is 0 if nothing matches.
         is_complete: The comparison was not given up.
+        is_guessed: The matched records may be copies of identical ones at quite another place.
+        is_reordered: The first copies of some records come after those of later ones.
     """
 
     origins: Array
@@ -50,7 +52,9 @@ class Matching(ABC):
     source_states: Array
     target_states: Array
     reached: int
+    is_guessed: bool
     is_complete = True
+    is_reordered = False
 
     def __init__(self, source: HashedLog, target: HashedLog, *, is_source_current: bool) -> None:
         self.source = source

@@ -103,9 +103,7 @@ def open_sides(config: Config) -> OpenedSides:
         source = _open_side("source", config.inputs, config.cluster, config.output)
     except Unreachable as error:
         source = _open_last_copy(config.output, error)
-    if source.cluster_id == target.cluster_id != UNKNOWN_CLUSTER or (
-        config.inputs and config.inputs == settings.target_inputs
-    ):
+    if _are_same(source, target):
         raise UsageError(
             f"the source and the target are the same cluster, {source.cluster_id}. Name the mirror's cluster with "
             "--target-bootstrap-server or --target-input."
@@ -118,6 +116,19 @@ def open_sides(config: Config) -> OpenedSides:
                 "the copy with fetch --payloads."
             )
     return OpenedSides(source, target, topics)
+
+
+def _are_same(*sides: LiveSide | MirrorSide) -> bool:
+    """Copies without a cluster id are the same if they share a file."""
+    source_files, target_files = (
+        {os.path.realpath(file.path) for file in side.plan.files}
+        if isinstance(side, MirrorSide)
+        else set()
+        for side in sides
+    )
+    return sides[0].cluster_id == sides[1].cluster_id != UNKNOWN_CLUSTER or bool(
+        source_files & target_files
+    )
 
 
 def _open_side(

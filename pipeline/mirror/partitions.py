@@ -24,6 +24,7 @@ from schemas.mirror import PairStatus, Placement
 _EFFECTS = {
     CopyState.LOST: Effect.LOST,
     CopyState.LAG: Effect.AT_RISK,
+    CopyState.OLDER: Effect.AT_RISK,
     CopyState.REPEATED: Effect.REPEATED,
     CopyState.ABORTED: Effect.ABORTED,
     CopyState.FOREIGN: Effect.UNEXPECTED,
@@ -81,6 +82,10 @@ class PairResult:
         waiting_since_ms: Since when the mirror could have copied that record, if that is known.
         is_lag_undated: Neither a broker's clock nor an earlier run says how old the lag is.
         has_advanced: The target has grown since the previous run, which already saw that record waiting.
+        first_copy_offset: The first target record that the source has too, or else the end.
+        is_overtaken: The source has deleted lag of the previous run that cannot have arrived.
+        is_guessed, is_reordered: See `Matching`.
+        is_cut: A copy ends below its high watermark.
     """
 
     pair: LogPair
@@ -96,7 +101,18 @@ class PairResult:
     waiting_since_ms: int | None = None
     is_lag_undated: bool = False
     has_advanced: bool = False
+    first_copy_offset: int = 0
+    is_overtaken: bool = False
+    is_guessed: bool = False
+    is_reordered: bool = False
+    is_cut: bool = False
     resumes: dict[str, Resume] = field(default_factory=dict)
+
+    @property
+    def unbegun_count(self) -> int:
+        """The oldest records of the source, if the target lacks them and its retention does not explain that."""
+        has_expired = self.target_offsets.start and self.pair.target.has_retention
+        return 0 if has_expired else self.source_counts[CopyState.OLDER]
 
 
 def compare_pair(pair: LogPair, options: PairOptions) -> PairResult:
@@ -126,10 +142,20 @@ def compare_pair(pair: LogPair, options: PairOptions) -> PairResult:
         target_offsets=range(target.start_offset, target.end_offset),
         source_counts=_count_states(matching.source_states),
         target_counts=_count_states(matching.target_states),
+        first_copy_offset=target.get_offset(
+            find_first(lambda block: matching.origins[block] != ABSENT, len(target))
+        ),
+        is_guessed=matching.is_guessed,
+        is_reordered=matching.is_reordered,
+        is_cut=any(
+            reader.end_offset < reader.log.high_watermark
+            for reader in (source_reader, target_reader)
+        ),
         resumes=unread.resumes,
     )
     for state in _EFFECTS:
-        if result.source_counts[state] or result.target_counts[state]:
+        count = result.source_counts[state] + result.target_counts[state]
+        if result.unbegun_count if state is CopyState.OLDER else count:
             result.ranges[state] = _list_faults(matching, state, options.max_ranges)
     lag = (ranges[0].first_offset for ranges in result.ranges.get(CopyState.LAG, {}).values())
     if (waiting_offset := min(lag, default=source.end_offset)) < source_reader.stable_offset:
@@ -156,18 +182,19 @@ def _count_states(states: Array) -> Counter[CopyState]:
 
 
 def _list_faults(matching: Matching, state: CopyState, limit: int) -> RangesByAssumptions:
-    is_of_source = state in (CopyState.LOST, CopyState.LAG)
+    is_of_source = state in (CopyState.LOST, CopyState.LAG, CopyState.OLDER)
     log = matching.source if is_of_source else matching.target
     states = matching.source_states if is_of_source else matching.target_states
     positions = select(lambda block: states[block] == state, len(log))
     weighed = Weighed((), is_exact=True)
     if state is CopyState.LAG:
         is_like_end = log.hashes.values[positions[-1]] in matching.target.hashes.values[-1:]
-        weighed = Weighed(Assumption.COPIES_ARE_TOLD_APART.unless(not is_like_end), not is_like_end)
+        is_known = not is_like_end and not matching.is_guessed
+        weighed = Weighed(Assumption.COPIES_ARE_TOLD_APART.unless(is_known), is_known)
     faults: RangesByAssumptions = defaultdict(list)
     for span in _to_ranges(log, positions, _EFFECTS[state], limit):
         # The range for all the rest has the assumptions of the one before it.
-        if span.is_exact and state not in (CopyState.LAG, CopyState.FOREIGN):
+        if span.is_exact and state in (CopyState.LOST, CopyState.REPEATED, CopyState.ABORTED):
             first = log.locate(span.first_offset)
             weighed = matching.weigh(state, first, log.locate(span.last_offset))
         faults[weighed.assumes].append(span._replace(is_exact=span.is_exact and weighed.is_exact))
@@ -210,10 +237,12 @@ def _find_resume(matching: Matching, offsets: GroupOffsets, limit: int) -> Resum
         offset, placement = target.log.deleted_below, Placement.BEFORE_START
     awaited_count = count_wanted(lambda block: states[block] == CopyState.LAG, position)
     repeated_count = _count_repeats(matching, position, offset)
-    if awaited_count or offsets.source > source.end_offset:
+    if (awaited_count and not matching.is_guessed) or offsets.source > source.end_offset:
         placement = Placement.NOT_REACHED
     elif repeated_count and placement is Placement.EXACT:
         placement = Placement.REPEATED_RECORDS
+    elif placement is Placement.EXACT and len(target) and not matching.reached:
+        placement = Placement.SOURCE_EMPTY
     unavailable = [CopyState.LOST, CopyState.LAG, CopyState.OLDER]
     resume = Resume(
         placement=placement,
@@ -269,7 +298,10 @@ def _add_skips(
 
     skipped = select(is_skipped, matching.reached, position)
     resume.skipped_count = len(skipped)
+    is_in_range = target_offset <= (target.log.fetched_end or target.end_offset)
     if not len(skipped):
+        if not is_in_range:
+            resume.skipped_count = resume.repeated_count = None
         return
 
     def is_certain(block: slice) -> Array:
@@ -278,8 +310,7 @@ def _add_skips(
         is_missed = (resume.placement is Placement.EXACT) | ~target.hashes.contains(hashes, place)
         return np.asarray(is_missed & ~source.aborted.contains(hashes))
 
-    is_proven = find_first(is_certain, len(skipped)) < len(skipped)
-    is_in_range = target_offset <= (target.log.fetched_end or target.end_offset)
+    is_proven = not matching.is_guessed and find_first(is_certain, len(skipped)) < len(skipped)
     assumes = (
         *Assumption.COPIES_ARE_TOLD_APART.unless(is_proven),
         *Assumption.RESETS_TO_LATEST.unless(is_in_range),

@@ -43,5 +43,5 @@ def format_reset(group_id: str, file: str, settings: Mirror) -> str:
         f"{format_option('--from-file', path)} --execute"
     )
     if settings.target_bootstrap_server is None:
-        return command
+        return command.replace(ANY_CLUSTER, "--bootstrap-server <target-host:port>", 1)
     return fill_command(command, settings.target_bootstrap_server, settings.target_command_config)

@@ -82,10 +82,15 @@ def count_equal(left: Array, right: Array) -> int:
 
 
 class Hashes:
-    """Hashes in the order of a log. Only a search builds their index, and equal logs need none."""
+    """Hashes in the order of a log. Only a search builds their index, and equal logs need none.
+
+    Attributes:
+        tried_count: How many positions `find_longest` has had to consider in all.
+    """
 
     def __init__(self, values: Array) -> None:
         self.values = values
+        self.tried_count = 0
         self._position_mask = np.uint64((1 << len(values).bit_length()) - 1)
 
     def __len__(self) -> int:
@@ -156,6 +161,7 @@ class Hashes:
         best = ABSENT
         longest = 0
         for positions in self.list_positions(wanted[0], start, len(self)) if len(wanted) else ():
+            self.tried_count += len(positions)
             ranked = positions[np.argsort(rank(positions), kind="stable")]
             position, length = self._try_positions(wanted, ranked)
             if length > longest or (length == longest and rank(position) < rank(best)):

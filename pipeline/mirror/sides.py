@@ -135,6 +135,7 @@ class MirrorSide:
             tasks=tasks,
             deleted_below=deleted_below,
             copied_from=max(deleted_below, tasks[0].base_offset),
+            high_watermark=log_dir.high_watermarks.get((topic, partition), 0),
             is_compacted="compact" in policy or (topic, partition) in log_dir.cleaner_offsets,
             has_retention=not policy or "delete" in policy,
         )

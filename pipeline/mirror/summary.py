@@ -16,6 +16,7 @@ from pipeline.report.words import Row, join_some
 from pipeline.settings.sections import Mirror
 from pipeline.silver.facts import group_rows
 from pipeline.storage import store
+from schemas.codes import OFFSETS_TOPIC
 from schemas.mirror import PairStatus, Placement
 
 _GROUP_COUNTS = ("skipped_count", "repeated_count", "resume_repeated_count", "unavailable_count")
@@ -39,13 +40,18 @@ class TopicSummary(TypedDict):
 
 
 class GroupSummary(TypedDict):
-    """`unplaced_count` is the number of partitions in which `auto.offset.reset` would decide."""
+    """`unplaced_count` is the number of partitions in which `auto.offset.reset` would decide.
+
+    `unused_partitions` belong to its topics, but it has no offset for them on the source.
+    """
 
     group_id: str
     counts: Counts
     placements: list[str]
     unplaced_count: int
     unmirrored_topics: list[str]
+    unused_partitions: list[str]
+    are_members_known: bool
     file: str | None
     command: str | None
     why_no_file: str | None
@@ -58,6 +64,7 @@ class Failover(TypedDict):
     lag: int
     missed_by_groups: int
     repeated: int
+    repeated_by_groups: int
     aborted: int
 
 
@@ -93,16 +100,20 @@ def summarise_failover(comparison: MirrorComparison) -> Failover | None:
     """In a partition in which no group has an offset on the target, the repeats are the further copies there."""
     if all(row.status in (PairStatus.UNREAD, PairStatus.NO_MATCH) for row in comparison.results):
         return None
-    totals = Failover(lost=0, lag=0, missed_by_groups=0, repeated=0, aborted=0)
+    totals = Failover(
+        lost=0, lag=0, missed_by_groups=0, repeated=0, repeated_by_groups=0, aborted=0
+    )
     for result in comparison.results:
         resumes = result.resumes.values()
         repeats = [resume.repeated_count for resume in resumes if resume.repeated_count is not None]
-        totals["lost"] += result.source_counts[CopyState.LOST]
+        totals["lost"] += result.source_counts[CopyState.LOST] + result.unbegun_count
+        totals["repeated_by_groups"] += sum(repeats)
         totals["lag"] += result.source_counts[CopyState.LAG]
         totals["repeated"] += sum(repeats) if repeats else result.target_counts[CopyState.REPEATED]
         totals["aborted"] += result.target_counts[CopyState.ABORTED]
         for resume in resumes:
-            older_count = sum(span.record_count or 0 for span in resume.older)
+            older = () if result.unbegun_count else resume.older
+            older_count = sum(span.record_count or 0 for span in older)
             totals["missed_by_groups"] += (resume.skipped_count or 0) + older_count
     return totals
 
@@ -113,7 +124,8 @@ def summarise_topics(partitions: Sequence[Row]) -> Iterator[TopicSummary]:
         yield TopicSummary(
             topic=topic,
             target_topic=rows[0]["target_topic"],
-            is_complete=statuses <= {PairStatus.COMPARED, PairStatus.MISSING},
+            is_complete=statuses <= {PairStatus.COMPARED, PairStatus.MISSING}
+            and not any(row["unchecked_count"] for row in rows),
             is_by_key=any(row["is_by_key"] for row in rows),
             counts=_add_up(rows, COUNTS),
         )
@@ -122,19 +134,31 @@ def summarise_topics(partitions: Sequence[Row]) -> Iterator[TopicSummary]:
 def summarise_groups(
     comparison: MirrorComparison, offsets: Sequence[Row], run_folder: str, settings: Mirror
 ) -> Iterator[GroupSummary]:
+    are_members_known = (
+        OFFSETS_TOPIC in comparison.target.partition_counts
+        and not comparison.target_groups.failures
+    )
     by_group = group_rows(offsets, itemgetter("group_id"))
     for group_id, name in sorted(resume_files.name_files(by_group).items()):
         rows = by_group[group_id]
         obstacle = _explain_no_file(comparison, group_id, rows)
         file = store.join(run_folder, resume_files.FOLDER, name)
         placements = {row["placement"] for row in rows}
-        topics = {topic for topic, _ in comparison.source_groups.get(group_id).offsets}
+        on_source = comparison.source_groups.get(group_id).offsets
+        topics = {topic for topic, _ in on_source}
         yield GroupSummary(
             group_id=group_id,
             counts=_add_up(rows, _GROUP_COUNTS),
             placements=[placement.value for placement in Placement if placement in placements],
             unplaced_count=0 if obstacle else sum(row["skipped_count"] is None for row in rows),
             unmirrored_topics=sorted(topics - comparison.topics.targets.keys()),
+            unused_partitions=[
+                f"{topic}-{partition}"
+                for topic in sorted(topics & comparison.topics.targets.keys())
+                for partition in range(comparison.source.partition_counts.get(topic, 0))
+                if (topic, partition) not in on_source
+            ],
+            are_members_known=are_members_known,
             file=None if obstacle else name,
             command=None if obstacle else resume_files.format_reset(group_id, file, settings),
             why_no_file=obstacle,
@@ -149,6 +173,8 @@ def _explain_no_file(
         return "it has members on the target"
     if foreign := sorted({row["target_topic"] for row in rows} & comparison.foreign_topics):
         return f"{join_some(foreign)} may have other writers"
+    if all(row["placement"] == Placement.SOURCE_EMPTY for row in rows):
+        return "the source has no record left that shows the target to be its mirror"
     names = ["{target_topic}-{partition}".format_map(r) for r in rows if r["resume_offset"] is None]
     return f"its place in {join_some(names)} is not known" if names else None
 

@@ -94,6 +94,8 @@ def print_answer(target: Console, run: StoredMirrorRun, question: str) -> None:
     )
     for group in groups:
         offsets = (row for row in run.read(MIRROR_OFFSET) if row["group_id"] == question)
+        target.print()
+        print_line(target, texts.describe_offsets(group))
         _print_grid(target, texts.tabulate_offsets(offsets))
         print_line(target, " ".join(texts.list_group_notes(group)))
         own = [row for row in run.findings if row.group_id == sanitise(question)]

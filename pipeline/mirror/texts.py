@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     from pipeline.mirror.summary import GroupSummary, MirrorSummary
 
 PLACEMENTS = {
-    Placement.REPEATED_RECORDS: "The mirror has repeated processed records after its place, so it gets them again.",
+    Placement.REPEATED_RECORDS: "The mirror has repeated or reordered records after its place, so it gets some again.",
+    Placement.SOURCE_EMPTY: "Where the source has no record left, it resumes at the end of the target.",
     Placement.IDENTICAL_RECORDS: "Identical records make its place uncertain, so it resumes before them.",
     Placement.COMPACTED: "Compaction makes its place uncertain, so it resumes early enough to skip nothing.",
     Placement.BEFORE_START: "Its place is older than the records that both sides have, so it resumes at the start of "
@@ -55,15 +56,24 @@ def describe_answer(summary: MirrorSummary) -> str:
     if (totals := summary["failover"]) is None:
         return "The audit cannot tell what a failover would lose or repeat."
     lost = format_count(totals["lost"] + totals["lag"] + totals["missed_by_groups"], "record")
-    is_open = summary["could_not_judge"] or any(row["unplaced_count"] for row in summary["groups"])
+    is_open = summary["could_not_judge"] or any(map(_may_miss_more, summary["groups"]))
     when = " now" if summary["source"]["is_live"] and summary["target"]["is_live"] else ""
     rest = ", or more" if is_open else ""
     verb = "may" if summary["has_unproven"] else "would"
     return f"A failover{when} {verb} lose {lost} and repeat {totals['repeated']:,}{rest}."
 
 
+def _may_miss_more(group: GroupSummary) -> bool:
+    is_left_out = (
+        group["unplaced_count"] or group["unmirrored_topics"] or group["unused_partitions"]
+    )
+    return bool(is_left_out) or Placement.BEFORE_START in group["placements"]
+
+
 def explain_answer(summary: MirrorSummary) -> Iterator[str]:
     totals: Mapping[str, Any] = summary["failover"] or {}
+    if totals and (unmirrored := summary["unmirrored_topics"]):
+        yield f"That leaves out {format_count(len(unmirrored), 'topic')} without a mirror."
     for name, sentence in (
         ("lost", "The target has no copy of {} that the mirror has passed."),
         ("lag", "The mirror has not reached {} yet."),
@@ -72,9 +82,16 @@ def explain_answer(summary: MirrorSummary) -> Iterator[str]:
     ):
         if count := totals.get(name):
             yield sentence.format(format_count(count, "record"))
+    if 0 < (by_groups := totals.get("repeated_by_groups", 0)) < totals["repeated"]:
+        yield (
+            f"Of the repeats, groups would get {by_groups:,}. The rest are in partitions where no group has an offset "
+            "on the target."
+        )
+    if failing := len(summary["failing"]):
+        yield f"{format_count(failing, 'problem')} below {plural(failing, 'fails', 'fail')} the run."
     if count := sum(group["unplaced_count"] > 0 for group in summary["groups"]):
         yield (
-            f"{format_count(count, 'group')} {plural(count, 'lacks', 'lack')} offsets on the target, so "
+            f"{format_count(count, 'group')} {plural(count, 'lacks', 'lack')} valid offsets on the target, so "
             "auto.offset.reset would decide what is skipped or repeated."
         )
 
@@ -153,6 +170,8 @@ def tabulate_groups(summary: MirrorSummary) -> Grid:
         if group["file"]:
             kind = "exact" if placements == [Placement.EXACT] else "not exact"
             outcome = f"{kind}: skips 0, repeats {counts['resume_repeated_count']:,}"
+            if not summary["source"]["is_live"]:
+                outcome += " (as of the copy)"
         else:
             outcome = "no file"
         rows.append([group["group_id"], *now, outcome])
@@ -178,6 +197,17 @@ def tabulate_offsets(offsets: Iterable[Row]) -> Grid:
     return Grid(headings, rows, range(1, 6))
 
 
+def describe_offsets(group: GroupSummary) -> str:
+    """Introduces the table of `tabulate_offsets`."""
+    text = (
+        "Source and Target are the group's committed offsets. It would skip and repeat these records from its present "
+        "offsets on the target."
+    )
+    if not group["file"]:
+        return text
+    return f"{text} With its resume file, it skips none and repeats {group['counts']['resume_repeated_count']:,}."
+
+
 def list_group_notes(group: GroupSummary) -> Iterator[str]:
     if group["why_no_file"]:
         yield f"It has no resume file, because {group['why_no_file']}."
@@ -185,6 +215,10 @@ def list_group_notes(group: GroupSummary) -> Iterator[str]:
     yield from (text for placement, text in PLACEMENTS.items() if placement in group["placements"])
     if count := group["counts"]["unavailable_count"]:
         yield f"The target lacks {format_count(count, 'record')} that it has not processed."
+    if not group["are_members_known"]:
+        yield "Whether it has members on the target could not be checked. Make sure that it has never run there."
+    if partitions := group["unused_partitions"]:
+        yield f"Its file leaves out {join_some(partitions)}, where it has no offset on the source."
     if topics := group["unmirrored_topics"]:
         yield f"Its file leaves out topics that were not compared: {join_some(topics)}."
 
@@ -203,5 +237,10 @@ def list_failover_steps(run: StoredMirrorRun) -> list[Step]:
     ]
     if store.is_remote(run.output):
         steps.append(Step(f"Download the group's file from {store.join(run.folder, FOLDER)}."))
-    steps.append(Step("Set the offsets on the target, and then start the consumers there."))
+    steps.append(
+        Step(
+            "Run the group's command, first with --dry-run in place of --execute. Then start the consumers on the "
+            "target, with its topic names and isolation.level=read_committed."
+        )
+    )
     return list(number_steps(steps))

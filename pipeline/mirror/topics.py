@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
 from pipeline.model.errors import UsageError
-from pipeline.model.text import sanitise
+from pipeline.model.text import format_suggestion, sanitise
 from pipeline.report.words import join_some
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import find_unmatched, fits, split, suggest
@@ -15,6 +14,7 @@ from schemas.codes import INTERNAL_TOPICS
 
 _INTERNAL = "__*,mm2-*.internal,*.checkpoints.internal,heartbeats,*.heartbeats"
 """Each cluster has its own topics of these names (Kafka: `ReplicationPolicy`)."""
+_SIGNS = ("{}.checkpoints.internal", "{}.heartbeats", "mm2-offsets.{}.internal")
 
 ListTopics = Callable[[Iterable[str]], set[str]]
 """Returns the topics of a side, and those of the given names that an ACL may hide."""
@@ -31,7 +31,7 @@ def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics
     """Raises `UsageError` if nothing can be compared, or if the names allow several pairs."""
     patterns = config.selection.topics or "*"
     named = set(split(patterns))
-    given_prefix = "" if config.mirror.equal_names else config.mirror.target_prefix
+    given_prefix = config.mirror.given_prefix
 
     def select(topics: Iterable[str]) -> list[str]:
         wanted = (topic for topic in topics if topic in named or not fits(topic, _INTERNAL))
@@ -60,9 +60,12 @@ def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics
     expected = {topic: max(prefixes) + topic for topic in topics if topic in named}
     targets = expected | _match_names(topics, on_source, on_target, given_prefix)
     if not targets:
+        lacks_dot = any(f"{given_prefix}.{topic}" in on_target for topic in topics)
+        hint = format_suggestion(f"{given_prefix}." if lacks_dot else None)
         raise UsageError(
-            "no topic of the source has a mirror on the target. Check --target-prefix, which side is the source, and "
-            f"whether both users may describe the topics. The source has: {join_some(topics) or 'none'}. The "
+            f"no topic of the source has a mirror on the target{hint}. Check --target-prefix, which side is the "
+            "source, and whether both users may describe the topics. "
+            f"The source has: {join_some(topics) or 'none'}. The "
             f"target has: {join_some(sorted(name for name in on_target if not fits(name, _INTERNAL))) or 'none'}."
         )
     return TopicPairs(targets, [topic for topic in topics if topic not in targets])
@@ -71,19 +74,26 @@ def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics
 def _match_names(
     topics: Iterable[str], on_source: set[str], on_target: Collection[str], prefix: str | None
 ) -> dict[str, str]:
-    """Without a prefix, `ALIAS.TOPIC` comes first: if both clusters are active, the equal name is a local topic."""
+    """Returns the mirror of each topic that has one.
+
+    A topic such as `dlq.orders` looks like a mirror too. So if several prefixes fit, each alias needs a sign of
+    MirrorMaker. Then it comes before the equal name, which is a local topic if both clusters are active.
+    """
     if prefix is not None:
         return {topic: prefix + topic for topic in topics if prefix + topic in on_target}
-    with_alias = defaultdict(list)
-    for name in sorted(set(on_target) - on_source):
-        with_alias[name.partition(".")[2]].append(name)
-    targets = {}
-    for topic in topics:
-        if len(names := with_alias[topic]) > 1:
-            raise UsageError(
-                f"several topics of the target can be the mirror of {topic}: {join_some(names)}. Choose with "
-                "--target-prefix or --equal-names."
-            )
-        if names or topic in on_target:
-            targets[topic] = names[0] if names else topic
-    return targets
+    wanted = set(topics)
+    equal = {topic: topic for topic in wanted if topic in on_target}
+    names = sorted(name for name in set(on_target) - on_source if name.partition(".")[2] in wanted)
+    with_alias = {name.partition(".")[2]: name for name in names}
+    aliases = {name.partition(".")[0] for name in names}
+    are_confirmed = all(
+        any(sign.format(alias) in on_target for sign in _SIGNS) for alias in aliases
+    )
+    if len(with_alias) < len(names) or (len(aliases) + bool(equal) > 1 and not are_confirmed):
+        options = [f"--target-prefix {alias}." for alias in sorted(aliases)]
+        options += ["--equal-names"] if equal else []
+        raise UsageError(
+            f"the names on the target, such as {join_some(names)}, do not show which topics are mirrors. "
+            f"Choose one of: {', '.join(options)}"
+        )
+    return equal | with_alias

@@ -351,6 +351,11 @@ class Assumption(Enum):
         "a mirror that changes some records or their partitions, or a producer that writes to both clusters",
         "Check the mirror's transforms, and who may write to the target topic.",
     )
+    MIRROR_COPIES_HISTORY = Terms(
+        "The mirror is meant to copy the topic from its start.",
+        "a mirror that was started at the end of the topic on purpose",
+        "If that was intended, suppress the finding.",
+    )
     NO_NEWER_VALUE = Terms(
         "The target's cleaner has not removed the value for a newer one that this run has not read.",
         "a key that was written again while the clusters were read",

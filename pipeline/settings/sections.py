@@ -96,6 +96,10 @@ class Mirror(Strict):
     exactly_once: bool = False
     max_delay: Milliseconds = Field(default=900_000, ge=1_000)
 
+    @property
+    def given_prefix(self) -> str | None:
+        return "" if self.equal_names else self.target_prefix
+
     @model_validator(mode="after")
     def _check_names(self) -> Mirror:
         if self.equal_names and self.target_prefix:

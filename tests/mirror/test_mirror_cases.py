@@ -31,6 +31,11 @@ FAULTS = {
     "aborted-or-repeated": ("a -b b c", "a b b c", "aborted 1-1?"),
     "isolation-changed": ("a -b c -d d e", "a b c d e", "aborted 1-1"),
     "changed-record": ("a b c", "a B c", "lost 1-1?, unexpected 1-1"),
+    "gone-back": ("a b c d e f", "a b c d | e f a b", ""),
+    "begun-late": ("a b c d", "c d", "at_risk 0-1?"),
+    "key-begun-late": ("a=1 b=1 c=1", "z=1 | b=1 c=1", "at_risk 0-0?"),
+    "key-snapshot": (". . . . n=1 a=1 b=1 c=1 d=1", "a=1 b=1 c=1 d=1", "lost 4-4?"),
+    "key-cleaned-loss": (". n=1 a=1 b=1 c=1 d=1", "a=0 a=1 b=1 c=1 d=1", "lost 1-1"),
     "key-cleaned": (". j=1 k=2 m=1", "k=1 j=1 k=2 m=1", ""),
     "key-superseded-loss": ("j=1 k=1 k=2 m=1", "j=1 k=2 m=1", ""),
     "key-deleted": ("k=1 k= m=1", ". . m=1", ""),
@@ -52,6 +57,9 @@ PLACES = {
     "counted-neighbours": ("a x x x b c", "a x x x b", 2, 2, "exact"),
     "neighbours": ("a x x x b", "a x x b", 3, 1, "identical_records"),
     "two-values": (" ".join(_BITS), " ".join([*_BITS[:20], "|", *_BITS[20:290]]), 99, 99, "exact"),
+    "all-alike": ("x x x x | x x x x", "x x x x x x", 5, 0, "identical_records"),
+    "periodic": ("x y | " + "x y " * 40, "x y " * 40, 9, 0, "identical_records"),
+    "expired": ("a b |", "A B", 2, 2, "source_empty"),
     "before-source": ("a b | c", "a b c", 1, 0, "before_start"),
     "before-target": ("a b c", "a b | c", 1, 2, "before_start"),
     "key-in-tail": (". j=1 k=2 m=1", "k=1 j=1 k=2 m=1", 3, 3, "exact"),
@@ -87,7 +95,7 @@ def test_the_faults(run, topic):
     findings = run.findings[run.findings.topic == topic][["finding_id", "certainty"]]
     texts = []
     for row in run.affected_ranges.merge(findings).itertuples():
-        assert row.topic == (topic if row.effect == "lost" else f"east.{topic}")
+        assert row.topic == (topic if row.effect in ("lost", "at_risk") else f"east.{topic}")
         offsets = f"{'' if row.is_exact else '~'}{row.first_offset}-{row.last_offset}"
         texts.append(f"{row.effect} {offsets}{'' if row.certainty == 'proven' else '?'}")
     assert ", ".join(sorted(texts)) == FAULTS[topic][2]
@@ -98,7 +106,7 @@ def test_the_faults(run, topic):
 def test_the_places(run, topic):
     (row,) = run.offsets[run.offsets.topic == topic].to_dict("records")
     assert (row["resume_offset"], row["placement"]) == PLACES[topic][3:]
-    assert (topic in run.resume_files) == (row["resume_offset"] is not None)
+    assert (topic in run.resume_files) == (row["placement"] not in ("unknown", "source_empty"))
 
 
 def test_hashes_that_share_their_entry_in_the_index_are_told_apart():

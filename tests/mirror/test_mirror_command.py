@@ -148,6 +148,9 @@ def test_an_offset_beyond_the_target_depends_on_the_consumer(world):
     world.west.commit("billing", "east.orders", 50)
     assert world.compare() == 3
     assert world.findings == [("group_would_skip", 2, Assumption.RESETS_TO_LATEST)]
+    world.east.commit("billing", "orders", 3)
+    assert world.compare() == 0
+    assert world.run.summary["groups"][0]["unplaced_count"] == 1
 
 
 @slow
@@ -195,6 +198,40 @@ def test_only_a_brokers_clock_or_an_earlier_run_shows_a_stop(world):
     assert [(row.label, row.topic) for row in world.run.findings] == [("stopped", "stamped")]
 
 
+@slow
+@pytest.mark.parametrize(("copied", "code"), [("d e f", 0), ("e f", 3)])
+def test_lag_that_retention_takes_is_a_doubt(world, copied, code):
+    world.east.write("orders", "d e")
+    assert world.compare() == 0
+    world.east.write("orders", "| f")
+    world.west.write("east.orders", copied)
+    assert world.compare() == code
+
+
+@slow
+def test_what_a_file_leaves_out_is_named(world):
+    world.east.write("orders", "p", partition=1).write("pay", "q").commit("billing", "pay", 0)
+    world.west.write("east.orders", "p", partition=1).write("east.pay", "q")
+    assert world.compare() == 0
+    del world.west["east.pay", 0], world.west["__consumer_offsets", 0]
+    assert world.compare() == 3
+    (group,) = world.run.summary["groups"]
+    assert (group["unused_partitions"], group["unmirrored_topics"]) == (["orders-1"], ["pay"])
+    assert not group["are_members_known"]
+
+
+@slow
+def test_plain_folders_are_neither_cut_nor_compared_with_themselves(world, tmp_path):
+    source, target = copy_both(tmp_path, world.east, world.west)
+    (target / "broker-1/copy.json").unlink()
+    arguments = ("mirror", "--input", source, "--target-input")
+    assert world.call(*arguments, target) == 0
+    (file,) = target.glob("*/east.orders-0/*.log")
+    file.write_bytes(file.read_bytes()[: -len(builders.batch(2))])
+    assert world.call(*arguments, target) == 3
+    assert world.call(*arguments, source / "broker-1/orders-0") == 2
+
+
 def test_missing_partitions_and_named_topics(world):
     world.east.write("orders", "x y", partition=1).write("local", "z")
     world.east.commit("billing", "orders", 1, partition=1)
@@ -208,6 +245,8 @@ def test_a_transform_is_a_doubt_and_no_loss(world):
     world.west.write("orders", "A B C")
     assert (world.compare("--equal-names"), world.findings, world.files) == (3, [], {})
     assert world.run.summary["failover"] is None
+    assert world.compare() == 2
+    world.west.write("east.heartbeats", "")
     assert world.compare() == 0
 
 

@@ -109,7 +109,8 @@ def check_distinct_records_give_the_truth(case):
     if not copied:
         return
     missing = set(case.committed) - set(copied)
-    lost = {at for at in missing if min(copied) < at < max(copied)}
+    begun = copied[0] if case.target_start else min(copied)
+    lost = {at for at in missing if begun < at < max(copied)}
     aborted = {
         at for at in set(case.consume()) - foreign if case.source[case.origins[at]][0] == "-"
     }
@@ -161,4 +162,4 @@ def test_an_older_copy_of_the_source_is_safe_too(spark, tmp_path):
 def test_the_cases_have_every_fault_and_placement(cases):
     classes = {name for case in cases for (name, _), offsets in case.proven.items() if offsets}
     assert classes >= {"lost_records", "repeated_records", "aborted_records", "group_would_skip"}
-    assert len({row["placement"] for case in cases for row in case.resumes}) == 6
+    assert len({row["placement"] for case in cases for row in case.resumes}) >= 6

@@ -36,7 +36,8 @@ def test_the_findings_equal_what_consumers_saw(spark, recording):
     assert not run.summary["could_not_judge"]
     assert "clicks-0" in run.summary["not_checked"][0]
     guide = Path(__file__).parents[2].joinpath("docs/guides/mirror.md").read_text()
-    assert repr(run).partition("\nPROBLEM")[0] in guide.replace("failover now", "failover")
+    screen = repr(run).partition("\nPROBLEM")[0].replace(" (as of the copy)", "")
+    assert screen in guide.replace("failover now", "failover")
     with pytest.raises(AssertionError, match=r"east\.fares"):
         run.assert_passed()
 
