@@ -8,6 +8,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -35,6 +36,7 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 QUIET_S = 2.0
 """Records count as lost only if their topics did not grow for at least this long."""
 _THREADS = 4
+_MAX_NEW_PLANS = 3
 _SHARE_BYTES = 256 * MIB
 _RATE_PER_SHARE = 32 * MIB
 """The rate that one connection can reach. Under a rate limit, only as many shares are made as the limit needs."""
@@ -131,7 +133,20 @@ def fetch_cluster(
         earlier_logs = _read_earlier_logs(root, tasks)
         costs = _announce_size(planner, earlier_logs, source, progress)
         fetch = partial(_fetch_logs, source, root, costs, progress)
-        logs = fetch([task for task in tasks if task.partition.topic != TXN_TOPIC])
+        logs = latest = fetch([task for task in tasks if task.partition.topic == OFFSETS_TOPIC])
+        for _ in range(_MAX_NEW_PLANS):
+            if not _may_lack_commits(planner, latest):
+                break
+            # Later commits need later ends of all other logs, none of which has been read yet.
+            tasks, visit = planner.plan()
+            noted_at = time.monotonic()
+            folder.begin({task.broker for task in tasks}, metadata.cluster_id, started_ms)
+            folder.follow_leaders(tasks)
+            latest = fetch(_continue_offsets_tasks(tasks, logs))
+            logs = _join_reads(logs, latest)
+        logs += fetch(
+            [task for task in tasks if task.partition.topic not in (TXN_TOPIC, OFFSETS_TOPIC)]
+        )
         # The coordinators come last, so that they know every transaction of the other logs.
         client.close()  # Brokers drop a connection that was idle for long.
         logs += fetch(_extend_coordinator_tasks(planner, tasks, costs))
@@ -164,6 +179,41 @@ def fetch_cluster(
         )
         folder.finish(broker, own_logs, all_notes[-1], visit, period_ms)
     return FetchResult(source, complete, all_notes, visit, sum(log.fetched_bytes for log in logs))
+
+
+def _may_lack_commits(planner: Planner, logs: Sequence[LogCopy]) -> bool:
+    """Whether the cleaner may have removed a group's last commit before the noted end, in favour of a later one."""
+    ends = {
+        log.task.partition.key: log.task.noted_offset
+        for log in logs
+        if log.has_new_hole and not log.failure and not log.task.may_skip_offsets
+    }
+    answers = planner.ask_leaders(ends, LATEST) if ends else {}
+    return any(isinstance(end, int) and end > ends[key] for key, end in answers.items())
+
+
+def _continue_offsets_tasks(tasks: Sequence[LogTask], read: Sequence[LogCopy]) -> list[LogTask]:
+    """Returns the new tasks for `__consumer_offsets`. The responses so far still count as those of this fetch."""
+    return [
+        task._replace(planned_ms=read[0].task.planned_ms)
+        for task in tasks
+        if task.partition.topic == OFFSETS_TOPIC
+    ]
+
+
+def _join_reads(first: Sequence[LogCopy], second: Sequence[LogCopy]) -> list[LogCopy]:
+    """Returns the second reads of some replicas, with the changes and the bytes of the first."""
+    changes = {log.task.partition.key: log.change for log in first if log.change}
+    sizes = {(log.task.partition.key, log.task.broker): log.fetched_bytes for log in first}
+    return [
+        replace(
+            log,
+            change=changes.get(log.task.partition.key, log.change),
+            fetched_bytes=log.fetched_bytes
+            + sizes.get((log.task.partition.key, log.task.broker), 0),
+        )
+        for log in second
+    ]
 
 
 def _read_earlier_logs(root: str, tasks: Sequence[LogTask]) -> list[LogCopy]:

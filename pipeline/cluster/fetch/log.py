@@ -166,6 +166,7 @@ class LogCopy:
     Attributes:
         first_new_ms: The time of the first batch from `noted_offset` on.
         is_refused: The `failure` is that the user may not read the topic.
+        has_new_hole: Offsets were missing in what this fetch has read.
     """
 
     task: LogTask
@@ -175,6 +176,7 @@ class LogCopy:
     first_new_ms: int | None = None
     failure: Failure | None = None
     is_refused: bool = False
+    has_new_hole: bool = False
 
     @property
     def next_offset(self) -> int:
@@ -308,6 +310,7 @@ class _LogWriter:
 
     def _check_hole(self, next_offset: int) -> None:
         """Raises `LogChanged` if the log continues only at `next_offset`, and that makes the earlier copy useless."""
+        self._log.has_new_hole |= next_offset > self._next_offset
         if self._whole_from is not None and next_offset > max(self._next_offset, self._whole_from):
             raise LogChanged("compacted")
 
