@@ -566,6 +566,13 @@ PARTITION_TXN = Table(
             "next commit in this partition would also commit these records.",
             True,
         ),
+        Column(
+            "listed_start_ms",
+            "long",
+            "Set if a fetch found the records open, and their coordinator listed the partition. It is the start of "
+            "that transaction, by the coordinator's clock.",
+            True,
+        ),
         IS_PROVISIONAL,
         IS_CARRIED,
         _IS_COUNTED_AGAIN,

@@ -15,6 +15,8 @@ from pipeline.model.advice import Step
 EvidenceT_contra = TypeVar("EvidenceT_contra", contravariant=True)
 EvidenceT = TypeVar("EvidenceT")
 _WARNINGS = ("WARNING", "BLOCKED", "REFUSED", "REMOVED", "SKIPPED", "UNKNOWN")
+OLD_MARKERS = "old_markers"
+"""The kind of the fact that some transactions could not be checked. It counts as a warning."""
 
 
 class Fact(NamedTuple):
@@ -127,7 +129,9 @@ class Answer:
 
     @property
     def has_warning(self) -> bool:
-        return any(fact.label.upper() in _WARNINGS for fact in self.facts)
+        return any(
+            fact.label.upper() in _WARNINGS or fact.kind == OLD_MARKERS for fact in self.facts
+        )
 
     def withdraw_clear(self) -> None:
         """People read CLEAR as "healthy". Beside a warning, the fact says only that no transaction blocks."""

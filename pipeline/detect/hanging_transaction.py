@@ -43,6 +43,9 @@ The advice depends on whether the application committed the records. The column 
 * `committed`: Every batch belongs to a commit whose marker was lost. An abort would hide committed records.
 * `unknown`: Neither of these is proven.
 
+If the cleaner has removed the decision, a COMMIT marker of the same transaction in another partition stands in for it,
+under the conditions of [`marker_audit/torn`](marker_audit.md).
+
 An outcome [stays proven](../concepts/proofs.md#the-outcome-of-hanging-records) in later runs with the same output.
 
 Normal: A transaction may stay open while its coordinator lists the partition and its timeout has not passed. A

@@ -24,7 +24,9 @@ first marker in each partition.
   or the marker of the previous transaction never arrived. In that case, it is enough that an
   [earlier run has proven](../concepts/proofs.md#how-a-hang-ends) the outcome of the records. An operator's abort of
   an active transaction also tears it, if the producer then commits. Under transaction.version 2, the epochs prove that
-  even if the abort came within `clock_skew_ms` of the transaction's start.
+  even if the abort came within `clock_skew_ms` of the transaction's start. If the cleaner has removed the decision, the
+  audit compares the markers of a transaction with each other. That needs transaction.version 2, or an incremental
+  audit whose previous run fetched the cluster while the transaction was open.
 * `split`: Before transaction.version 2, a late EndTxn request can end a later transaction early, and so split it in two
   (KAFKA-17754). Two consecutive transactions of one epoch then have opposite outcomes, and only together do they cover
   the id's usual partitions or topics. The first one has the outcome of an earlier request of that epoch. The id must
@@ -39,8 +41,8 @@ first marker in each partition.
 * `ambiguous`: A marker was not checked, because it fits two transactions.
 
 Normal: After a retry or a coordinator failover, a marker may be sent twice. A partition may get a marker without any
-records. The audit does not check markers that are older than the complete part of the coordinator's log, or
-transactions that were in progress at the end of the copy. A late EndTxn request leaves no sign if the
+records. Except for `torn`, the audit does not check markers that are older than the complete part of the coordinator's
+log, or transactions that were in progress at the end of the copy. A late EndTxn request leaves no sign if the
 producer's transactions vary, or if one half includes all of its usual partitions.
 
 Refuted by: A record of `__transaction_state`, or a marker, in a file that is not in the copy.
@@ -71,6 +73,7 @@ from pipeline.detect.markers.classes import (
     WRONG_OUTCOME,
 )
 from pipeline.detect.markers.missing_markers import describe_missing, describe_vanished
+from pipeline.detect.markers.sibling_markers import Siblings, list_torn_siblings
 from pipeline.detect.markers.split_transactions import find_split_transactions
 from pipeline.detect.markers.unjudged_markers import (
     describe_unjudged,
@@ -78,7 +81,7 @@ from pipeline.detect.markers.unjudged_markers import (
     select_unjudged,
 )
 from pipeline.detect.markers.vanished_transactions import select_vanished
-from pipeline.model.advice import Advice, Step
+from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import (
@@ -190,6 +193,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             label = "torn"
         if label in _TITLES:
             yield _describe_marker(txn, label)
+    yield from map(_describe_siblings, list_torn_siblings(facts))
     yield from find_split_transactions(facts)
     yield from map(describe_unjudged, select_unjudged(facts))
 
@@ -249,6 +253,60 @@ def _choose_foreign_advice(txn: PartitionTxn, label: str) -> Advice:
         f"The records of that transaction, from offset {first} on, {remedy.fate}.",
         step,
         SKIPPED_PARTITION,
+    )
+
+
+def _describe_siblings(pair: Siblings) -> Finding:
+    """Two markers prove that the transaction is torn. Its decision may be gone, so the advice asks the application."""
+    txn, witness = pair.txn, pair.witness
+    is_commit = txn.marker_type == CONTROL_COMMIT
+    committed, aborted = (txn, witness) if is_commit else (witness, txn)
+    effect = Effect.ABORTED if is_commit else Effect.LOST
+    # The transactions of any epochs in between have lost their markers too, and may have either outcome.
+    if pair.is_by_epoch and (txn.max_epoch or 0) - (txn.min_epoch or 0) <= 1:
+        ranges = txn.name_records(effect, epoch=txn.min_epoch)
+    else:
+        ranges = txn.name_records(effect, is_partial=True)
+    if pair.may_witness_be_wrong:
+        ranges += witness.name_records(Effect.LOST, is_partial=True)
+    proof = (
+        f"they have producer epoch {txn.min_epoch}, and each transaction of this producer has its own epoch"
+        if pair.is_by_epoch
+        else "both were open when the previous run asked the cluster"
+    )
+    return txn.describe_marker(
+        label=TORN.name,
+        title=f"{_TITLES[TORN.name]} ({txn.name} offset {txn.marker_offset})",
+        explanation=f"The batches of producer {txn.producer_id} at offset {committed.first_offset} of "
+        f"{committed.name} and at offset {aborted.first_offset} of {aborted.name} belong to one transaction, because "
+        f"{proof}. A COMMIT marker at offset {committed.marker_offset} ended the first, and an ABORT marker at "
+        f"offset {aborted.marker_offset} ended the second.",
+        advice=Advice(
+            Step("Check whether someone has already repaired this. If so, skip the other steps."),
+            Step(
+                "Find out from the application's log which records the transaction had, and how it ended."
+            ),
+            Case(f"If it was committed, {_advise_repair(aborted)}"),
+            Case(f"If it was aborted, {_advise_repair(committed)}"),
+            "The logs do not show the cause. After a marker is lost, for example in an unclean leader election, the "
+            "producer's next marker ends the records. An operator's abort can also tear a transaction.",
+        ),
+        refuted_by="an earlier marker of this producer that is not in the copy",
+        places=[
+            txn.cite(txn.marker_offset, "marker"),
+            txn.cite(txn.first_offset, FIRST_ENDED),
+            witness.cite(witness.marker_offset, "opposite marker of the same transaction"),
+        ],
+        ranges=ranges,
+    )
+
+
+def _advise_repair(txn: PartitionTxn) -> str:
+    remedy = _REMEDIES[txn.marker_type == CONTROL_COMMIT]
+    action = remedy.for_offsets if txn.topic == OFFSETS_TOPIC else remedy.after_end
+    return (
+        f"its records between offsets {txn.first_offset} and {txn.marker_offset} of {txn.name} have the wrong "
+        f"outcome. {action}"
     )
 
 

@@ -14,7 +14,12 @@ from schemas.codes import TWO_PHASE_TIMEOUT_MS, ControlType
 
 UNJUDGED_ALIGNMENTS = ("other_clock", "ambiguous")
 """One wrong clock can leave all markers unjudged, so these rows are counted and never fetched."""
+OLD_ALIGNMENTS = ("context", "unreadable")
 HAS_DATA = "is_transactional AND first_offset >= 0"
+IS_VERSION_2_COMMIT = f"marker_type = {ControlType.COMMIT:d} AND marker_epoch - 1 = max_epoch"
+MAY_LACK_OWN_MARKER = f"""marker_epoch - 1 > min_epoch OR max_epoch > min_epoch
+    OR (marker_epoch = min_epoch AND marker_type = {ControlType.ABORT:d} AND alignment IN ('context', 'not_copied'))"""
+"""Under transaction version 2, a transaction has one epoch, and its marker has the next."""
 LENGTH = "if(marker_ms >= 0, try_subtract(marker_offset, first_offset), NULL)"
 """The lag that a transaction causes just before its marker. The longest one makes the peak of its partition."""
 
@@ -144,6 +149,8 @@ class PartitionTotals(NamedTuple):
     last_marker_offset: int | None
     last_abort_offset: int | None
     undated_commits: int
+    has_version_2_commit: bool
+    may_lack_own_marker: bool
 
     @property
     def name(self) -> str:
@@ -159,13 +166,15 @@ PARTITION_TOTALS = Query(
         any(is_transactional) AS is_transactional,
         sum(if(is_transactional AND marker_type = {ControlType.ABORT:d}, record_count, NULL)) AS aborted_records,
         any(alignment IN {format_list(UNJUDGED_ALIGNMENTS)}) AS has_unjudged_markers,
-        count_if(alignment IN ('context', 'unreadable')) AS old_markers,
+        count_if(alignment IN {format_list(OLD_ALIGNMENTS)}) AS old_markers,
         count_if(alignment = 'in_flight') AS new_markers,
         count_if(alignment = 'not_copied') AS markers_without_coordinator,
         max(if(has_data AND marker_type = {ControlType.ABORT:d}, marker_offset, NULL)) AS last_abort_offset,
         count_if(
             has_data AND marker_type = {ControlType.COMMIT:d} AND marker_epoch = max_epoch AND first_append_ms IS NULL
         ) AS undated_commits,
+        count_if(has_data AND {IS_VERSION_2_COMMIT}) > 0 AS has_version_2_commit,
+        count_if(has_data AND ({MAY_LACK_OWN_MARKER})) > 0 AS may_lack_own_marker,
         count_if(has_data) AS transactions, min(if(has_data AND is_open, first_offset, NULL)) AS lso,
         max(if(has_data, {LENGTH}, NULL)) AS longest, min(if(has_data, marker_offset, NULL)) AS first_marker_offset,
         max(if(has_data, marker_offset, NULL)) AS last_marker_offset

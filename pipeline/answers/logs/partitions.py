@@ -8,7 +8,7 @@ from itertools import chain
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Fact, Part
+from pipeline.answers.answer import OLD_MARKERS, Fact, Part
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, describe_counted_logs
 from pipeline.answers.logs.contents import Content, count_contents, describe_contents
@@ -26,9 +26,10 @@ from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.model.advice import Step
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
-from pipeline.model.text import format_count
+from pipeline.model.text import format_count, format_offsets
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from pipeline.silver.facts import group_rows
+from pipeline.silver.totals import OLD_ALIGNMENTS
 from schemas import bronze, gold, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
 
@@ -372,7 +373,42 @@ def _describe_state(
     if unread := [*absent, *(name_partition(row) for row in free if is_partly_read(copy, row))]:
         lines.append(_describe_unread(name, unread, is_blocked=bool(blockers or hangs)))
     lines += list_objections(copy, replicas)
-    return lines or _describe_unhindered(name, replicas)
+    return [*(lines or _describe_unhindered(name, replicas)), *_describe_unchecked(copy, replicas)]
+
+
+def find_unchecked_offsets(copy: CopyTables, replicas: Sequence[Row]) -> dict[str, range]:
+    """Returns by partition where the transactions lie whose marker was too old to be compared with its decision."""
+    by_id = {row["replica_id"]: row for row in replicas}
+    offsets: dict[str, range] = {}
+    for piece in copy.scan(
+        silver.PARTITION_TXN,
+        replica_id=list(by_id),
+        alignment=OLD_ALIGNMENTS,
+        is_transactional=[True],
+    ):
+        bounds = [("first_offset", "min"), ("marker_offset", "max")]
+        for row in piece.group_by("replica_id").aggregate(bounds).to_pylist():
+            replica = by_id[row["replica_id"]]
+            start = max(row["first_offset_min"] or 0, copy.find_start(replica))
+            if span := range(start, row["marker_offset_max"] + 1):
+                name = name_partition(replica)
+                known = offsets.get(name, span)
+                offsets[name] = range(min(known.start, span.start), max(known.stop, span.stop))
+    return offsets
+
+
+def _describe_unchecked(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Fact]:
+    if offsets := find_unchecked_offsets(copy, replicas):
+        places = [
+            f"{format_offsets([(span[0], span[-1])])} of {name}"
+            for name, span in sorted(offsets.items())
+        ]
+        yield Fact(
+            "Unchecked",
+            f"Transactions within {join_some(places)} were not compared with their coordinator's decisions, because "
+            "the logs no longer held that history. A lost or wrong marker there can go unnoticed.",
+            OLD_MARKERS,
+        )
 
 
 def _describe_unread(name: str, unread: Sequence[str], *, is_blocked: bool) -> Fact:

@@ -10,6 +10,7 @@ from pipeline.detect import hanging_transaction
 from pipeline.detect.common.rows import UNUSUAL_MARKERS, UNUSUAL_TXNS, PartitionTxn
 from pipeline.detect.hangs.open_transactions import find_visited
 from pipeline.detect.hangs.visited import list_unreplayed
+from pipeline.detect.markers.sibling_markers import find_committed_hangs
 from pipeline.gold.proofs.batches import BatchTotals, sum_batches
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import Proof, ProvenOutcome
@@ -46,6 +47,7 @@ class OpenRecords:
         self._facts = logs.facts
         self._get_open = cache(self._read_open)
         self._get_totals = cache(self._read_totals)
+        self._committed_elsewhere = find_committed_hangs(self._facts)
         self._proofs = {
             txn: proof
             for proof in proofs
@@ -70,7 +72,7 @@ class OpenRecords:
 
     def list_recalled(self) -> dict[tuple[int, str, int, int], Basis]:
         """Returns `Facts.recalled_outcomes`."""
-        txns = {*self._proofs, *self._held_back}
+        txns = {*self._proofs, *self._held_back, *self._committed_elsewhere}
         return {
             (txn.copy, txn.topic, txn.partition, txn.producer_id): basis
             for txn in txns
@@ -79,12 +81,13 @@ class OpenRecords:
 
     def recall(self, txn: PartitionTxn) -> Basis | None:
         """Returns what this run and the earlier ones together know about the records."""
+        present = self._committed_elsewhere.get(txn, txn.basis)
         if (proof := self._proofs.get(txn)) and proof.outcome:
             is_same = self._has_same_batches(txn, proof.outcome, proof.as_of_ms)
-            return combine_outcomes(proof.outcome.basis, txn.basis, has_same_batches=is_same)
+            return combine_outcomes(proof.outcome.basis, present, has_same_batches=is_same)
         if txn in self._held_back:
-            return combine_outcomes(Basis.SIGNS_OF_LOST_COMMIT, txn.basis, has_same_batches=False)
-        return txn.basis
+            return combine_outcomes(Basis.SIGNS_OF_LOST_COMMIT, present, has_same_batches=False)
+        return present
 
     def remember(self, finding: Finding) -> ProvenOutcome | None:
         """Returns what the proof of a finding has to store. What was proven about the first batches stays true."""

@@ -108,6 +108,18 @@ def judge_with_visit(txn: PartitionTransaction, producer_id: int) -> Judgement:
     return logged._replace(outcome_basis=live.outcome_basis, can_commit=live.can_commit)
 
 
+def find_listed_start(txn: PartitionTransaction, producer_id: int) -> int | None:
+    """Returns `silver.partition_txn.listed_start_ms`."""
+    visit = txn.partition.visit
+    if visit is None or txn.marker is not None or txn.first_offset >= visit.end_offset:
+        return None
+    seen = visit.find_open(producer_id, txn.first_offset)
+    if seen is None or seen.owner is None or seen.first_offset != txn.first_offset:
+        return None
+    is_listed = seen.owner.lists_partition and seen.owner.producer_epoch == txn.min_epoch
+    return seen.owner.start_ms if is_listed else None
+
+
 def _has_ended_since(txn: PartitionTransaction, seen: OpenTransaction) -> bool:
     """Whether the coordinator's log, which is read after the visit, has a decision for the transaction."""
     return seen.owner is not None and any(

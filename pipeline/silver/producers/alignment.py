@@ -39,7 +39,7 @@ from pipeline.replay.markers.txn_judgement import (
     PartitionTransaction,
 )
 from pipeline.replay.markers.unmatched_markers import UnmatchedMarker
-from pipeline.replay.markers.visit_judgement import judge_with_visit
+from pipeline.replay.markers.visit_judgement import find_listed_start, judge_with_visit
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_longs, to_nullable
 from pipeline.storage.parquet import TableRows
@@ -224,9 +224,11 @@ class _TxnJudge:
         if not partition.is_offsets:
             is_unusual |= txns.first_append_ms != NONE
         judgements: dict[int, Judgement] = {}
+        listed_start_ms = np.full(len(self._rows), NONE)
         for txn in np.flatnonzero(is_unusual & (txns.is_transactional > 0)).tolist():
             described = self.describe_txn(txn, marker_of[txn])
             judgements[txn] = judge_with_visit(described, txns.producer_id[txn])
+            listed_start_ms[txn] = find_listed_start(described, txns.producer_id[txn]) or NONE
         for foreign in self._foreign_markers:
             txn = int(partition.txn_of_marker[foreign.marker])
             judgements[txn] = judgements.get(txn, Judgement()).with_reason(foreign.reason)
@@ -249,6 +251,7 @@ class _TxnJudge:
             "alignment": alignments,
             "before_ms": _to_nullable(partition.before_ms),
             "after_ms": _to_nullable(partition.after_ms),
+            "listed_start_ms": _to_nullable(listed_start_ms),
         }, matches
 
     def _was_only_way_out(self, marker: int) -> bool:

@@ -1,0 +1,74 @@
+"""Transactions whose decisions the cleaner has removed, so that only their markers are left to compare."""
+
+from collections import Counter
+
+import pytest
+
+from schemas.codes import TXN_TOPIC
+from tests.support import builders, harness
+from tests.support.builders import ABORT, COMMIT, NOW_MS
+from tests.support.following import follow
+from tests.support.log_layout import LogDir
+from tests.support.shared_fixtures import shared_fixture
+
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
+
+CASES = {
+    "lost COMMIT": ("d0 C1 d1 d1 d2 A3", "d1 C2", [("lost", 2, 3, True)]),
+    "lost ABORT": ("d0 C1 d1 d2 C3", "d1 A2", [("aborted", 2, 2, True)]),
+    "two lost markers": ("d0 C1 d1 d2 d3 A4", "d1 C2", [("lost", 2, 4, False)]),
+    "aborted by hand": ("d0 C1 d1 A1 C2", "d1 C2", [("lost", 2, 2, True)]),
+    "aborted by hand, and continued": ("d0 C1 d1 A1 d1 C2", "d0 C1", [("lost", 2, 2, True)]),
+    "hang of a commit": ("d0 C1 d1 d1", "d1 C2", ["committed"]),
+    "hang of a commit and of more": ("d0 C1 d1 d2", "d1 C2", ["unknown"]),
+    "hang of an abort": ("d0 C1 d1", "d1 A2", ["unknown"]),
+    "the next marker has the same outcome": ("d0 C1 d1 d2 C3", "d1 C2", []),
+    "healthy": ("d0 C1 d1 A2 d2 C3", "d1 A2 d2 C3", []),
+    "version 1": ("d0 C0 d0 A0 d0 A1", "d0 C0 d1 C1", []),
+    "upgrade within an epoch": ("d0 A0", "d0 C1 d1 C2", []),
+    "timeout of an older client": ("d0 C1 d2 C2 d2 A2", "d2 A3", []),
+    "marker in a hole": ("d0 C1 d1 .2 d2 A3", "d1 C2", []),
+}
+"""Two partitions of one producer, and what is found. Each batch is data, a COMMIT, an ABORT or gone, with its epoch."""
+
+
+def build_batches(history):
+    sequences = Counter()
+    for offset, (kind, epoch) in enumerate(history.split()):
+        fields = {"producer_id": 7, "producer_epoch": int(epoch), "timestamp_ms": NOW_MS + offset}
+        if kind == "d":
+            yield builders.batch(
+                offset, 1, base_sequence=sequences[epoch], transactional=True, **fields
+            )
+            sequences[epoch] += 1
+        elif kind != ".":
+            yield builders.marker(offset, COMMIT if kind == "C" else ABORT, **fields)
+
+
+@shared_fixture
+def findings(root, case):
+    disk = LogDir(root, 1)
+    for partition, history in enumerate(CASES[case][:2]):
+        disk.segment("orders", partition, list(build_batches(history)))
+    later_ms = NOW_MS + 3_600_000
+    last = builders.txn_value(
+        builders.EMPTY, producer_id=7, producer_epoch=9, last_update_ms=later_ms
+    )
+    entry = builders.txn_entry(40, "writer", last, timestamp_ms=later_ms)
+    disk.segment(TXN_TOPIC, 0, [entry], base_offset=0)
+    disk.finish()
+    (result,) = follow(harness.read(root), codes=["marker_audit", "hanging_transaction"])
+    return result.findings
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_markers_of_one_epoch_are_compared(findings, case):
+    torn = [
+        (span.effect, span.first_offset, span.last_offset, span.is_exact)
+        for finding in findings
+        if finding.label == "torn"
+        for span in finding.ranges
+    ]
+    outcomes = [row.record_outcome for row in findings if row.code == "hanging_transaction"]
+    assert torn + outcomes == CASES[case][2]
+    assert {finding.partition for finding in findings} <= {0}
