@@ -21,7 +21,7 @@ from tests.lab.proxy import Proxy
 from tests.lab.raw import Raw
 
 HOST = "127.0.0.1"
-START_SECONDS = 90
+START_SECONDS = 240
 _PORTS = iter(random.SystemRandom().sample(range(20_000, 32_000), 12_000))
 """These lie below the ports that the system hands out, so no other test gets one while its broker is down."""
 _SETTINGS: dict[str, Any] = {
@@ -92,6 +92,11 @@ class Broker(Program):
         """Lets the broker continue, with the requests that were sent meanwhile."""
         self.send_signal(signal.SIGCONT)
         self.is_paused = False
+
+    def read_cleaned_offsets(self) -> dict[tuple[str, int], int]:
+        """Returns how far the cleaner has compacted each partition."""
+        lines = (self.disks["."] / "cleaner-offset-checkpoint").read_text().splitlines()[2:]
+        return {(topic, int(at)): int(offset) for topic, at, offset in map(str.split, lines)}
 
     def _build_settings(self) -> Mapping[str, Any]:
         nodes = self.cluster.brokers

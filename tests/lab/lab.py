@@ -14,6 +14,9 @@ from kafka.errors import (
     NotCoordinatorError,
 )
 
+from pipeline.cluster.client import Client
+from pipeline.cluster.connection import load_connection
+from pipeline.cluster.messages import PartitionInfo
 from pipeline.replay.application import IdentifiedApplication, identify_application
 from pipeline.settings.config import Config
 from schemas import bronze
@@ -43,13 +46,16 @@ Finding = dict[str, Any]
 
 
 def wait_until(
-    condition: Callable[[], object], programs: Iterable[Program] = (), timeout_s: int = 90
+    condition: Callable[[], object],
+    programs: Iterable[Program] = (),
+    timeout_s: int = 90,
+    pause_s: float = 0.2,
 ) -> None:
     """Waits for a condition. After the timeout it fails, and shows the output of the programs."""
     deadline = time.monotonic() + timeout_s
     while not condition():
         assert time.monotonic() < deadline, [program.read_output() for program in programs]
-        time.sleep(0.2)
+        time.sleep(pause_s)
 
 
 class Fault(NamedTuple):
@@ -218,6 +224,17 @@ class Lab:
         for producer in self._traffic:
             self.wait_for_state(producer.transactional_id, "CompleteCommit")
 
+    def list_partitions(self) -> list[PartitionInfo]:
+        with Client(load_connection(self.cluster.bootstrap)) as client:
+            return list(client.read_metadata().partitions.values())
+
+    def is_in_sync(self) -> bool:
+        """Whether each partition has a leader, and all of its replicas are in sync."""
+        return all(
+            log.leader and len(log.in_sync_replicas) == len(log.replicas)
+            for log in self.list_partitions()
+        )
+
     def wait_for_reassignments(self) -> None:
         wait_until(lambda: not self.ask.list_reassignments())
 
@@ -315,15 +332,15 @@ class Lab:
         """Returns the ends and open transactions of each partition according to the brokers."""
         return {
             place: (*self.ask.fetch_ends(*place), self.ask.fetch_open_transactions(*place))
-            for place in self._list_partitions()
+            for place in self._list_checked()
         }
 
     def _replay_view(self, copied: AuditedCopy) -> dict[tuple[str, int], object]:
         """Returns the ends and open transactions of each partition according to the copied files."""
         best = find_best_replicas(copied.folder)
-        return {place: _replay_ends(best.get(place)) for place in self._list_partitions()}
+        return {place: _replay_ends(best.get(place)) for place in self._list_checked()}
 
-    def _list_partitions(self) -> list[tuple[str, int]]:
+    def _list_checked(self) -> list[tuple[str, int]]:
         topics = self._topics | self._watched
         return [(topic, at) for topic, count in topics.items() for at in range(count)]
 

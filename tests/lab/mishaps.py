@@ -21,11 +21,9 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.lab import artifacts
-from tests.lab.broker import Cluster
+from tests.lab.broker import Broker, Cluster
 from tests.lab.clients import consume_offsets, consume_records
 from tests.lab.fetching import run_fetch
 from tests.lab.lab import COORDINATORS, SKEW_MS, Lab, wait_until
@@ -211,7 +209,7 @@ class _Days:
             self.bill(1)
             return all(
                 cleaned.get(log, 0) >= end
-                for cleaned in map(_read_cleaned_offsets, self.lab.cluster.brokers)
+                for cleaned in map(Broker.read_cleaned_offsets, self.lab.cluster.brokers)
                 for log, end in ends.items()
             )
 
@@ -222,21 +220,12 @@ class _Days:
     def stop_broker(self) -> None:
         self.lab.disconnect()
         self.lab.cluster.brokers[LONE_BROKER - 1].stop()
-        wait_until(lambda: all(log.leader != LONE_BROKER for log in self._list_partitions()))
+        wait_until(lambda: all(log.leader != LONE_BROKER for log in self.lab.list_partitions()))
 
     def start_broker(self) -> None:
         self.lab.disconnect()
         self.lab.start()
-        wait_until(
-            lambda: all(
-                log.leader and len(log.in_sync_replicas) == len(log.replicas)
-                for log in self._list_partitions()
-            )
-        )
-
-    def _list_partitions(self) -> list:
-        with Client(load_connection(self.lab.cluster.bootstrap)) as client:
-            return list(client.read_metadata().partitions.values())
+        wait_until(self.lab.is_in_sync)
 
     def note_truth(self, night: Night) -> None:
         for topic, offsets in self.committed.items():
@@ -246,11 +235,6 @@ class _Days:
             if ends.read_committed < ends.read_uncommitted:
                 night.blocked_at[topic] = ends.read_committed
         night.unbilled_count = -self.billing.count_surplus()
-
-
-def _read_cleaned_offsets(broker) -> dict[tuple[str, int], int]:
-    lines = (broker.disks["."] / "cleaner-offset-checkpoint").read_text().splitlines()[2:]
-    return {(topic, int(at)): int(offset) for topic, at, offset in map(str.split, lines)}
 
 
 def _record_nights(days: _Days, chance: random.Random, recording: Path) -> list[Night]:

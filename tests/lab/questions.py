@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from kafka import KafkaAdminClient, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType
+from kafka.protocol.admin import ElectionType
 from kafka.protocol.consumer.offsets import IsolationLevel, OffsetSpec
 
 from tests.lab.blocked import run_blocked
@@ -81,6 +82,16 @@ class Questions:
         options = {"assignments": {at: [node] for at, node in enumerate(nodes)},
                    "configs": {"min.insync.replicas": "1"}}  # fmt: skip
         self._admin.create_topics({topic: options}, wait_for_metadata=True)
+
+    def create_replicated(self, topic: str, nodes: Sequence[int]) -> None:
+        """Makes a topic with one partition on these brokers, each of which may be its only replica in sync."""
+        options = {"assignments": {0: list(nodes)}, "configs": {"min.insync.replicas": "1"}}
+        self._admin.create_topics({topic: options}, wait_for_metadata=True)
+
+    def elect_unclean(self, topics: Sequence[str]) -> None:
+        """Asks for an unclean election in partition 0 of each topic. It has no effect while no replica is up."""
+        partitions = {topic: [0] for topic in topics}
+        self._admin.elect_leaders(ElectionType.UNCLEAN, partitions, raise_errors=False)
 
     def configure(self, **settings: str) -> None:
         """Sets dynamic settings of all brokers, including settings that they do not list."""

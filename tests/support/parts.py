@@ -47,6 +47,7 @@ PARTS = {
     "spark-clusters": ("e2e/test_cluster.py", "e2e/test_production.py", "e2e/test_yarn.py"),
     "applications": ("applications/", "delivery/", "records/", "streams/"),
     "nights": ("nights/", "broker/test_nights.py"),
+    "operations": ("nights/test_operations.py",),
     "recordings": ("collect/", "detect/", "fetch/", "property/", "replicas/", "stages/"),
     "stores": ("inputs/", "publishing/", "storage/", "tables/"),
     "failures": ("fuzz/", "reliability/"),
