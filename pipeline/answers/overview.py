@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
+from functools import partial
 
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.logs.partitions import describe_blockers, is_partly_read, list_replica_hangs
@@ -70,15 +71,19 @@ def _describe_waiting(
         )
 
     blockers = [row for row in copy.blockers.values() if is_selected(_locate(row))]
-    kind = _classify(copy, blockers)
+    classify = partial(_classify, copy, hanging, _find_slow_ids(copy))
+    kind = classify(blockers)
     hangs = list_replica_hangs(copy) if kind is not WaitingKind.BLOCKED else []
     if selected := [row for row in hangs if is_selected(row.coordinates)]:
         more = f" (and {len(selected) - 1:,} more like it)" if len(selected) > 1 else ""
         return WaitingKind.BLOCKED, f"{selected[0].title}{more}."
     if blockers:
+        if any(row["judgement"] in HANGING for row in blockers):
+            # Beside a hang, an ordinary open transaction would look like another one.
+            blockers = [row for row in blockers if classify([row]) is not WaitingKind.ORDINARY]
         return kind, describe_blockers(copy, sorted(blockers, key=rank))
     if blocked := {*copy.blockers, *((row.topic, row.partition) for row in hangs)}:
-        kind = WaitingKind.BLOCKED if hangs else _classify(copy, list(copy.blockers.values()))
+        kind = WaitingKind.BLOCKED if hangs else classify(list(copy.blockers.values()))
         return (
             kind,
             f"Transactions outside the selection block {format_count(len(blocked), 'partition')}.",
@@ -86,16 +91,23 @@ def _describe_waiting(
     return _describe_none_open(copy, summary)
 
 
-def _classify(copy: CopyTables, blockers: Sequence[Row]) -> WaitingKind:
-    hanging = index_hanging(copy)
+def _find_slow_ids(copy: CopyTables) -> set[str | None]:
     # A finding without an end is about a transaction that is still open.
-    slow_ids = {
+    return {
         finding.transactional_id
         for finding in copy.findings
         if finding.is_of(LONG_RUNNING)
         and finding.last_timestamp_ms is None
         and finding.status not in ENDED
     }
+
+
+def _classify(
+    copy: CopyTables,
+    hanging: Container[tuple[str, int | None]],
+    slow_ids: Container[str | None],
+    blockers: Sequence[Row],
+) -> WaitingKind:
     if any(
         row["judgement"] in (*HANGING, *UNDECIDED)
         or (name_partition(row), row["first_offset"]) in hanging

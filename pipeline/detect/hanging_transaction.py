@@ -82,6 +82,7 @@ from pipeline.detect.hangs.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.detect.hangs.visited import list_unreplayed, list_visit_doubts
+from pipeline.detect.markers.sibling_markers import find_committed_hangs
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, PROVEN, Finding
@@ -185,6 +186,7 @@ _WHY = {
 DESCRIBE_TRANSACTIONS = (3, 0)
 """The first release that can list and describe transactions (KIP-664), which the check before an abort needs."""
 _WITHOUT_OWNER = ("orphan_producer", "not_in_transaction", "epoch_mismatch", "owner_not_copied")
+_get_writer = attrgetter("copy", "topic", "partition", "producer_id")
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -198,6 +200,8 @@ def find(facts: Facts) -> Iterator[Finding]:
     if facts.count_omitted(UNUSUAL_COMMITS, "pending"):
         pending.clear()  # The advice would name only some groups, and outdated offsets.
     visits = find_visits(facts.plan)
+    outcomes = {_get_writer(txn): basis for txn, basis in find_committed_hangs(facts).items()}
+    outcomes.update(facts.recalled_outcomes)
     unreplayed = [outlook for outlook in list_unreplayed(facts) if is_reported(outlook.txn)]
     for outlook in [*list_outlooks(facts, hanging), *unreplayed]:
         txn = outlook.txn
@@ -205,9 +209,7 @@ def find(facts: Facts) -> Iterator[Finding]:
         visit = visits.get(outlook.txn.copy)
         # Kafka 2.8 answers the leaders' part of a visit, but not that of the coordinators.
         was_described = seen is not None and seen.doubt is None
-        recalled = facts.recalled_outcomes.get(
-            (txn.copy, txn.topic, txn.partition, txn.producer_id)
-        )
+        recalled = outcomes.get(_get_writer(txn))
         if recalled and txn.basis:  # Memory never takes a transaction away from its coordinator.
             outlook = outlook._replace(txn=txn._replace(outcome_basis=recalled))
         finding = describe_hanging(

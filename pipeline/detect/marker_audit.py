@@ -251,13 +251,27 @@ def _choose_foreign_advice(txn: PartitionTxn, label: str) -> Advice:
         return Advice(f"The records at offsets {first}..{last} {remedy.fate}.", step, ending)
     return Advice(
         f"The records of that transaction, from offset {first} on, {remedy.fate}.",
+        _advise_separating(txn),
         step,
         SKIPPED_PARTITION,
     )
 
 
+def _advise_separating(txn: PartitionTxn) -> Advice:
+    """After a lost marker, repairing all that the next marker ended would damage the next transaction."""
+    if txn.batch_count == 1 or txn.topic == OFFSETS_TOPIC:
+        return Advice()
+    return Advice(
+        Step(
+            f"Find out from the application's log which records at offsets {txn.first_offset}..{txn.last_offset} of "
+            f"{txn.name} belong to the torn transaction. The later ones may belong to the producer's next transaction, "
+            "and have the right outcome. Leave those out of the next step."
+        )
+    )
+
+
 def _describe_siblings(pair: Siblings) -> Finding:
-    """Two markers prove that the transaction is torn. Its decision may be gone, so the advice asks the application."""
+    """Two markers prove that the transaction is torn. Without its decision, they may not show which one is wrong."""
     txn, witness = pair.txn, pair.witness
     is_commit = txn.marker_type == CONTROL_COMMIT
     committed, aborted = (txn, witness) if is_commit else (witness, txn)
@@ -269,6 +283,14 @@ def _describe_siblings(pair: Siblings) -> Finding:
         ranges = txn.name_records(effect, is_partial=True)
     if pair.may_witness_be_wrong:
         ranges += witness.name_records(Effect.LOST, is_partial=True)
+        repair = Advice(
+            Step("Find out from the application's log how the transaction ended."),
+            Case(f"If it was committed, {_advise_repair(aborted)}"),
+            Case(f"If it was aborted, {_advise_repair(committed)}"),
+        )
+    else:
+        outcome = "aborted" if is_commit else "committed"
+        repair = Advice(Step(f"The transaction was {outcome}, so {_advise_repair(txn)}"))
     proof = (
         f"they have producer epoch {txn.min_epoch}, and each transaction of this producer has its own epoch"
         if pair.is_by_epoch
@@ -283,11 +305,8 @@ def _describe_siblings(pair: Siblings) -> Finding:
         f"offset {aborted.marker_offset} ended the second.",
         advice=Advice(
             Step("Check whether someone has already repaired this. If so, skip the other steps."),
-            Step(
-                "Find out from the application's log which records the transaction had, and how it ended."
-            ),
-            Case(f"If it was committed, {_advise_repair(aborted)}"),
-            Case(f"If it was aborted, {_advise_repair(committed)}"),
+            _advise_separating(txn),
+            repair,
             "The logs do not show the cause. After a marker is lost, for example in an unclean leader election, the "
             "producer's next marker ends the records. An operator's abort can also tear a transaction.",
         ),

@@ -87,6 +87,11 @@ def _write(root: Path, changes: dict[str, Row], *other_ids: str) -> str:
         ("@0", {"partition_txn": {"marker_type": 0, "alignment": "not_copied"}}, "ABORTED", "open:timeout"),
         ("@0", {"partition_txn": {"marker_type": 0, "alignment": "manual_abort"}}, "ABORTED", "proven:operator"),
         ("@0", {"partition_txn": {"alignment": "torn"}}, "COMMITTED", "torn"),
+        (
+            "@0", {"partition_txn": {"marker_type": 0, "alignment": "torn", "reason_code": "skipped"}},
+            "ABORTED", "proven:lost_marker",
+        ),
+        ("", {"partition_txn": {"alignment": "context"}}, "UNBLOCKED", "old_markers"),
         ("", {"partition_txn": {"marker_type": 0}}, "CLEAR", "lag_without_records"),
         ("@0", {"partition_txn": OPEN | {"judgement": "owner_not_copied"}}, "OPEN", "run_blocked"),
         ("@0", {"partition_txn": OPEN | {"judgement": "in_flight"}, "transaction": ONGOING}, "OPEN", "open:running"),

@@ -119,8 +119,8 @@ def ask(lab, *options):
     return ask_blocked("--bootstrap-server", lab.cluster.bootstrap, *options)
 
 
-def audit(lab, name):
-    run_fetch(Path(name), "--bootstrap-server", lab.cluster.bootstrap)
+def audit(lab, name, *options):
+    run_fetch(Path(name), "--bootstrap-server", lab.cluster.bootstrap, *options)
     return harness.find(Path(name).resolve())
 
 
@@ -224,7 +224,8 @@ def test_before_and_after_compaction(lab):
 
     compact_coordinators(lab, [committing, aborting])
     print(run_blocked("--bootstrap-server", lab.cluster.bootstrap, "--read-markers").out)
-    second_audit = audit(lab, "second")
+    assert list_outcomes(audit(lab, "with-receipts")) == {2: "committed", 3: "committed"}
+    second_audit = audit(lab, "second", "--topics", TOPIC)
     assert list_outcomes(second_audit) == {2: "unknown", 3: "unknown"}
     assert {code for code, *_ in list_alarms(second_audit)} <= {
         "hanging_transaction",

@@ -406,9 +406,14 @@ def findings_after_real_compaction(root):
 def test_real_lost_commits_are_no_zombies_after_compaction(findings_after_real_compaction):
     name, findings = findings_after_real_compaction
     assert find_mismatches(findings, read_expectation(FAULTS / name)) == []
-    assert [(hang["record_outcome"], list_actions(hang)) for hang in select_hangs(findings)] == [
-        ("unknown", ["save", "describe", "abort"])
-    ] * 2
+    hangs = {
+        row["topic"]: (row["record_outcome"], list_actions(row)) for row in select_hangs(findings)
+    }
+    # Both have a COMMIT marker in receipts-0, but only the first follows another commit of version 2.
+    assert hangs == {
+        "payments": ("committed", ["save"]),
+        "refunds": ("unknown", ["save", "describe", "abort"]),
+    }
 
 
 @shared_fixture

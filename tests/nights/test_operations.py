@@ -84,3 +84,9 @@ def test_show_does_not_call_unchecked_transactions_clear(output, capsys):
     words = capsys.readouterr().out.split()
     assert words[0] == "UNBLOCKED"
     assert "Unchecked" in words
+
+
+def test_ordinary_open_transactions_are_not_listed_beside_the_hang(damaged):
+    waiting = damaged.summary["overview"]["waiting"]
+    open_topics = {row.topic for row in damaged.findings if row.code == "lso_pinned"}
+    assert {topic for topic in open_topics if f"{topic}-" in waiting} == {"refunds"}

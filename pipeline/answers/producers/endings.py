@@ -8,9 +8,11 @@ from typing import NamedTuple
 from pipeline.answers.answer import Cause, Explanation, Fact, Status, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.producers.transactions import format_at
+from pipeline.detect.markers.classes import TORN
 from pipeline.detect.markers.split_transactions import PREVENT_LATE_END
 from pipeline.model.text import format_span
 from pipeline.replay.application import Framework, IdentifiedApplication
+from pipeline.replay.markers.reasons import Reason
 from pipeline.report.words import Row
 from schemas import silver
 from schemas.codes import TXN_TOPIC, ControlType
@@ -29,6 +31,10 @@ _AGAINST_DECISION = {
     "unexpected": "No coordinator decided that.",
     "manual_abort": "No coordinator decided that.",
 }
+_MERGED = (
+    "An earlier marker was lost, so this one may have ended two transactions. The coordinator decided the opposite "
+    "for the first of them, but the later records may have the right outcome."
+)
 
 
 class _Abort(NamedTuple):
@@ -82,6 +88,12 @@ _ABORT_CAUSES = (
         "",
     ),
     _define(
+        "lost_marker",
+        "A COMMIT marker was lost, so the producer's next ABORT marker ended the committed records together with any "
+        "later ones.",
+        "",
+    ),
+    _define(
         "stray_marker",
         "The partition got an ABORT marker that does not belong to this transaction.",
         "",
@@ -129,8 +141,12 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
         return []
     if alignment == "manual_abort":
         return [_weigh_abort(frozenset({"operator"}))]
+    if partition_txn["reason_code"] == Reason.SKIPPED:
+        return [_weigh_abort(frozenset({"lost_marker"}))]
     if alignment in _AGAINST_DECISION:
         return [_weigh_abort(frozenset({"operator", "stray_marker"}))]
+    if _has_torn_finding(copy, partition_txn):
+        return [_weigh_abort(frozenset({"operator", "stray_marker", "lost_marker"}))]
     transaction = copy.find_transaction(partition_txn)
     if transaction is not None and transaction["outcome"] == ControlType.ABORT:
         return explain_decision(transaction)
@@ -146,6 +162,15 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
     return [_weigh_abort(frozenset(fitting) or _BY_COORDINATOR | {"operator"})]
 
 
+def _has_torn_finding(copy: CopyTables, partition_txn: Row) -> bool:
+    """A finding can know more than the row, from an earlier run or from the transaction's other markers."""
+    marker = partition_txn["topic"], partition_txn["partition"], partition_txn["marker_offset"]
+    return any(
+        finding.is_of(TORN) and (finding.topic, finding.partition, finding.first_offset) == marker
+        for finding in copy.findings
+    )
+
+
 def describe_end(partition_txn: Row) -> str:
     """Says how and when a marker ended a partition transaction. The text follows "It was"."""
     marker_type = partition_txn["marker_type"]
@@ -153,6 +178,8 @@ def describe_end(partition_txn: Row) -> str:
     when = f"{format_at(partition_txn['marker_ms'])} (marker at offset {partition_txn['marker_offset']})."
     if marker_type not in OUTCOMES:
         return f"ended{when} The input does not show whether that marker is a COMMIT or an ABORT."
+    if partition_txn["reason_code"] == Reason.SKIPPED:
+        return f"{OUTCOMES[marker_type]}{when} {_MERGED}"
     remarks = _AGAINST_DECISION | (_WITHOUT_DECISION if marker_type == ControlType.ABORT else {})
     return f"{OUTCOMES[marker_type]}{when} {remarks.get(alignment, '')}".rstrip()
 

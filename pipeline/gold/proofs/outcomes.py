@@ -72,7 +72,7 @@ class OpenRecords:
 
     def list_recalled(self) -> dict[tuple[int, str, int, int], Basis]:
         """Returns `Facts.recalled_outcomes`."""
-        txns = {*self._proofs, *self._held_back, *self._committed_elsewhere}
+        txns = {*self._proofs, *self._held_back}
         return {
             (txn.copy, txn.topic, txn.partition, txn.producer_id): basis
             for txn in txns
