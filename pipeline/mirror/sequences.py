@@ -82,7 +82,7 @@ def count_equal(left: Array, right: Array) -> int:
 
 
 class Hashes:
-    """Hashes in the order of a log. Only a search builds their index, and equal logs need none.
+    """Hashes in the order of a log. Only a search builds their index.
 
     Attributes:
         tried_count: How many positions `find_longest` has had to consider in all.

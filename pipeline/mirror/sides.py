@@ -108,7 +108,7 @@ class MirrorSide:
 
     @cached_property
     def _policies(self) -> dict[str, str]:
-        policies = {}
+        policies: dict[str, str] = {}
         for history in self.plan.histories.values():
             by_id = history.resolve_setting(_POLICY)
             policies |= {row.topic: by_id.get(row.topic_id, "") for row in history.topics}

@@ -43,13 +43,9 @@ def print_run(target: Console, run: StoredMirrorRun, limit: int = MAX_ROWS) -> N
     _print_grid(target, texts.tabulate_groups(summary), limit, notes)
     _print_findings(target, run, run.findings, limit)
     target.print()
-    for label, lines in (
-        ("Unknown", summary["could_not_judge"]),
-        ("Unchecked", summary["not_checked"]),
-        ("Suppress", list(describe_idle_suppressions(summary["suppressions"]))),
-    ):
-        print_labelled(target, [(label, line) for line in shorten(lines, limit, _REST)])
-    print_labelled(target, texts.describe_sides(summary))
+    idle = list(describe_idle_suppressions(summary["suppressions"]))
+    print_labelled(target, [("Suppress", line) for line in shorten(idle, limit, _REST)])
+    _print_coverage(target, run, limit)
     print_whole(target, f"Report    {store.join(run.folder, 'report.html')}")
     subjects = [finding.finding_id[:12] for finding in run.findings[:1]]
     subjects += [group["group_id"] for group in groups[:1]]
@@ -82,9 +78,7 @@ def print_answer(target: Console, run: StoredMirrorRun, question: str) -> None:
         )
     for finding in findings:
         finding_text.print_details(target, finding, run.output, cause=None, pattern=None)
-    print_labelled(target, texts.describe_sides(run.summary))
-    doubts = shorten(run.summary["could_not_judge"], MAX_ROWS, _REST)
-    print_labelled(target, [("Unknown", doubt) for doubt in doubts])
+    _print_coverage(target, run, MAX_ROWS)
     if is_unmirrored:
         print_line(target, f"No mirror was found for {question}.")
     _print_grid(target, texts.tabulate_partitions(partitions))
@@ -101,6 +95,16 @@ def print_answer(target: Console, run: StoredMirrorRun, question: str) -> None:
         own = [row for row in run.findings if row.group_id == sanitise(question)]
         _print_findings(target, run, own)
     _print_failover(target, run, groups)
+
+
+def _print_coverage(target: Console, run: StoredMirrorRun, limit: int) -> None:
+    summary = run.summary
+    for label, lines in (
+        ("Unknown", summary["could_not_judge"]),
+        ("Unchecked", summary["not_checked"]),
+    ):
+        print_labelled(target, [(label, line) for line in shorten(lines, limit, _REST)])
+    print_labelled(target, texts.describe_sides(summary))
 
 
 def _print_findings(

@@ -82,6 +82,7 @@ symptoms:
         text: The client library does not filter out aborted records or markers.
       - name: mirrored
         text: A mirror read them with read_uncommitted, and wrote them to this cluster as ordinary records.
+        remedy: Compare both clusters with the command mirror.
       - name: committed
         text: The records were written outside a transaction, or their transaction was committed after all.
       - name: index
