@@ -31,7 +31,7 @@ from schemas.gold import CURRENT, Effect
 from tests.lab.operations.clients import RELAYS, TOPICS
 from tests.lab.operations.damages import DAMAGED_TOPICS
 from tests.lab.operations.schedule import HEALTHY_DAYS
-from tests.lab.operations.truth import Night, Recording, Sent, list_waiting_offsets
+from tests.lab.operations.truth import Night, Recording, Sent, list_waiting_batches
 
 MAX_HEALTHY_LINES = 20
 _APPLICATIONS = [
@@ -133,12 +133,14 @@ class AuditedNight:
 
     def _is_exact(self, span: AffectedRange) -> bool:
         """A range that is not readable means the first record that each of its offsets had, and any other the last."""
-        if (
-            span.effect is Effect.BLOCKED
-        ):  # An ordinary transaction has ended before the consumer looks.
-            waiting = list_waiting_offsets(self.night, span.topic, span.partition)
-            count = sum(span.first_offset <= offset <= span.last_offset for offset in waiting)
-            return span.first_offset in waiting and span.record_count in (None, count)
+        if span.effect is Effect.BLOCKED:
+            # An ordinary transaction ends before the consumer looks, so only the copy can tell.
+            counts = {
+                batch.base_offset: batch.records_count
+                for batch in list_waiting_batches(self.night, span.topic, span.partition)
+                if span.first_offset <= batch.base_offset <= span.last_offset
+            }
+            return span.first_offset in counts and span.record_count in (None, sum(counts.values()))
         inside = [
             record
             for record in self.recording.sent

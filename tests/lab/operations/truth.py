@@ -6,6 +6,7 @@ Nothing here uses a result of the audit.
 from __future__ import annotations
 
 import json
+import math
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from functools import cached_property
@@ -150,22 +151,20 @@ def _lists_partition(night: Night, record: Sent) -> bool:
     return False
 
 
-def list_waiting_offsets(night: Night, topic: str, partition: int) -> set[int]:
-    """Returns the records that a copy holds from its first open transaction on."""
+def list_waiting_batches(night: Night, topic: str, partition: int) -> list[Batch]:
+    """Returns the data that a copy holds from its first open transaction on."""
     batches = {}
     for chunk in _read_chunks(night.copy, f"{topic}-{partition}"):
         for batch in map(Batch, *(column.tolist() for column in chunk.arrays)):
             batches[batch.base_offset] = batch
     open_offsets: dict[int, int] = {}
-    records: list[int] = []
     for offset, batch in sorted(batches.items()):
         if batch.is_control:
             open_offsets.pop(batch.producer_id, None)
-        else:
-            records += range(offset, batch.last_offset + 1)
-            if batch.is_transactional:
-                open_offsets.setdefault(batch.producer_id, offset)
-    return {offset for offset in records if open_offsets and offset >= min(open_offsets.values())}
+        elif batch.is_transactional:
+            open_offsets.setdefault(batch.producer_id, offset)
+    stable_end = min(open_offsets.values(), default=math.inf)
+    return [row for row in batches.values() if row.base_offset >= stable_end and not row.is_control]
 
 
 def _read_records(copy: Path, partitions: str) -> Iterator[Record]:

@@ -38,6 +38,7 @@ from pipeline.silver.ledger.logs import describe_logs
 from pipeline.silver.readable_records import Offsets, count_readable
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
+_RECENT_COMMIT_MS = 30_000
 _BEGINNING = -1
 """The number of the cut before the first night."""
 
@@ -477,12 +478,18 @@ def find_stale_positions(
     """Returns the indexes of the stretches that may end or begin at an outdated commit.
 
     While a log is copied, the cleaner can remove a commit whose successor lies beyond the end of the copy. That night
-    then seems to have too much output, and the next one lacks as much.
+    then seems to have too much output, and the next one lacks as much. Such a partition has no move in that night, and
+    the last commit that is left of the others can be a little older than the copy.
     """
+    moved = [{(move.topic, move.partition) for move in row.sums.moves} for row in stretches]
+    partitions = {key for keys in moved for key in keys}
     indexes = []
     for index, stretch in enumerate(stretches):
         sums = stretch.sums
-        if stretch.difference <= 0 or (sums.compacted_ms or 0) <= get_settled_ms(sums.night):
+        margin_ms = 0 if moved[index] == partitions else _RECENT_COMMIT_MS
+        if stretch.difference <= 0 or (sums.compacted_ms or 0) + margin_ms <= get_settled_ms(
+            sums.night
+        ):
             continue
         shortfall = -stretches[index + 1].difference if index + 1 < len(stretches) else 0
         if stretch.is_new or shortfall > 0:
