@@ -481,7 +481,7 @@ def _explain_unproven(count: DeclaredCount, deviation: Deviation, behaviour: Beh
             f"{OTHER_DECLARATIONS}"
         )
     if behaviour is Behaviour.REMOVED_OUTPUT:
-        return behaviour.value.format(outputs=", ".join(count.declaration.outputs))
+        return str(behaviour.value).format(outputs=", ".join(count.declaration.outputs))
     amount = format_count(deviation.record_count, "record")
     direction = "fewer" if deviation.is_missing else "more"
     fault = "loss" if deviation.is_missing else "duplicate"
@@ -506,6 +506,10 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
     stretches = (stretch for count in counts for stretch in count.stretches)
     if total := sum(stretch.input_records for stretch in stretches if stretch.hindrances):
         yield f"up to {format_count(total, 'input record')} of transactions that could not be added up"
+    if total := sum(
+        stretch.unowned_records for count in counts for stretch in count.counted_stretches
+    ):
+        yield f"the origin of {format_count(total, 'output record')}, whose producers have no commit left"
     if total := sum(count_unchecked(count, count.passage) for count in counts if count.passage):
         yield f"up to {format_count(total, 'record')} that may wait in repartition topics"
 

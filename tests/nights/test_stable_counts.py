@@ -218,9 +218,44 @@ def audit_with_late_topic(root):
     return series
 
 
+def audit_with_clock_step(root):
+    broker = Broker(random.Random(0))
+    series = Series(root, broker, [RepartitionedService(broker, "counter")])
+    series.run_all(3)
+    series.purge()
+    series.audit()
+    broker.now_ms -= 5_000
+    series.run_all(2)
+    broker.compact(OFFSETS)
+    series.run_all(2)
+    series.purge()
+    series.audit()
+    return series
+
+
+def audit_with_deleted_markers(root):
+    broker = Broker(random.Random(0))
+    app = RepartitionedService(broker, "counter")
+    series = Series(root, broker, [app])
+    series.run_all(3)
+    series.purge()
+    series.audit()
+    Producer(broker, "job").transact({app.sources[0]: 20}, outcome=ABORT)
+    series.run_all(2)
+    broker.compact(STATES)
+    broker.log_starts |= app.positions
+    series.audit()
+    return series
+
+
 @pytest.fixture(scope="module")
 def all_series(tmp_path_factory):
-    scripts = {PLANNED: audit_planned, "late topic": audit_with_late_topic}
+    scripts = {
+        PLANNED: audit_planned,
+        "late topic": audit_with_late_topic,
+        "clock step": audit_with_clock_step,
+        "deleted markers": audit_with_deleted_markers,
+    }
 
     def audit(name):
         root = tmp_path_factory.mktemp("series")
@@ -277,6 +312,12 @@ def test_the_sink_is_held_against_the_source(nights):
         assert group not in nights[0].obstacles
         assert nights[1].obstacles[group][0] is CountObstacle.SINK_DIFFERS
         assert find_difference(count, count.passage).deviation == deviation
+
+
+@pytest.mark.parametrize("name", ["clock step", "deleted markers"])
+def test_uncertain_sums_are_not_called_a_difference(all_series, name):
+    obstacle, message = all_series[name].nights[1].obstacles["counter"]
+    assert obstacle is CountObstacle.UNCOUNTED_STRETCH, message
 
 
 def test_an_unknown_start_gives_no_shortfall_and_names_another_declaration(nights):

@@ -30,7 +30,8 @@ class Difference(NamedTuple):
     """Sums between two cuts that do not fit the declaration.
 
     Attributes:
-        deviation: It holds whatever output the waiting records give. It is 0 if they may explain the difference.
+        deviation: It holds whatever output the waiting records give. It is 0 if they may explain the difference, or if
+            deleted offsets were taken for records.
     """
 
     consumed: int
@@ -49,17 +50,19 @@ def _list_differences(count: DeclaredCount, passage: Passage) -> Iterator[Differ
     for start, (_, before) in enumerate(cuts):
         consumed = 0
         written = 0
+        is_input_read = True
         for night, after in cuts[start + 1 :]:
             if stretch := stretches.get(night):
                 if stretch.hindrances:
                     break
                 consumed += stretch.input_records
                 written += stretch.output_records
+                is_input_read &= not stretch.counts_deleted_input
             if passage.measure(consumed, written, before, after):
                 deviation = passage.measure(
                     consumed, written, before._replace(least=0), after._replace(least=0)
                 )
-                yield Difference(consumed, written, deviation)
+                yield Difference(consumed, written, deviation if is_input_read else 0)
 
 
 def explain_passage(count: DeclaredCount, passage: Passage) -> str:

@@ -53,6 +53,7 @@ class Hindrance(Enum):
     OTHER_WRITERS = "nothing shows which of the producers of {topics} worked for the group"
     UNFINISHED_OUTPUT = "the copy lacks a part or the outcome of what was written to {topics}"
     IN_FLIGHT = "the application was still writing to {topics} while the logs were copied"
+    CLOCK_WENT_BACK = "the times in {topics} went back after a copy"
     PLAIN_MOVES = "the group's offsets for {topics} were moved outside transactions"
 
 
@@ -116,6 +117,7 @@ class Stretch(NamedTuple):
         hindrances: Those that keep it from being counted, each with its topics.
         fits: All its output was read, and that is right for the most input that there can have been.
         counts_deleted_input: Deleted offsets were taken for records.
+        unowned_records: The part of its output whose producers have no known commit.
         new_result: Its full count, unless an earlier run has stored the same.
     """
 
@@ -128,6 +130,7 @@ class Stretch(NamedTuple):
     hindrances: Mapping[Hindrance, Collection[str]]
     fits: bool
     counts_deleted_input: bool
+    unowned_records: int
     new_result: CountedStretch | None = None
 
     @property
@@ -408,6 +411,13 @@ class _StretchCounter:
         if passage:
             if not deviation:
                 reasons = [reason for reason in reasons if reason[0] is not Hindrance.UNKNOWN_START]
+            elif deviation < 0:
+                # The deleted offsets may have held markers or aborted records.
+                reasons += [
+                    (Hindrance.UNREAD_RECORDS, move.topic)
+                    for move, part in zip(sums.moves, inputs, strict=True)
+                    if part.is_deleted
+                ]
             unread = list(self._check_passage(sums, passage))
         else:
             reasons = [] if is_confirmed else reasons
@@ -442,6 +452,7 @@ class _StretchCounter:
             hindrances=hindrances,
             fits=not deviation and not unread,
             counts_deleted_input=any(part.is_deleted for part in inputs),
+            unowned_records=_sum_records(outputs) - _sum_records(own),
         )
 
     def _check_passage(
@@ -450,6 +461,9 @@ class _StretchCounter:
         """A later cut makes up for an earlier one at which the waiting records are not known."""
         if sums.has_plain_moves:
             yield from ((Hindrance.PLAIN_MOVES, move.topic) for move in sums.moves)
+        cuts = passage.get_waiting_before(sums.night), passage.waiting.get(sums.night, Waiting())
+        if any(waiting.is_ambiguous for waiting in cuts):
+            yield Hindrance.CLOCK_WENT_BACK, OFFSETS_TOPIC
         later = [waiting for night, waiting in passage.waiting.items() if night >= sums.night]
         if not any(waiting.is_known for waiting in later):
             is_in_flight = any(waiting.is_in_flight for waiting in later)

@@ -28,6 +28,7 @@ class PartitionBacklog(NamedTuple):
 
     Attributes:
         unfinished_ms: The first transaction of the group of which the night lacks a part.
+        later_ms: The lowest time of the commits that only later nights have read.
         unread_offsets: Those beyond the group's position that were purged. None if the night lacks the partition.
     """
 
@@ -37,6 +38,7 @@ class PartitionBacklog(NamedTuple):
     cut_ms: int
     settled_ms: int
     unfinished_ms: int | None
+    later_ms: int | None
     least_records: int
     most_records: int
     unread_offsets: int | None
@@ -47,11 +49,13 @@ class Waiting(NamedTuple):
 
     Attributes:
         is_in_flight: Compaction has forced the cut past transactions that ran while the logs were copied.
+        is_ambiguous: A clock went back, so that later commits seem to lie before the cut.
     """
 
     least: int = 0
     most: int = _UNBOUNDED
     is_in_flight: bool = False
+    is_ambiguous: bool = False
 
     @property
     def is_known(self) -> bool:
@@ -60,6 +64,8 @@ class Waiting(NamedTuple):
     @classmethod
     def from_partitions(cls, rows: Sequence[PartitionBacklog]) -> Waiting:
         cut = rows[0]
+        if cut.later_ms is not None and cut.later_ms <= cut.cut_ms:
+            return cls(is_ambiguous=True)
         least = sum(row.least_records for row in rows)
         if any(row.unread_offsets is None for row in rows):
             return cls(least)
@@ -102,15 +108,18 @@ _LIST_UNFINISHED = """
 """The transactions of which a night may lack the input, the output, the commit, or the repartitioned records."""
 
 _CHOOSE_CUTS = """
-    SELECT copy, group_id, night, settled_ms, unfinished_ms,
+    SELECT copy, group_id, night, settled_ms, unfinished_ms, later_ms,
         max(greatest(until_ms, least(unfinished_ms - 1, end_ms)))
             OVER (PARTITION BY copy, group_id ORDER BY night) AS cut_ms
     FROM {period} JOIN {nights} USING (copy, group_id, night) LEFT JOIN (
         SELECT copy, group_id, night, min(at_ms) AS unfinished_ms FROM {unfinished} GROUP BY copy, group_id, night
+    ) USING (copy, group_id, night) LEFT JOIN (
+        SELECT copy, group_id, night, min(at_ms) AS later_ms FROM {entry} JOIN {nights} USING (copy, group_id)
+        WHERE entry_offset >= end_offset GROUP BY copy, group_id, night
     ) USING (copy, group_id, night)"""
 
 _FIND_POSITIONS_AT_CUTS = """
-    SELECT copy, group_id, night, cut_ms, settled_ms, unfinished_ms, topic, partition, coalesce(
+    SELECT copy, group_id, night, cut_ms, settled_ms, unfinished_ms, later_ms, topic, partition, coalesce(
         max_by(committed_offset, if(at_ms <= cut_ms, record_offset, NULL)), min_by(first_offset, record_offset), 0
     ) AS next_offset
     FROM {cut} JOIN (
@@ -118,7 +127,7 @@ _FIND_POSITIONS_AT_CUTS = """
         UNION ALL
         SELECT DISTINCT copy, group_id, topic, partition, NULL, NULL, NULL, NULL FROM {read_offsets}
     ) USING (copy, group_id)
-    GROUP BY copy, group_id, night, cut_ms, settled_ms, unfinished_ms, topic, partition"""
+    GROUP BY copy, group_id, night, cut_ms, settled_ms, unfinished_ms, later_ms, topic, partition"""
 
 _SELECT_WRITTEN = """
     SELECT DISTINCT copy, group_id, topic, partition, first_offset, last_offset, record_count,
@@ -128,7 +137,7 @@ _SELECT_WRITTEN = """
 BACKLOGS = Query(
     PartitionBacklog,
     """
-    SELECT copy, group_id, night, cut_ms, settled_ms, unfinished_ms,
+    SELECT copy, group_id, night, cut_ms, settled_ms, unfinished_ms, later_ms,
         sum(if(is_waiting, greatest(record_count - greatest(next_offset - first_offset, 0), 1), 0)) AS least_records,
         sum(if(is_waiting, least(record_count, last_offset - next_offset + 1), 0)) AS most_records,
         max(read_start - least(next_offset, read_start)) AS unread_offsets
@@ -137,7 +146,7 @@ BACKLOGS = Query(
         FROM {position_at_cut} LEFT JOIN {read_offsets} USING (copy, group_id, topic, partition, night)
             LEFT JOIN {repartitioned} USING (copy, group_id, topic, partition)
     )
-    GROUP BY copy, group_id, night, cut_ms, settled_ms, unfinished_ms, topic, partition""",
+    GROUP BY copy, group_id, night, cut_ms, settled_ms, unfinished_ms, later_ms, topic, partition""",
     sources=STRETCH_SUMS.sources,
     views={
         **{
