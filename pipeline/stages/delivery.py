@@ -169,7 +169,11 @@ class _Stage:
         return [part for part in judgement.proven if part.total.fate != Fate.LOST]
 
     def write(self) -> None:
-        with ThreadPoolExecutor(1) as pool:
+        # A night's session is tuned for its new batches, but the headers of all nights are counted.
+        is_large = self._logs.facts.is_continued and any(
+            own.windows.is_large and own.is_whole for own in self._judgements
+        )
+        with self._tune(is_large=is_large), ThreadPoolExecutor(1) as pool:
             counter = pool.submit(InputCounter, self._run, self._judgements)
             faults = self._write_ranges()
         self._write_dead_letters()

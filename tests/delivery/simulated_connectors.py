@@ -67,10 +67,28 @@ class Sink:
     def declare(self, spark, _root):
         view = f"sink_{self.log[0]}"
         rows = [
-            (word[0], 1, int(word[1:]), 0, self.words.index(word) if word in self.words else 99)
+            (
+                encode(word).key.decode(),
+                word[0],
+                1,
+                int(word[1:]),
+                0,
+                self.words.index(word) if word in self.words else 99,
+            )
             for word in self.rows.split()
         ]
-        ddl = "id string, shop int, lsn long, partition int, offset long"
+        ddl = "key string, id string, shop int, lsn long, partition int, offset long"
         make_local_frame(spark, rows, ddl).createOrReplaceTempView(view)
         output = {"table": view} | self.columns
         return {"group": self.name, "outputs": output, "outputs_per_input": 1} | self.settings
+
+
+def make_sinks_of_release_1_4(broker):
+    """Only `faulty` has lost a record, but that release has proven a loss of each."""
+    unique = {"by": BY_KEY, "deduplicates": True, "tombstones": "ignore"}
+    return [
+        Sink(broker, "deleted", "a1 b2 b~3 b-", "a1", **unique),
+        Sink(broker, "expired", "a1 b2 b~3 b- c4", "a1 c4", **unique),
+        Sink(broker, "guarded", "a1 b2 b3 b2 b3", "a1 b3", OFFSETS | {"key": "key"}, upserts=True),
+        Sink(broker, "faulty", "a1 b2 c3", "a1 c3", OFFSETS),
+    ]

@@ -2,18 +2,27 @@
 
 import random
 from collections import defaultdict
+from pathlib import Path
 
 import pytest
 
 from jobs import show
 from pipeline.coverage.doubts import DoubtKind
-from pipeline.detect.applications.declared.delivery_advice import KEEP_DELETED
+from pipeline.detect.applications.declared.delivery_advice import DO_NOT_REPAIR_YET, KEEP_DELETED
 from pipeline.report.applications.delivery_gaps import UPDATES_NOT_CHECKED
 from schemas.delivery import DeliveryObstacle
 from schemas.gold import CURRENT
 from tests.applications.simulated import Broker
-from tests.delivery.simulated_connectors import BY_KEY, BY_VALUE, LSN, OFFSETS, Sink
+from tests.delivery.simulated_connectors import (
+    BY_KEY,
+    BY_VALUE,
+    LSN,
+    OFFSETS,
+    Sink,
+    make_sinks_of_release_1_4,
+)
 from tests.delivery.simulated_pipelines import MAX_DELAY_MS, Night
+from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 
@@ -140,6 +149,7 @@ def test_each_record_and_row_is_in_one_count(shop, topic, inputs, outputs):
         ("late", "starts: earliest"),
         ("filtered", "3 excluded by where"),
         ("keys", UPDATES_NOT_CHECKED),
+        ("keys", DO_NOT_REPAIR_YET),
         ("unique", KEEP_DELETED),
         ("bare", "errors.deadletterqueue.context.headers.enable"),
     ],
@@ -223,3 +233,29 @@ def test_later_nights_forget_neither_a_loss_nor_a_dead_letter(spark, tmp_path):
     }
     loss = shop.night.findings[added.name]["lost"]
     assert (loss["finding_id"], loss["status"]) == (loss_id, "open")
+
+
+@pytest.mark.full
+def test_the_false_proofs_of_release_1_4_end_and_a_real_one_stays(spark, tmp_path):
+    """Release 1.4.0 has written the archive. Never write it with newer code."""
+    unpack_archive(Path(__file__).with_name("sinks-659fb235.tar.xz"), tmp_path)
+    shop = Shop(spark, tmp_path)
+    shop.sinks = {sink.log[0]: sink for sink in make_sinks_of_release_1_4(shop.broker)}
+    shop.broker.log_starts |= {("expired", 0): 4, ("faulty", 0): 2}
+    shop.sinks["faulty"].reject("c3")
+    shop.audit()
+    statuses = {
+        topic: [
+            row["status"]
+            for row in shop.night.all_findings[sink.name]
+            if row["certainty"] == "proven"
+        ]
+        for topic, sink in shop.sinks.items()
+    }
+    assert statuses == {
+        "deleted": ["ended"],
+        "expired": ["ended"],
+        "guarded": ["resolved"],
+        "faulty": ["open"],
+    }
+    assert shop.list_faults("faulty") == {"lost": "b2"}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from pipeline.detect.applications.declared.missing_records import ASSUMPTIONS
 from pipeline.model.advice import Advice, Step
 from pipeline.replay.known_defects import Component, get_defect, read_defects
 from pipeline.settings.applications import DeclaredApplication
@@ -22,6 +23,13 @@ APPLY_ERASURES = (
 )
 KEEP_DELETED = "Do not write these records again, because that would bring deleted rows back."
 _SKIP_DELETED = "If the pipeline applies deletes, leave out each key that has been deleted since."
+DO_NOT_REPAIR_YET = "The output may be right, so do not write or delete anything yet."
+_MAY_BE_RIGHT = (
+    MissingCause.MAYBE_TOMBSTONE,
+    MissingCause.MAYBE_NEWER_ROW,
+    MissingCause.MAYBE_RESENT,
+    MissingCause.MAYBE_DEAD_LETTER,
+)
 _FILE_SINK = (
     "If the table is a folder with _spark_metadata, Spark reads only the files that are listed there, and ignores "
     "appended ones. Write the rows to another folder, and declare and read both."
@@ -58,6 +66,13 @@ def advise(
         return Advice(warning, _FORMER_TOPIC)
     if MissingCause.KEY_DELETED in causes:
         return _advise_on_deleted_keys()
+    if cause := next((cause for cause in _MAY_BE_RIGHT if cause in causes), None):
+        return Advice(
+            DO_NOT_REPAIR_YET,
+            warning,
+            Step(ASSUMPTIONS[cause].value.how_to_settle),
+            Step("Only if that confirms the loss, repair it as docs/guides/repair.md shows."),
+        )
     if label == "repeated" and entry.delivery == "at_least_once":
         return Advice(
             "The declaration allows this. Readers of the output must tolerate duplicates."
