@@ -129,7 +129,7 @@ class LetterMatcher(NamedTuple):
             f"try_cast({_format_header('offset')} AS bigint) AS offset",
             f"{_format_header('connector.name')} AS connector",
         )
-        has_headers = F.expr("(topic IS NOT NULL AND partition >= 0 AND offset >= 0) IS TRUE")
+        has_headers = F.expr("(topic != '' AND partition >= 0 AND offset >= 0) IS TRUE")
         return (
             letters.withColumns({"key": hash_kafka_key(hash_key), "has_headers": has_headers})
             .join(self._describe_logs(), _LETTER_LOG)
@@ -175,7 +175,15 @@ class LetterMatcher(NamedTuple):
         ]
         if len(connectors) == len(others) + 1 and not group.startswith(_GROUP_PREFIX):
             own = [name for name in connectors if name not in others]
-        is_own = self._names_input & (F.col("connector").isNull() | F.col("connector").isin(own))
+        ends = make_local_frame(
+            self.run.spark,
+            [(*log.key, log.end) for log in self.inputs],
+            "topic string, partition int, log_end bigint",
+        )
+        letters = letters.join(F.broadcast(ends), ["topic", "partition"], "left")
+        is_own = F.expr("offset < log_end") & (
+            F.col("connector").isNull() | F.col("connector").isin(own)
+        )
         is_foreign = F.col("connector").isin(others)
         if not (self.run.config.redact and any(is_private_topic(log.topic) for log in self.inputs)):
             is_foreign |= ~self._names_input

@@ -24,6 +24,10 @@ _LOG = ["topic", "partition"]
 _IS_DELETE = f"kind = '{ChangeKind.DELETE}'"
 _IS_SNAPSHOT = f"kind = '{ChangeKind.SNAPSHOT}'"
 ENDS_ROW = f"kind IN ('{ChangeKind.DELETE}', '{ChangeKind.MARK}')"
+HAS_OWN_VERSION = (
+    "NOT newest.ends_row AND shown_offset IS NULL AND row_offset IS DISTINCT FROM newest.offset"
+)
+"""No record of the key has the version of its row, as if the column rounds it."""
 
 
 class KeyState(StrEnum):
@@ -162,6 +166,13 @@ def _list_write_cases(entry: DeclaredApplication, *, are_counters: bool) -> list
         cases = [("row_offset >= last_due", KeyState.APPLIED)]
     else:
         cases = [("lacks_version OR row_rank IS NULL OR newest.rank IS NULL", KeyState.UNKNOWN)]
+        cases.append(("row_offset = newest.offset", KeyState.APPLIED))
+        cases.append(
+            (
+                f"{HAS_OWN_VERSION} AND row_rank < newest.rank AND complete_from = 0",
+                KeyState.UNKNOWN,
+            )
+        )
         is_former = "row_rank > newest.rank AND shown_offset < due_delete"
         if not entry.has_offset_columns:
             cases.append((is_former, KeyState.KEPT))

@@ -22,7 +22,7 @@ from pyspark.sql import DataFrame, Row
 from pyspark.sql import functions as F
 
 from pipeline.delivery.earlier import EarlierRun
-from pipeline.delivery.key_states import ENDS_ROW, KeyState, add_states, join_keys
+from pipeline.delivery.key_states import ENDS_ROW, HAS_OWN_VERSION, KeyState, add_states, join_keys
 from pipeline.delivery.logs import Log
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.delivery.selection import InputRecords, Selection
@@ -50,6 +50,9 @@ _MAY_BE_RESENT = "newest.has_source AND NOT newest.ends_row AND row_content IS N
 """The record of the row has left Kafka, and may have been the first copy of the newest change."""
 _LOG_POSITION = re.compile(r"(?i)[._](source[._]|lsn$|scn$)")
 _MIN_DISTINCT_VERSIONS = 10
+_CHECK_VERSION = (
+    "Check that version names the same number, with the same unit and precision, on both sides"
+)
 _OUTPUT_COUNTS = {
     OutputCount.MATCHED: "count_if(has_record AND row_count > 0 AND NOT is_spread)",
     OutputCount.SURPLUS: "sum(if(has_record AND row_count > 0 AND NOT is_spread, row_count - 1, 0))",
@@ -102,7 +105,12 @@ def select_newest(
         _require_match(entry, totals)
     # If keys have changed their partition, the new one may have lost the tombstone of a key.
     has_moved_keys = totals.spread_count and any(log.start for log, _ in inputs)
-    if has_moved_keys or totals.truncate_count or not is_complete:
+    if (
+        has_moved_keys
+        or totals.truncate_count
+        or (entry.by and totals.may_lack_ids)
+        or not is_complete
+    ):
         keys = keys.withColumn("may_hide_records", F.lit(True))
     elif outrun and earlier_losses is not None:
         keys = _confirm_losses(keys, earlier_losses)
@@ -131,6 +139,7 @@ def _measure_keys(keys: DataFrame) -> DataFrame:
         "has_record IS NULL AND key IS NOT NULL AND NOT is_spread AND topic IS DISTINCT FROM ''"
     )
     has_both = "row_count > 0 AND NOT newest.ends_row AND newest.rank IS NOT NULL"
+    is_impossible = "complete_from = 0 AND (row_rank < newest.rank OR row_rank > newest.rank AND NOT may_hide_records)"
     return keys.withColumn("is_lone", F.expr(is_lone)).selectExpr(
         "count_if(is_spread AND key IS NOT NULL) AS spread_count",
         f"count_if(key IS NOT NULL AND {_IS_ORPHAN}) AS orphan_count",
@@ -140,7 +149,10 @@ def _measure_keys(keys: DataFrame) -> DataFrame:
         "count_if(has_record AND row_count > 0) AS paired_count",
         f"count_if({has_both}) AS compared_count",
         f"count_if({has_both} AND row_rank IS NULL) AS unversioned_count",
-        "count(shown_offset) AS shown_count",
+        "count_if(shown_offset IS NOT NULL OR row_offset = newest.offset) AS shown_count",
+        f"count_if({HAS_OWN_VERSION} AND row_rank < newest.rank) AS lower_count",
+        f"count_if({HAS_OWN_VERSION} AND {is_impossible}) AS impossible_count",
+        "count_if(key IS NULL) > 0 AND count_if(row_count = 0 AND NOT newest.ends_row) > 0 AS may_lack_ids",
         "count(first_version) AS first_version_count",
         "count(DISTINCT first_version) AS distinct_version_count",
         *(f"{count} AS {name.column}" for name, count in _OUTPUT_COUNTS.items()),
@@ -175,11 +187,10 @@ def _require_match(entry: DeclaredApplication, totals: Row) -> None:
             f"none of the keys that it has passed is in {entry.output_name}. Check that this is its output, and that "
             "by names the same id on both sides",
         )
-    if entry.version and totals.compared_count and not totals.shown_count:
+    if entry.version and totals.compared_count and totals.shown_count < max(totals.lower_count, 1):
         raise NotComparable(
             DeliveryObstacle.NO_MATCH,
-            "no row has the version of one of its records. Check that version names the same number, in the same "
-            "unit, on both sides",
+            f"most rows have a version that none of their records has. {_CHECK_VERSION}",
         )
 
 
@@ -194,6 +205,11 @@ def _find_doubt(entry: DeclaredApplication, totals: Row, *, is_complete: bool) -
         return (
             f"its table has {format_count(totals.unversioned_count, 'row')} without a valid version"
         )
+    if entry.version and totals.impossible_count:
+        rows = format_count(totals.impossible_count, "row")
+        return f"its table has {rows} with a version that no record has. {_CHECK_VERSION}"
+    if entry.by and totals.may_lack_ids:
+        return "its table lacks keys, but also has rows without an id"
     applies_all = not (entry.where or entry.dead_letters) and entry.tombstones == "compare"
     if totals.orphan_count and applies_all and is_complete:
         topic, partition, offset = totals.orphan

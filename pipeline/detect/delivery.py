@@ -476,7 +476,9 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
                 f"{format_count(count, 'row')} of {entry.output_name} without a record in the copy"
             )
         if entry.upserts and not entry.compares_updates:
-            yield sanitise(f"updates of {entry.output_name}, which has neither version nor offsets")
+            yield sanitise(
+                f"the updates of {entry.name}, whose table has neither version nor offsets"
+            )
         if any(row.dropped_count and row.has_merged_updates for row in own_rows):
             yield sanitise(
                 f"lost updates in {entry.output_name}, which a MERGE writes (if it has one row for each Kafka key, "
@@ -490,7 +492,12 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
 
 def _has_selected_nothing(rows: Sequence[Delivery]) -> bool:
     return not any(
-        row.obstacle or row.arrived_count or row.dropped_count or row.has_faults for row in rows
+        row.obstacle
+        or row.pending_count
+        or row.arrived_count
+        or row.dropped_count
+        or row.has_faults
+        for row in rows
     )
 
 

@@ -329,6 +329,12 @@ class _Comparison:
             return EndReason.DECLARATION_CHANGED
         if self._is_refuted(proof):
             return None  # `end_refuted` comes after a more exact class has had its turn.
+        if (
+            proof.finding_id in repaired_ids
+            and proof.declaration
+            and self._get_declaration(proof) not in (None, proof.declaration)
+        ):
+            return EndReason.DECLARATION_CHANGED  # An addition to it may explain the records.
         if self._is_present(proof):
             return EndReason.REPAIRED if proof.finding_id in repaired_ids else None
         return fate if isinstance(fate, EndReason) else None

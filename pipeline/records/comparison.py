@@ -91,12 +91,12 @@ _FATES_OF_RANGE = {
     Fate.RECOUNTED: "state = 'recounted'",
     Fate.DEAD_LETTER: "state = 'dead_letter'",
     Fate.MATCHED_OUTPUT: "state IN ('readable', 'deletable', 'ahead')",
-    Fate.SURPLUS_OUTPUT: "state IN ('readable', 'deletable', 'ahead', 'stored', 'aborted')",
+    Fate.SURPLUS_OUTPUT: "state IN ('readable', 'deletable', 'ahead', 'stored', 'aborted', 'aborted_ahead')",
     Fate.EARLIER_OUTPUT: "state = 'stored'",
 }
 _COUNT_OF_RANGE = f"""record_count * CASE
   WHEN fate IN ('{Fate.MATCHED_OUTPUT}', '{Fate.EARLIER_OUTPUT}') THEN least(copies, most)
-  WHEN fate = '{Fate.SURPLUS_OUTPUT}' THEN copies - IF(state = 'aborted', 0, least(copies, most))
+  WHEN fate = '{Fate.SURPLUS_OUTPUT}' THEN copies - IF(state IN ('aborted', 'aborted_ahead'), 0, least(copies, most))
   ELSE 1 END"""
 
 

@@ -180,7 +180,9 @@ def test_counters_ignored_deletes_and_wrong_declarations(spark, tmp_path):
     expired = shop.add("expired", "a1 b2 a1", "a1 b2", OFFSETS, upserts=True, by=BY_KEY)
     shop.broker.log_starts[expired.log] = 1
     shop.add("journal", "a1 a2 a~3", "a1 a3", by=LSN)
+    shop.add("misplaced", "a1 b? c2", "a1 c2", OFFSETS).reject("b?", partition=7)
     wrong = [
+        shop.add("rounded", "a1000 b2345", "a1000 b2000", **versioned),
         shop.add("other_unit", "a1000 b2000", "a1 b2", **versioned),
         shop.add("other_keys", "a1 b2", "x1 y2", starts="earliest", **versioned),
         shop.add("no_field", "a1", "a1", **versioned | {"version": "value.lsn"}),
@@ -191,6 +193,7 @@ def test_counters_ignored_deletes_and_wrong_declarations(spark, tmp_path):
     assert shop.list_faults("ignores") == {}
     assert shop.list_faults("expired") == {"is_new_change": "a1"}
     assert shop.list_faults("journal") == {"lost": "a2"}
+    assert shop.list_faults("misplaced") == {"no_dead_letter": "b?"}
     for sink in wrong:
         assert shop.night.list_obstacles(sink.name) == {DeliveryObstacle.NO_MATCH}
         assert not shop.night.findings[sink.name]

@@ -228,11 +228,12 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
 
 
 def _check_pipelines(copy: CopyTables, name: str) -> Iterator[Fact]:
-    """The view of the application, which follows the answer, has the reasons."""
+    """The view of the application, which follows the answer, has all reasons."""
     own = (row for row in copy.deliveries if row.group_id == name)
     for output, rows in group_rows(own, lambda row: row.output).items():
-        if any(row.obstacle for row in rows) or any(list_gaps(rows)):
-            text = f"The delivery of group {name} to {output} was not fully checked."
+        obstacles = (f"The reason is that {row.obstacle_text}." for row in rows if row.obstacle)
+        if reasons := [*obstacles, *list_gaps(rows)]:
+            text = f"The delivery of group {name} to {output} was not fully checked. {reasons[0]}"
             yield Fact("UNKNOWN", text, "unchecked_delivery")
 
 

@@ -29,11 +29,14 @@ def list_gaps(rows: Sequence[Delivery]) -> Iterator[str]:
             "checked. If it began at the start of its input, as a Connect sink does by default, "
             "declare starts: earliest."
         )
+    elif not has_result and (count := add_up("input_pending_count")):
+        records = format_count(count, "record")
+        yield f"Nothing was compared with {output} yet. It has {records} left to read, or read within max_delay."
     elif not has_result and (count := add_up("input_excluded_count")):
         records = format_count(count, "record")
         yield f"Nothing was compared with {output}, because the setting where or tombstones excluded all {records}."
-    elif not has_result and (add_up("input_pending_count") or add_up("input_unchecked_count")):
-        yield f"No record has been compared with {output} yet."
+    elif not has_result and add_up("input_unchecked_count"):
+        yield f"None of its records could be compared with {output}."
     if any(row.are_updates_checked is False for row in rows):
         yield UPDATES_NOT_CHECKED
     if count := add_up("unexplained_row_count"):
