@@ -279,18 +279,22 @@ def _describe_siblings(pair: Siblings) -> Finding:
     # The transactions of any epochs in between have lost their markers too, and may have either outcome.
     if pair.is_by_epoch and (txn.max_epoch or 0) - (txn.min_epoch or 0) <= 1:
         ranges = txn.name_records(effect, epoch=txn.min_epoch)
+        separation = Advice()
+        place = f"of epoch {txn.min_epoch} in {txn.name}, which this finding lists,"
     else:
         ranges = txn.name_records(effect, is_partial=True)
+        separation = _advise_separating(txn)
+        place = _name_place(txn)
     if pair.may_witness_be_wrong:
         ranges += witness.name_records(Effect.LOST, is_partial=True)
         repair = Advice(
             Step("Find out from the application's log how the transaction ended."),
-            Case(f"If it was committed, {_advise_repair(aborted)}"),
-            Case(f"If it was aborted, {_advise_repair(committed)}"),
+            Case(f"If it was committed, {_advise_repair(aborted, _name_place(aborted))}"),
+            Case(f"If it was aborted, {_advise_repair(committed, _name_place(committed))}"),
         )
     else:
         outcome = "aborted" if is_commit else "committed"
-        repair = Advice(Step(f"The transaction was {outcome}, so {_advise_repair(txn)}"))
+        repair = Advice(Step(f"The transaction was {outcome}, so {_advise_repair(txn, place)}"))
     proof = (
         f"they have producer epoch {txn.min_epoch}, and each transaction of this producer has its own epoch"
         if pair.is_by_epoch
@@ -305,7 +309,7 @@ def _describe_siblings(pair: Siblings) -> Finding:
         f"offset {aborted.marker_offset} ended the second.",
         advice=Advice(
             Step("Check whether someone has already repaired this. If so, skip the other steps."),
-            _advise_separating(txn),
+            separation,
             repair,
             "The logs do not show the cause. After a marker is lost, for example in an unclean leader election, the "
             "producer's next marker ends the records. An operator's abort can also tear a transaction.",
@@ -320,13 +324,14 @@ def _describe_siblings(pair: Siblings) -> Finding:
     )
 
 
-def _advise_repair(txn: PartitionTxn) -> str:
+def _name_place(txn: PartitionTxn) -> str:
+    return f"within offsets {txn.first_offset}..{txn.last_offset} of {txn.name}"
+
+
+def _advise_repair(txn: PartitionTxn, place: str) -> str:
     remedy = _REMEDIES[txn.marker_type == CONTROL_COMMIT]
     action = remedy.for_offsets if txn.topic == OFFSETS_TOPIC else remedy.after_end
-    return (
-        f"its records between offsets {txn.first_offset} and {txn.marker_offset} of {txn.name} have the wrong "
-        f"outcome. {action}"
-    )
+    return f"its records {place} have the wrong outcome. {action}"
 
 
 def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) -> Finding:

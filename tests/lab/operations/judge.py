@@ -31,7 +31,7 @@ from schemas.gold import CURRENT, Effect
 from tests.lab.operations.clients import RELAYS, TOPICS
 from tests.lab.operations.damages import DAMAGED_TOPICS
 from tests.lab.operations.schedule import HEALTHY_DAYS
-from tests.lab.operations.truth import Night, Recording, Sent, list_waiting_batches
+from tests.lab.operations.truth import Night, Recording, Sent, holds_record, list_waiting_batches
 
 MAX_HEALTHY_LINES = 20
 _APPLICATIONS = [
@@ -132,7 +132,6 @@ class AuditedNight:
                     yield f"{finding.code}/{finding.label} wrongly calls this exact: {span}"
 
     def _is_exact(self, span: AffectedRange) -> bool:
-        """A range that is not readable means the first record that each of its offsets had, and any other the last."""
         if span.effect is Effect.BLOCKED:
             # An ordinary transaction ends before the consumer looks, so only the copy can tell.
             counts = {
@@ -146,9 +145,9 @@ class AuditedNight:
             for record in self.recording.sent
             if _holds(span, record) and record.acknowledged_ms < self.night.ended_ms
         ]
-        if span.is_readable is False:
-            inside.reverse()
-        records = {record.offset: record for record in inside}.values()
+        # After a truncation, a range that is not readable means the former log, and any other the present one.
+        is_former = span.is_readable is False
+        records = [row for row in inside if holds_record(self.night, row) != is_former]
         effects = {self.damage.get(record) for record in records}
         return effects == {span.effect} and span.record_count in (None, len(records))
 

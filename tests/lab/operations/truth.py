@@ -98,7 +98,7 @@ class Recording:
             return Effect.ABORTED if log.values.get(record.offset) == record.value else None
         if count:
             return Effect.REPEATED if count > 1 else None
-        if record.offset < log.stable_end or not _holds_record(night, record):
+        if record.offset < log.stable_end or not holds_record(night, record):
             return Effect.LOST
         # Waiting for an ordinary transaction is no damage.
         return Effect.BLOCKED if self.end[key].stable_end == log.stable_end else None
@@ -114,7 +114,7 @@ class Recording:
 
     def was_copied(self, record: Sent, until: Night) -> bool:
         """Whether any copy so far holds the record itself."""
-        return any(_holds_record(night, record) for night in self._list_nights(until))
+        return any(holds_record(night, record) for night in self._list_nights(until))
 
     def has_trace(self, record: Sent, until: Night) -> bool:
         """Whether any copy so far holds the record, or a coordinator's entry of its time that lists its partition."""
@@ -137,7 +137,7 @@ def _read_notes(path: Path) -> dict:
     return notes
 
 
-def _holds_record(night: Night, record: Sent) -> bool:
+def holds_record(night: Night, record: Sent) -> bool:
     copied = _read_records(night.copy, f"{record.topic}-{record.partition}")
     return any(row.value == record.value.encode() for row in copied)
 
