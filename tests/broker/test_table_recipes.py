@@ -1,14 +1,11 @@
 """Runs the jobs, settings and repairs of docs/guides/lake-tables.md, with only their paths and ports replaced."""
 
 import json
-import os
 import re
 import shutil
 import subprocess
 import sys
-import tempfile
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 import yaml
@@ -19,11 +16,10 @@ from tests.broker.conftest import VERSIONS
 from tests.e2e import oldest_spark
 from tests.e2e.processes import build_environment, run_command
 from tests.lab.artifacts import fetch_spark_source, find_cache
-from tests.lab.broker import find_free_port
 from tests.lab.clients import start_producer
 from tests.lab.lab import AUDIT_SETTINGS
+from tests.lab.postgres import run_postgres
 from tests.support.counts import IS_LARGE
-from tests.support.downloads import report_missing
 
 pytestmark = [
     pytest.mark.broker,
@@ -161,36 +157,15 @@ def test_iceberg(lab, tmp_path):
 
 
 @pytest.fixture
-def postgres_port():
-    initdb = shutil.which("initdb") or max(
-        Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None
-    )
-    if not initdb:
-        report_missing("PostgreSQL's server is not installed")
-    port = find_free_port()
-    user = None if os.getuid() else "nobody"  # PostgreSQL does not run as root.
-    with tempfile.TemporaryDirectory() as folder:
-        if user:
-            shutil.chown(folder, user)
-
-        def run(program, *arguments):
-            command = [Path(initdb).with_name(program), "-D", "data", *arguments]
-            subprocess.run(command, cwd=folder, user=user, check=True)
-
-        Path(folder, "password").write_text("YOUR_PASSWORD")
-        run("initdb", "--username=shop", "--pwfile=password", "--auth=scram-sha-256", "--no-sync")
-        run("pg_ctl", "start", "-l", "log", "-o", f"-h 127.0.0.1 -p {port} -k {folder}")
-        yield port
-        run("pg_ctl", "stop")
+def postgres():
+    with run_postgres() as server:
+        yield server
 
 
-def test_postgresql(lab, tmp_path, postgres_port):
-    recipe = Recipe(lab, tmp_path, "PostgreSQL", port=postgres_port)
+def test_postgresql(lab, tmp_path, postgres):
+    recipe = Recipe(lab, tmp_path, "PostgreSQL", port=postgres.port)
     with recipe.start_spark("--jars", fetch_spark_source()):
         recipe.repeat_ten_records()
         assert recipe.audit() == (1, [[15, 0, 10]])
-        address = f"postgresql://shop:YOUR_PASSWORD@127.0.0.1:{postgres_port}/postgres"
-        subprocess.run(
-            ["psql", address, "-c", recipe.quote("Duplicates in PostgreSQL", "sql")], check=True
-        )
+        postgres.execute(recipe.quote("Duplicates in PostgreSQL", "sql"))
         recipe.require_each_record_once("db.public.orders")

@@ -40,6 +40,8 @@ _MODULE = """<ivy-module version="2.0" xmlns:maven="http://ant.apache.org/ivy/ma
 _LOGGING = """    <dependency org="org.slf4j" name="slf4j-simple" rev="1.7.36" transitive="false"/>
     <exclude org="org.slf4j" module="slf4j-reload4j"/>
     <exclude org="org.slf4j" module="slf4j-log4j12"/>"""
+_PROVIDED_BY_WORKER = """    <exclude org="org.apache.kafka"/>
+    <exclude org="org.slf4j"/>"""
 _VARIANT = """<artifact name="{}" type="{}" maven:classifier="{}"/>"""
 _DEPENDENCY = """    <dependency org="{group}" name="{name}" rev="{version}" transitive="{transitive}">
       {artifact}
@@ -116,6 +118,11 @@ def fetch_spark_source() -> str:
 def fetch_files(name: str, *coordinates: str) -> Path:
     """Returns a folder with only these artifacts. Each is `GROUP:NAME:VERSION`, or that and `:TYPE:CLASSIFIER`."""
     return _fill_once(name, partial(_fetch_exactly, coordinates))
+
+
+def fetch_plugin(name: str, *coordinates: str) -> Path:
+    """Returns a folder with these artifacts, and those of their dependencies that a Connect worker lacks."""
+    return _fill_once(name, partial(_fetch_for_worker, coordinates))
 
 
 def install_packages(name: str, *requirements: str) -> Path:
@@ -195,6 +202,17 @@ def _fetch_exactly(coordinates: Sequence[str], scratch: Path) -> None:
             )
         )
     _run_ivy(dependencies, f"{name}-{version}*", scratch)
+
+
+def _fetch_for_worker(coordinates: Sequence[str], scratch: Path) -> None:
+    dependencies = []
+    for group, name, version in (text.split(":") for text in coordinates):
+        dependencies.append(
+            _DEPENDENCY.format(
+                group=group, name=name, version=version, transitive="true", artifact=""
+            )
+        )
+    _run_ivy([*dependencies, _PROVIDED_BY_WORKER], f"{name}-{version}*", scratch)
 
 
 def _run_ivy(dependencies: Sequence[str], expected: str, scratch: Path) -> None:

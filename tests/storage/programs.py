@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from filelock import FileLock
@@ -23,12 +24,13 @@ FAKE_GCS_VERSION = "1.56.1"
 PYDOOP_VERSION = "2.0.0"
 
 
-def find_weed() -> str:
-    def install(folder: Path) -> None:
-        channel = ("--override-channels", "-c", "conda-forge")
-        package = f"seaweedfs={SEAWEEDFS_VERSION}"
-        _run("micromamba", "create", "--yes", "--prefix", folder, *channel, package)
+def install_from_conda(package: str, folder: Path) -> None:
+    channel = ("--override-channels", "-c", "conda-forge")
+    _run("micromamba", "create", "--yes", "--prefix", folder, *channel, package)
 
+
+def find_weed() -> str:
+    install = partial(install_from_conda, f"seaweedfs={SEAWEEDFS_VERSION}")
     name = f"seaweedfs-{SEAWEEDFS_VERSION}"
     return shutil.which("weed") or str(_install_once(name, install) / "bin/weed")
 
