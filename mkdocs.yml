@@ -45,6 +45,7 @@ nav:
       - guides/applications.md
       - guides/declared-applications.md
       - guides/lake-tables.md
+      - guides/connect.md
       - guides/ci.md
       - guides/streams-state.md
       - guides/mirror.md

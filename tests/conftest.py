@@ -14,7 +14,7 @@ from tests.support.shared_audits import build_once
 from tests.support.shared_fixtures import build_values
 from tests.support.shared_spark import get_spark
 
-pytest.register_assert_rewrite("tests.lab.lab")
+pytest.register_assert_rewrite("tests.lab.lab", "tests.delivery.connector_checks")
 os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
 

@@ -26,6 +26,7 @@ PARTS = {
     ),
     "broker-pipelines": ("broker/test_running_pipelines.py", "broker/test_table_recipes.py"),
     "broker-mirrors": ("broker/test_mirror_maker.py",),
+    "broker-connectors": ("broker/test_connectors.py",),
     "broker-changes": (
         "broker/test_controllers.py",
         "broker/test_moves.py",
