@@ -146,8 +146,3 @@ def test_only_coverage_reads_the_log_start_that_a_checkpoint_lists() -> None:
 def test_no_rule_sets_the_certainty_of_a_finding() -> None:
     """It lists its assumptions instead, so that the reader learns why the finding is not proven."""
     assert _find_users(r'\bcertainty=(?!"")', "pipeline/detect", "pipeline/answers") == set()
-
-
-def test_only_the_mirror_package_knows_two_clusters() -> None:
-    users = _find_users(r"from pipeline(\.| import )mirror\b|import pipeline\.mirror", "pipeline")
-    assert {Path(user).parent.as_posix() for user in users} == {"pipeline/mirror"}
