@@ -34,7 +34,7 @@ def test_each_module_has_one_part_and_each_prefix_a_module():
 
 def test_a_new_module_is_in_the_part_of_its_folder():
     assert find_part("tests/broker/test_new.py::test_it") == "brokers"
-    assert find_part("tests/broker/test_nights.py::test_it") == "nights"
+    assert find_part("tests/broker/test_nights.py::test_it") == "broker-nights"
     assert find_part("tests/new/test_new.py::test_it") == "others"
 
 
@@ -42,7 +42,7 @@ def test_a_module_is_collected_by_the_parts_of_its_tests():
     def list_parts(module):
         return [part for part in PARTS if may_hold(part, f"tests/{module}")]
 
-    assert list_parts("broker/test_nights.py") == ["nights"]
+    assert list_parts("broker/test_nights.py") == ["broker-nights"]
     assert list_parts("defects/test_live_defects.py") == [
         part for part in PARTS if part.startswith("defects")
     ]
