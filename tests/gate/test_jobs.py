@@ -143,7 +143,7 @@ def test_what_is_not_judged_never_passes_in_junit(output):
     assert tags["offset_race"] == ["skipped"]
     assert tags["gate.freshness"] == ["skipped"]
     assert tags["hanging_transaction"] == []
-    assert len(tags) == len(output.summary["detectors"]) + 20
+    assert len(tags) == len(output.summary["detectors"]) + 21
 
 
 def test_a_lost_proof_is_a_doubt_until_the_finding_is_suppressed(output, suppressions):
