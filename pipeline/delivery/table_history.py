@@ -36,18 +36,22 @@ def _get_info(*paths: str) -> str:
     return f"coalesce({values}, '')"
 
 
-def _is_not_zero(*metrics: str) -> str:
-    return _get_info(*(f"operationMetrics.{name}" for name in metrics)) + " != '0'"
+def _get_metric(*names: str) -> str:
+    return _get_info(*(f"operationMetrics.{name}" for name in names))
 
 
+_DELETED_ROWS = _get_metric(
+    "numDeletedRows", "num_deleted_rows", "numTargetRowsDeleted", "num_target_rows_deleted"
+)
+_IS_CUT = f"(has_removes IS FALSE AND {_DELETED_ROWS} RLIKE '^[1-9]')"
+"""It reports deleted rows, but its file lacks their actions. So it counts as missing from the history."""
 _FIELDS = (
     f"coalesce(regexp_substr({_get_info('operation')}, '^[A-Za-z_ ]{{1,40}}$'), '{_UNNAMED}') AS operation",
     f"lower({_get_info('operationParameters.mode', 'operationParameters.outputMode')}) AS mode",
     f"lower({_get_info('operationParameters.predicate')}) AS predicate",
     f"{_get_info('engineInfo', 'clientVersion')} LIKE 'delta-rs%' AS is_of_delta_rs",
-    f"{_is_not_zero('numDeletedRows', 'num_deleted_rows', 'numTargetRowsDeleted', 'num_target_rows_deleted')}"
-    " AS reports_deletes",
-    f"{_is_not_zero('numTargetRowsUpdated', 'num_target_rows_updated')} AS reports_updates",
+    f"{_DELETED_ROWS} != '0' AS reports_deletes",
+    f"{_get_metric('numTargetRowsUpdated', 'num_target_rows_updated')} != '0' AS reports_updates",
 )
 _REPLACES_ROWS = f"""((operation IN {_WRITES} AND mode IN ('overwrite', 'complete'))
     OR operation RLIKE '^(RESTORE|TRUNCATE|CLONE|(CREATE OR )?REPLACE TABLE( AS SELECT)?)$')"""
@@ -217,7 +221,8 @@ def _summarise(commits: DataFrame, *, is_upserted: bool, has_ids: bool) -> Row:
         f"struct(version, time_ms, operation, {_CAUSE} AS cause, {is_reported} AS is_reported)"
     )
     previous = "lag(version) OVER (ORDER BY version) AS previous_version"
-    summary = commits.selectExpr("*", *_FIELDS, previous).selectExpr(
+    whole_commits = commits.where(f"NOT {_IS_CUT}")
+    summary = whole_commits.selectExpr("*", *_FIELDS, previous).selectExpr(
         f"collect_list(if({_CAN_REMOVE}, {removal}, NULL)) AS removals",
         "max(if(previous_version = version - 1, NULL, struct(version, time_ms))) AS start",
         f"max(if({_COPIES_ROWS}, struct(version, time_ms, operation), NULL)) AS last_copy",

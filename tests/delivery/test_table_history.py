@@ -88,3 +88,16 @@ def test_the_actions_decide_and_the_operation_gives_the_kind(spark, tmp_path):
     assert history.is_complete_after(None)
     assert "secret" not in str(history)
     assert index_causes(read(spark, folder, [len(commits)])) == last
+
+
+@pytest.mark.slow
+def test_a_commit_that_has_lost_its_actions_is_a_gap(spark, tmp_path):
+    rows = pa.table({"p": [0, 0], "o": [0, 1]})
+    write_deltalake(tmp_path, rows)
+    DeltaTable(tmp_path).delete("o = 1")
+    commit = max(tmp_path.glob("_delta_log/*.json"))
+    write_deltalake(tmp_path, rows, mode="append")
+    DeltaTable(tmp_path).create_checkpoint()
+    (info,) = (line for line in commit.read_text().splitlines() if "commitInfo" in line)
+    commit.write_text(info)
+    assert [gap.version for gap in read(spark, tmp_path).gaps] == [1]
