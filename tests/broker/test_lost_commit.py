@@ -241,7 +241,11 @@ def test_before_and_after_compaction(lab):
     for payer in payers:
         assert consume(lab, payer.partition) == payer.values
     assert consume(lab, 4) == [b"first", b"second"]
-    assert list_alarms(audit(lab, "third")) <= list_alarms(first_audit + second_audit)
+    known = list_alarms(first_audit + second_audit)
+    # The abort went against the COMMIT marker in receipts, and the logs do not show that the records were sent again.
+    (torn,) = (row for row in audit(lab, "third") if list_alarms([row]) - known)
+    assert (torn["class"], torn["topic"], torn["partition"]) == ("torn", TOPIC, aborting.partition)
+    assert "already repaired" in torn["advice_steps"][0]["instruction"]
 
 
 EXPIRY = {
