@@ -78,7 +78,14 @@ nav:
       - reference/hangs.md
       - reference/truncation.md
       - reference/mirror.md
-      - reference/application-checks.md
+      - Checks of applications:
+          - reference/application-checks.md
+          - reference/counts.md
+          - reference/pipelines.md
+          - reference/pipeline-tables.md
+          - reference/groups.md
+          - reference/record-rules.md
+          - reference/streams.md
       - reference/assumptions.md
       - reference/gate.md
       - reference/defects.md

@@ -19,7 +19,7 @@ class DeliveryObstacle(StrEnum):
 
 
 class MissingCause(StrEnum):
-    """Why an output lacks a record. `docs/reference/application-checks.md` explains the values."""
+    """Why an output lacks a record. `docs/reference/pipeline-tables.md` explains the values."""
 
     NEVER_ARRIVED = "never_arrived"
     MAYBE_REMOVED = "maybe_removed"
@@ -343,7 +343,7 @@ DELIVERY_RANGE = Table(
         Column(
             "cause",
             "string",
-            "[Why the records are missing](../reference/application-checks.md#why-a-row-is-missing).",
+            "[Why the records are missing](../reference/pipeline-tables.md#why-a-row-is-missing).",
             True,
         ),
         Column(

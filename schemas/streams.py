@@ -195,7 +195,7 @@ CHANGELOG = Table(
         Column(
             "is_confirmed",
             "boolean",
-            "Whether [more than its name](../reference/application-checks.md#which-topics-are-changelogs) shows "
+            "Whether [more than its name](../reference/streams.md#which-topics-are-changelogs) shows "
             "that the topic is a changelog of this application.",
             True,
         ),

@@ -1,6 +1,6 @@
 """Tells the records that never arrived in a table from those whose rows were removed later.
 
-`docs/reference/application-checks.md` has the rules. Each source of evidence is a layer of offset ranges:
+`docs/reference/pipeline-tables.md` has the rules. Each source of evidence is a layer of offset ranges:
 
     lost        A comparison has found that these records lack their rows.
     held        The table has rows here, or the comparison has decided these offsets.

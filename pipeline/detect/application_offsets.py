@@ -7,7 +7,7 @@ output (KIP-98, KIP-447).
 Rule: The audit counts the records that each transaction consumed and the records that it wrote. It reads no payloads.
 It takes the application's usual ratio from its undisturbed transactions, and looks for deviations that are never made
 up. What happened at their places gives the class.
-[The reference](../reference/application-checks.md#applications-without-a-declaration) explains these steps, and when
+[The reference](../reference/counts.md#applications-without-a-declaration) explains these steps, and when
 a finding is only info. An application is one-to-one if the
 two counts are equal in at least five transactions, and in 60% of all.
 * `skipped_after_abort`: Output is missing in the first commit of a partition after an abort.

@@ -7,9 +7,9 @@ Rule: The audit adds up the input and the output of the group's committed transa
 output for each input, then 100 consumed records and 98 written records mean that 2 are missing. An input record counts
 once, even if it was read again. A transaction is counted only if its commits, input and output were read completely and
 are not compacted. The sums start again each time that the group's offsets are reset. An incremental audit also counts
-[between the commits that compaction has left](../reference/application-checks.md#after-a-compaction). If Kafka
+[between the commits that compaction has left](../reference/counts.md#after-a-compaction). If Kafka
 Streams purges a repartition topic, the audit
-[holds the source against the sink](../reference/application-checks.md#repartition-topics).
+[holds the source against the sink](../reference/counts.md#repartition-topics).
 * `missing_output`: The output is below the declared minimum.
 * `extra_output`: The output is above the declared maximum.
 * `missing_between_commits`, `extra_between_commits`: The same, where only the sums between two known commits could be
@@ -17,12 +17,12 @@ Streams purges a repartition topic, the audit
 * `counted`: The count is right. The finding says what was counted, and what was not.
 
 A wrong count is reported only if no
-[ordinary behaviour](../reference/application-checks.md#when-a-wrong-count-is-not-proven) explains it. If one does, or
+[ordinary behaviour](../reference/counts.md#when-a-wrong-count-is-not-proven) explains it. If one does, or
 if a declared application cannot be counted, the verdict is unknown.
 
 Normal: A group's first commit does not show where the group began to read. Retention and compaction remove the history
 of old transactions. The finding lists both kinds of transaction as not checked. A right count can still hide a loss and
-a duplicate that cancel out. The [record rules](../reference/application-checks.md#record-rules) find those.
+a duplicate that cancel out. The [record rules](../reference/record-rules.md) find those.
 
 Refuted by: A declaration that does not describe the application, such as one that leaves out a filter or an output
 topic.

@@ -7,7 +7,7 @@ Rule: The audit compares the readable input records with the output, one by one.
 one finding for each pipeline, class and topic. Missing records that differ in severity or certainty get separate ones.
 * `lost`: A due record has fewer outputs than declared.
 * `removed`: A record had arrived in a table, and
-  [its rows are gone](../reference/application-checks.md#why-a-row-is-missing). This is minor after
+  [its rows are gone](../reference/pipeline-tables.md#why-a-row-is-missing). This is minor after
   a DELETE with a condition or a MERGE. With `deletes: allowed`, such rows are only counted.
 * `repeated`: A record has more outputs than declared. With `delivery: at_least_once`, this is only a note.
 * `aborted`: A record of an aborted transaction is in the output.

@@ -408,7 +408,7 @@ def list_sides(rule: Comparison, matches: Matches) -> tuple[list[Side], list[Sid
 
 
 class RecordRules(WithoutBlanks):
-    """[Rules](../reference/application-checks.md#record-rules) for the records that read_committed consumers get.
+    """[Rules](../reference/record-rules.md) for the records that read_committed consumers get.
 
     Attributes:
         unique: topics in which each event occurs once.

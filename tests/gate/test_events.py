@@ -28,7 +28,7 @@ from tests.support.log_layout import LogDir
 from tests.support.texts import has_facts
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
-PAGE = Path(__file__).parents[2] / "docs" / "reference/application-checks.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference/record-rules.md"
 
 # `a1` is the event with the id 1 under the key a, `a-` is a tombstone, and a bar begins the next partition.
 TOPICS = {
@@ -311,7 +311,7 @@ def test_gate_keeps_a_suite_and_does_not_pass_a_changed_one(run, tmp_path, capsy
 
 
 def test_the_page_explains_only_words_that_are_printed(checks):
-    tables = PAGE.read_text().split("### Messages of record rules\n")[1].split("\n##")[0]
+    tables = PAGE.read_text().split("## Messages of record rules\n")[1].split("\n##")[0]
     printed = json.dumps(checks) + "".join(
         file.read_text() for file in (PAGE.parents[2] / "pipeline/records").glob("*.py")
     )

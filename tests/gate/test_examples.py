@@ -56,8 +56,8 @@ def test_cron_calls_a_script_of_the_repository() -> None:
 def test_the_rules_on_records_are_accepted(tmp_path: Path) -> None:
     for page, word, count in (
         ("guides/ci.md", "unique: invoices", 3),
-        ("reference/application-checks.md", "fan_out:", 8),
-        ("reference/application-checks.md", "formats:", 1),
+        ("reference/record-rules.md", "fan_out:", 8),
+        ("reference/pipelines.md", "formats:", 1),
         ("reference/gate.md", "suites:", 0),
     ):
         (tmp_path / "audit.yaml").write_text(_read_block(page, "yaml", word))
