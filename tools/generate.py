@@ -6,19 +6,15 @@ setting. A test compares what stands here with what this module makes.
 
 from __future__ import annotations
 
-import re
-from itertools import takewhile
 from pathlib import Path
 
-from jobs import explain
 from pipeline.answers.errors import client_errors
-from pipeline.detect.pages import CLASSES, PAGES
+from pipeline.detect.pages import PAGES
 from schemas import DOCUMENTED, bronze, gold, mirror
 from schemas.table import Table
-from tools import assumptions, commands, defects, settings
+from tools import assumptions, commands, defects, detectors, settings
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-PARTS = ("Promise", "Rule", "Normal", "Refuted by")
 LAYERS: tuple[tuple[str, tuple[Table, ...], str], ...] = (
     (
         "gold",
@@ -120,100 +116,12 @@ batches.groupBy("producer_id").count().show(3)
 The option `view` can be `segments`, `batches`, `txn_state`, `offset_commits`, `group_metadata`, `producer_snapshots`,
 `aborted_txns`, `checkpoints` or `unreadable`.
 """
-_DETECTORS_HEAD = """\
-# Detectors
-
-A detector looks for one kind of fault. Each finding names its detector by a code, and one of the detector's cases by a
-class, as in `hanging_transaction/orphan_producer`. [How an audit works](../concepts/how-it-works.md#finding)
-explains severity and certainty.
-
-The page of each detector has these sections:
-
-* **Promise** is the guarantee that the detector checks.
-* **Rule** says when the detector reports a finding.
-* **Normal** lists what looks similar, but is not a fault.
-* **Refuted by** says what would show that a finding is wrong.
-* **Classes** lists the cases, with their severity and certainty. An open
-  [assumption](../reference/assumptions.md) lowers that certainty.
-* **Known defects** names the [defects of Kafka](../reference/defects.md) that can cause the fault, and their fixes.
-
-| Code | What it finds | Classes |
-|---|---|---|"""
-
-
-def render_detector_page(code: str, text: str) -> str:
-    """A detector's page.
-
-    Args:
-        code: the detector.
-        text: what `explain` prints: docstring and fixed versions.
-
-    Raises:
-        ValueError: a part of the docstring is missing.
-    """
-    first, *paragraphs = text.split("\n\n")
-    title, _, summary = first.partition(": ")
-    if title.strip("`") != code:
-        raise ValueError(f"the docstring of {code} does not begin with its name and a colon")
-    parts = {name: _find_part(name, paragraphs, code) for name in (*PARTS, "Known defects")}
-    lines = [f"# {code}", "", _capitalise(_join_lines(summary)), ""]
-    for name in PARTS:
-        lines += [f"## {name}", "", parts[name], ""]
-    lines += ["## Classes", "", "| Class | Severity | Certainty | Meaning |", "|---|---|---|---|"]
-    lines += [
-        f"| `{finding_class.name}` | {finding_class.format_severities()} | {finding_class.certainty} | "
-        f"{finding_class.meaning} |"
-        for finding_class in CLASSES[code]
-    ]
-    lines += ["", "## Known defects", "", parts["Known defects"], ""]
-    lines += [
-        "To read this page in a terminal, run:",
-        "",
-        "```",
-        f"./spark-submit.sh explain {code}",
-        "```",
-        "",
-    ]
-    return "\n".join(lines)
-
-
-def _find_part(name: str, paragraphs: list[str], code: str) -> str:
-    """The paragraphs from one that begins with a name up to the next part. What stands between name and colon stays."""
-    starts = tuple(f"{part}{mark}" for part in (*PARTS, "Known defects") for mark in ":,")
-    for index, paragraph in enumerate(paragraphs):
-        if match := re.match(rf"{name}(, [^:]*)?: ", paragraph):
-            later = takewhile(lambda text: not text.startswith(starts), paragraphs[index + 1 :])
-            rest = "\n\n".join(map(_format_paragraph, (paragraph[match.end() :], *later)))
-            return _capitalise(f"{match[1][2:]}: {rest}" if match[1] else rest)
-    raise ValueError(f"the docstring of {code} has no paragraph that begins with {name}:")
-
-
-def _format_paragraph(text: str) -> str:
-    opening, *items = map(_join_lines, text.split("\n* "))
-    return "\n* ".join([opening + "\n", *items]).strip()
-
-
-def _join_lines(text: str) -> str:
-    return " ".join(text.split())
-
-
-def _capitalise(text: str) -> str:
-    return text[:1].upper() + text[1:]
 
 
 def render_layer_page(layer: str, tables: tuple[Table, ...], purpose: str) -> str:
     opening = f"# {layer.capitalize()} tables\n\n{purpose}\n[Tables](tables.md) shows how to query them.\n"
     index = ", ".join(f"[`{table.name}`](#{layer}{table.name})" for table in tables)
     return "\n".join([opening, f"{index}\n", *(table.markdown() for table in tables)])
-
-
-def render_index_page() -> str:
-    """The detectors in alphabetical order, with the first line of each."""
-    lines = [_DETECTORS_HEAD]
-    for code, text in PAGES.items():
-        names = ", ".join(f"`{finding_class.name}`" for finding_class in CLASSES[code])
-        lines.append(f"| [`{code}`]({code}.md) | {explain.get_first_sentence(text)} | {names} |")
-    return "\n".join(lines) + "\n"
 
 
 def render_client_errors_page() -> str:
@@ -259,7 +167,7 @@ def render_pages() -> dict[str, str]:
     """Path below `docs` -> content of every generated page."""
     pages = {
         "reference/tables.md": _TABLES_PAGE,
-        "detectors/README.md": render_index_page(),
+        "detectors/README.md": detectors.render_overview(),
         "reference/configuration.md": settings.render_page(),
         "reference/commands.md": commands.render_page(),
         "reference/client-errors.md": render_client_errors_page(),
@@ -272,7 +180,7 @@ def render_pages() -> dict[str, str]:
     for layer, tables, purpose in LAYERS:
         pages[f"reference/{layer}-tables.md"] = render_layer_page(layer, tables, purpose)
     for code, text in PAGES.items():
-        pages[f"detectors/{code}.md"] = render_detector_page(code, text)
+        pages[f"detectors/{code}.md"] = detectors.render_page(code, text)
     return pages
 
 

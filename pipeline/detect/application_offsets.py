@@ -4,16 +4,14 @@ Promise: Each input record is processed exactly once. Kafka keeps this promise o
 The consumer that owns a partition must commit the offset of the next record to read, in the same transaction as the
 output (KIP-98, KIP-447).
 
-Rule: The audit counts the records that each transaction consumed and the records that it wrote. It reads no payloads.
-It takes the application's usual ratio from its undisturbed transactions, and looks for deviations that are never made
-up. What happened at their places gives the class.
-[The reference](../reference/counts.md#applications-without-a-declaration) explains these steps, and when
-a finding is only info. An application is one-to-one if the
-two counts are equal in at least five transactions, and in 60% of all.
+Rule: The audit counts the records that each transaction consumed and the records that it wrote. It takes the
+application's usual ratio from its undisturbed transactions, and looks for deviations that are never made up. What
+happened at their places gives the class. [The reference](../reference/counts.md#applications-without-a-declaration)
+explains these steps, and when a finding is only info.
 * `skipped_after_abort`: Output is missing in the first commit of a partition after an abort.
-* `beside_transaction`: A member's non-transactional commit moves over input of an application that otherwise commits in
-  transactions. This is major if output is missing or extra there, or if the group's members have changed and no
-  transaction has followed.
+* `beside_transaction`: A member's non-transactional commit moves over input of an application that otherwise commits
+  in transactions. This is major if output is missing or extra there, or if the group's members have changed and no
+  transaction has followed. It is minor if the counts show no harm.
 * `read_aborted_input`: The extra output matches the aborted records in the input.
 * `short_at_restart`: Output is missing just before or after a restart or a rebalance.
 * `repeated_output`: There is extra output at a restart, a rebalance, an abort or a rewind, and no other class fits.
@@ -25,22 +23,23 @@ two counts are equal in at least five transactions, and in 60% of all.
   members do not share producers. The class also covers a member that gets its own partition back in a rebalance, and
   then repeats exactly the output of its first commit.
 * `outside_transaction`: A group makes only non-transactional commits, and its output seems to be written in
-  transactions without offsets. For example, the group commits after 3, 7 and 2 records, and a topic grows by 3, 7 and 2
-  records at the same times, or by a fixed multiple of them. The counts must match for 60% of the last 300 commits, and
-  too often to be chance. If they never vary, at least 20 commits must alternate with transactions at irregular times.
-  An alarm also needs commits that follow their transactions within 50 ms, or a lasting difference at a restart of the
-  group. Otherwise the finding is info, as it is if the group has no members, or if a second group fits the same topic.
+  transactions without offsets. For example, the group commits after 3, 7 and 2 records, and a topic grows by 3, 7 and
+  2 records at the same times, or by a fixed multiple of them. The counts must match for 60% of the last 300 commits,
+  and too often to be chance. If they never vary, at least 20 commits must alternate with transactions at irregular
+  times. An alarm also needs commits that follow their transactions within 50 ms, or a lasting difference at a restart
+  of the group. Otherwise the finding is info, as it is if the group has no members, or if a second group fits the
+  same topic. The alarm is minor if the counts show no harm.
 * `ahead_of_output`: Offsets are committed before their output is written. For example, one transaction consumes 10
   records and writes 6, and the next consumes none and writes the other 4. Later transactions must make up the
-  difference exactly, and the output must never get ahead of the input.
+  difference exactly, and the output must never get ahead of the input. This is minor if the counts show no loss.
 * `output_without_offsets`: The last transaction of an instance writes to the usual topics, but holds no offsets. Its
   successor continues from the earlier offsets, and writes the full output. All other counted transactions must keep one
   ratio, without output from a timer. This is major for Kafka Streams. For other applications it is info, because they
   may write records of their own when they stop.
-* `without_plus_one`: The application commits the offset of the last record that it processed, instead of the next one.
-  Either the application repeats the output of one record of each partition at each start, or all commits of a
-  group point at the last record of a batch. If exactly one record is left in each partition, two starts or
-  rebalances with such repeats are enough.
+* `without_plus_one`: The application commits the offset of the last record that it processed, instead of the next
+  one. Either the application repeats the output of one record of each partition at each start, or all commits of a
+  group point at the last record of a batch. If exactly one record is left in each partition, two starts or rebalances
+  with such repeats are enough. This is minor if the counts show no duplicate.
 * `overtaken`: A group's latest commit is below the log start offset. This is major if the application is declared, or
   if the group still commits other partitions of the topic. It is info if the copy may lack a later commit, or if the
   group may have left the topic. It is also info for an undeclared group with non-transactional commits whose members

@@ -10,7 +10,7 @@ group need not use transactions. See [Consumer groups](../reference/groups.md#co
   group that an earlier run found behind the log start, and that has since gone on with a non-transactional commit. A
   skip is proven only for a declared group, and never by a producer's timestamps.
 * `possible_skip`: A new owner goes on from an offset that is deleted by now, with a non-transactional commit into the
-  log.
+  log. It may have read the records in time.
 * `reset`: Any other negative commit that replaces an offset.
 * `moved`: A non-transactional commit raises a member's offset while the group has no members, as a reset tool does.
   This is info. It is major and unproven if it passes readable records, and the group is declared without outputs.
@@ -18,10 +18,11 @@ group need not use transactions. See [Consumer groups](../reference/groups.md#co
   major if a member's commit passes records that were waiting at its return, and the log also has older ones. Then the
   group has either skipped or repeated records. It is minor if the group went back after losing an offset that was more
   than a day old. Otherwise it is info. An offset that a tool restores gives no finding.
-* `added_partition`: A group that reads a topic gets a further partition of it, which already has records.
-* `no_commit`: A group that commits offsets has none for an assigned partition with records. This is minor if records
-  arrived after the first assignment, and a later owner passed them over: it committed newer records of the topic, or
-  was idle for five minutes.
+* `added_partition`: A group that reads a topic gets a further partition of it, which already has records. With
+  `auto.offset.reset=latest`, it skips them.
+* `no_commit`: A group that commits offsets has none for an assigned partition with records. With
+  `auto.offset.reset=latest`, a restart skips them. This is minor if records arrived after the first assignment, and a
+  later owner passed them over: it committed newer records of the topic, or was idle for five minutes.
 * `stuck_partition`: Records wait in a partition for a minute, while it keeps its owner and other partitions of the
   topic move. This is minor if it has not ended, the owner keeps up with the others, and it has lasted five times the
   usual pause between commits. It must last five minutes if that pause is unknown, or if only other members move.
@@ -35,9 +36,9 @@ group need not use transactions. See [Consumer groups](../reference/groups.md#co
   its marker by more than `clock_skew_ms`. This is major if that transaction was aborted. If the metadata log shows only
   one broker, 100 ms are enough, and any aborted transaction that the group has passed makes it major.
 
-Normal: A consumer may be slow, idle or often restarted, and may start at the end of a log. Markers, aborted records and
-records behind an open transaction do not count as waiting. A commit over offsets that are deleted by now is only info,
-because the group may have read them in time. A group need not commit a topic that its own transactions write.
+Normal: A consumer may be slow, idle or often restarted, and may start at the end of a log. Markers, aborted records
+and records behind an open transaction do not count as waiting. A group need not commit a topic that its own
+transactions write.
 
 Refuted by: The consumer's own log. Each finding says what else would explain the commits.
 """

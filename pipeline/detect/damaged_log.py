@@ -3,11 +3,15 @@
 Promise: A log holds whole batches with correct checksums, in the order of their offsets (Kafka:
 `DefaultRecordBatch.ensureValid`, `LogValidator`).
 
-Rule: The audit checks every batch. It also compares the other files in the partition's folder with the log.
-* `crc`, `unreadable`: A checksum is wrong, or some bytes do not form a batch.
-* `torn_tail`, `zero_tail`: A segment ends in the middle of a batch, or with zeroes.
+Rule: The audit checks every batch. It also compares the other files in the partition's folder with the log. A
+mismatch of such a file is info if the broker was running or had crashed.
+* `crc`: A batch has a wrong checksum.
+* `unreadable`: Some bytes do not form a batch.
+* `torn_tail`: A segment ends in the middle of a batch. This is info in the newest segment.
+* `zero_tail`: A segment ends with zeroes. This is info in the newest segment.
 * `segment_overlap`: The offsets of a segment are also in the segment before it.
-* `gap_between_segments`: A segment is missing between two others, although the topic was never compacted.
+* `gap_between_segments`: A segment is missing between two others, although the topic was never compacted. This is
+  info in a copy of a running broker.
 * `index_mismatch`: An entry of `.index` points into the middle of a batch, or at a batch after the entry's offset.
 * `timeindex_mismatch`: An entry of `.timeindex` differs from the largest timestamp of its batch.
 * `snapshot_mismatch`: An entry of a `.snapshot` does not match the batches before it. This is info if the file may be

@@ -3,17 +3,15 @@
 Promise: You have [declared](../guides/declared-applications.md) how many output records the application writes for each
 input record.
 
-Rule: The audit adds up the input and the output of the group's committed transactions. For example, if you declare one
-output for each input, then 100 consumed records and 98 written records mean that 2 are missing. An input record counts
-once, even if it was read again. A transaction is counted only if its commits, input and output were read completely and
-are not compacted. The sums start again each time that the group's offsets are reset. An incremental audit also counts
-[between the commits that compaction has left](../reference/counts.md#after-a-compaction). If Kafka
-Streams purges a repartition topic, the audit
-[holds the source against the sink](../reference/counts.md#repartition-topics).
+Rule: The audit adds up the input and the output of the group's committed transactions. For example, if you declare
+one output for each input, then 100 consumed records and 98 written records mean that 2 are missing.
+[The reference](../reference/counts.md#what-is-counted) says which transactions are counted.
 * `missing_output`: The output is below the declared minimum.
 * `extra_output`: The output is above the declared maximum.
-* `missing_between_commits`, `extra_between_commits`: The same, where only the sums between two known commits could be
-  counted. This is not proven, because a reset may have been compacted too. It keeps the run from passing.
+* `missing_between_commits`: The output is too low
+  [between two commits that compaction has left](../reference/counts.md#after-a-compaction). This is not proven, but
+  it keeps the run from passing.
+* `extra_between_commits`: The same, for output that is too high.
 * `counted`: The count is right. The finding says what was counted, and what was not.
 
 A wrong count is reported only if no

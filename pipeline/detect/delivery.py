@@ -2,9 +2,9 @@
 
 Promise: You have [declared a pipeline](../guides/declared-applications.md) with `by` or with a table.
 
-Rule: The audit compares the readable input records with the output, one by one. It decides only the records that are
-*due*: the group's commit or the checkpoint has passed them, and `max_delay` was over at the time of the copy. There is
-one finding for each pipeline, class and topic. Missing records that differ in severity or certainty get separate ones.
+Rule: The audit compares the readable input records with the output, one by one. It decides only the records whose
+output [is due](../reference/pipelines.md#which-records-are-checked). There is one finding for each pipeline, class
+and topic. Missing records that differ in severity or certainty get separate ones.
 * `lost`: A due record has fewer outputs than declared.
 * `removed`: A record had arrived in a table, and
   [its rows are gone](../reference/pipeline-tables.md#why-a-row-is-missing). This is minor after
@@ -13,8 +13,8 @@ one finding for each pipeline, class and topic. Missing records that differ in s
 * `aborted`: A record of an aborted transaction is in the output.
 * `unexpected`: An output belongs to no input record.
 * `stalled`: Readable records have waited for longer than `max_pause`, and the position in their partition has not
-  moved. This is proven only if a broker's clock or an earlier run shows how long they have waited. Otherwise it
-  keeps the run from passing only if you have set `max_pause`.
+  moved, or the pipeline has no position there. This is proven only if a broker's clock or an earlier run shows how
+  long they have waited. Otherwise it keeps the run from passing only if you have set `max_pause`.
 
 Normal: Newer records are pending, and a later run decides them. Records from before the pipeline began are not expected
 in its output, unless it has `starts: earliest`. Nor are those in its `dead_letters`.

@@ -6,7 +6,8 @@ Promise: Only one instance at a time uses a transactional id. A new instance fen
 Rule: The audit counts a fence when an InitProducerId request aborts an open transaction. A producer sends that request
 when it calls `initTransactions`, and an administrator's tool can send it too.
 * `storm`: One id has at least `health.storm_fences` fences within `health.storm_window_ms`.
-* `id_reuse_race`: One id has at least `health.reuse_fences` fences within `health.reuse_window_ms`.
+* `id_reuse_race`: One id has at least `health.reuse_fences` fences within `health.reuse_window_ms`, as when two
+  instances share the id.
 * `epoch_burn`: An id uses up epochs without running transactions in them. At the observed rate, it reaches the last
   epoch, 32767, within `health.forecast_days`.
 

@@ -19,7 +19,9 @@ called the owner. The class says what the coordinator knows:
   marker of that transaction will also end these records, and an ABORT would hide them.
 * `snapshot_only`: All batches were deleted and no coordinator knows the transaction, but the producer snapshot still
   holds it open. This is info unless all partitions of `__transaction_state` were read.
-* `owner_not_copied`: The copy lacks the part of `__transaction_state` that would show whether the transaction hangs.
+* `owner_not_copied`: The copy lacks the part of `__transaction_state` that would show whether the transaction hangs,
+  or that part was copied too early. This is major if the transaction has been open for longer than any timeout
+  allows.
 
 The coordinator's log must continue past the time at which the batches were written. The audit does not trust the
 client's clock for that time. It uses a later marker, the timestamp of an offset commit, LogAppendTime, or an earlier
@@ -37,14 +39,10 @@ unknown, unless a later producer snapshot still holds the transaction open. If t
 snapshot from a clean stop of the whole cluster counts. The high watermark of a running broker may be ahead of a
 complete copy, so it does not show such a loss by itself.
 
-The advice depends on whether the application committed the records. The column `record_outcome` gives the answer:
-* `not_committed`: The coordinator's history has no gap since before the first batch, and every commit that includes the
-  partition has its marker.
-* `committed`: Every batch belongs to a commit whose marker was lost. An abort would hide committed records.
-* `unknown`: Neither of these is proven.
-
-If the cleaner has removed the decision, a COMMIT marker of the same transaction in another partition stands in for it,
-under the conditions of [`marker_audit/torn`](marker_audit.md).
+The advice depends on [whether the records were committed](../reference/hangs.md#whether-the-records-were-committed),
+which the column `record_outcome` says. An abort would hide committed records. If the cleaner has removed the
+decision, a COMMIT marker of the same transaction in another partition stands in for it, under the conditions of
+[`marker_audit/torn`](marker_audit.md).
 
 An outcome [stays proven](../concepts/proofs.md#the-outcome-of-hanging-records) in later runs with the same output.
 

@@ -3,10 +3,10 @@
 Promise: The last stable offset (LSO) of a partition moves forward as transactions end (KIP-98; Kafka:
 `UnifiedLog.lastStableOffset`). read_committed consumers can read only up to the LSO.
 
-Rule: The audit reports the oldest open transaction of each partition (`pinned`), because the LSO stays at its first
-offset. The finding says how many records and bytes wait behind the transaction, how long it has been open, and whether
-it blocks compaction. If the transaction hangs, this finding has the same severity as its `hanging_transaction` finding.
-Otherwise it is `info`.
+Rule: The LSO stays at the first offset of a partition's oldest open transaction. The finding says how many records
+and bytes wait behind the transaction, how long it has been open, and whether it blocks compaction.
+* `pinned`: If that transaction hangs, this finding has the same severity as its `hanging_transaction` finding.
+  Otherwise it is info.
 
 Normal: Every transaction holds the LSO while it is open. So a copy of a running broker nearly always has some of these
 findings.

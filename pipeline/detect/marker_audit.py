@@ -7,12 +7,12 @@ Rule: The coordinator first records its decision (PrepareCommit or PrepareAbort)
 it records that the transaction is complete (CompleteCommit or CompleteAbort). The audit compares each decision with its
 first marker in each partition.
 * `missing`: The transaction is complete, but one of its partitions has no marker.
-* `vanished`: The partition has no record of that transaction either, so whatever it committed there is lost. An unclean
-  leader election can cause this. A producer can also add a partition and never write to it, so check that before you
-  send records again. The log must be whole and not compacted from the producer's previous marker on, or else from
-  offset 0, and have no batch of the transaction's epoch there. Otherwise the class is `missing`, as it is in
-  `__consumer_offsets`, and if the log shows that the partition kept its leader. The findings of one partition form one
-  problem for each change of its leader.
+* `vanished`: The partition has no record of that transaction either, so whatever it committed there is lost. An
+  unclean leader election can cause this. A producer can also add a partition and never write to it, so check that
+  before you send records again. The log must be whole and not compacted from the producer's previous marker on, or
+  else from offset 0, and have no batch of the transaction's epoch there. Otherwise the class is `missing`, as it is
+  in `__consumer_offsets`, and if the log shows that the partition kept its leader. The findings of one partition form
+  one problem for each change of its leader. This is minor for the aborted transactions that the same partition lacks.
 * `unexpected`: A COMMIT marker belongs to no transaction.
 * `wrong_outcome`: The marker says COMMIT and the decision says ABORT, or the other way round. A broker crash can cause
   this without any fault of the client. A coordinator loads its log beyond the high watermark
@@ -27,11 +27,12 @@ first marker in each partition.
   even if the abort came within `clock_skew_ms` of the transaction's start. If the cleaner has removed the decision, the
   audit compares the markers of a transaction with each other. That needs transaction.version 2, or an incremental
   audit whose previous run fetched the cluster while the transaction was open.
-* `split`: Before transaction.version 2, a late EndTxn request can end a later transaction early, and so split it in two
-  (KAFKA-17754). Two consecutive transactions of one epoch then have opposite outcomes, and only together do they cover
-  the id's usual partitions or topics. The first one has the outcome of an earlier request of that epoch. The id must
-  have at least five commits of the usual shape, and no other commits except such halves. The halves must be rare: at
-  most 100, and a third of its commits. Only the application's log can prove a split.
+* `split`: Before transaction.version 2, a late EndTxn request can end a later transaction early, and so split it in
+  two (KAFKA-17754). Two consecutive transactions of one epoch then have opposite outcomes, and only together do they
+  cover the id's usual partitions or topics. The first one has the outcome of an earlier request of that epoch. The id
+  must have at least five commits of the usual shape, and no other commits except such halves. The halves must be
+  rare: at most 100, and a third of its commits. Only the application's log can prove a split. This is info if the
+  committed half has only offsets, because an application that gives up on its input does the same.
 * `wrong_epoch`: The marker has another producer epoch than the decision.
 * `early_completion`: The first marker arrived after the transaction was recorded as complete. If the broker was running
   during the copy, the marker must also follow the marker of a transaction that was decided later.

@@ -9,7 +9,7 @@ may not change. See [Replicas of compacted logs](../reference/hangs.md#replicas-
   the compacted part, the producer and the type of a marker count in place of the checksum.
 * `missed_marker`: A replica has batches of a transaction, but not its marker. There, the transaction stays open, or
   takes the outcome of the producer's next marker. This happens if a follower is behind for longer than
-  `delete.retention.ms`, because the leader's cleaner removes the marker meanwhile.
+  `delete.retention.ms`. This is major and not proven if the logs do not show the right outcome.
 * `records_on_one_replica`: One replica serves records that another does not, and the times at which their cleaners ran
   do not explain it. An example is a record whose tombstone a follower has missed.
 * `lost_tail`: The replica with the newer leader epoch lacks the last records of the other replica.
@@ -18,15 +18,15 @@ may not change. See [Replicas of compacted logs](../reference/hangs.md#replicas-
 * `unclean_election`: `__cluster_metadata` shows that a leader was elected while it was outside the ISR. This is a
   finding of its own if the old leader has already truncated its log, or was not copied. Otherwise the finding about the
   difference names the election.
+* `uncommitted_tail`: The replicas differ, but nothing shows that those records were acknowledged.
+* `other_incarnation`: The replicas share no batch, and their leader epochs do not follow each other. Brokers before
+  2.8 have no topic ids, so a directory may be left over from a deleted topic of the same name.
 
 Different batches are critical if the records had been acknowledged. That is the case if they are below the high
 watermark of the older replica, or if a COMMIT marker shows it.
 
 Normal: A follower may lag behind, and each broker compacts its replica at its own time. After a clean election, a
-replica may truncate records above the high watermark
-(`uncommitted_tail`, info). Brokers before 2.8 have no topic ids, so a directory may be left over from a deleted topic
-of the same name (`other_incarnation`, info). In that case the replicas share no batch, and their leader epochs do not
-follow each other.
+replica may truncate records above the high watermark.
 
 Refuted by: A copy of the older replica that was taken before it truncated its log, or a file that the copy lacks.
 """

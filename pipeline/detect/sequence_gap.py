@@ -3,14 +3,14 @@
 Promise: The sequence numbers of a producer follow each other without a gap in each partition (KIP-98; Kafka:
 `ProducerAppendInfo.checkSequence`). A gap can mean that records were lost.
 
-Rule: In the complete part of a log, a batch skips sequence numbers of its producer epoch (`lost`). For example, one
-batch ends with sequence 4 and the next begins with 8. Or the numbers restart without repeating a batch (`reset`). Under
-transaction.version 2, each transaction has a new epoch and must begin at 0. If it does not, the numbers before its
-first batch are `lost` too.
+Rule: The audit follows the sequence numbers of each producer epoch in the complete part of a log.
+* `lost`: A batch skips numbers. For example, one batch ends with sequence 4 and the next begins with 8. Under
+  transaction.version 2, each transaction has a new epoch and must begin at 0, so the numbers before its first batch
+  count too. For a producer's first batch in a partition, this is info and not proven.
+* `reset`: The numbers restart without repeating a batch.
 
 The finding also says what else the log shows at that place, because it may be the cause: a new epoch, a leader change,
-the producer's first batch in the partition, or a snapshot that no longer lists the producer. A gap between two batches
-is major. A first batch that does not begin at 0 is info.
+the producer's first batch in the partition, or a snapshot that no longer lists the producer.
 
 Normal: Sequences wrap around at 2147483647, and a new epoch begins at 0. If compaction, retention or DeleteRecords
 removed batches, the producer's next batch may have any sequence number.

@@ -5,7 +5,8 @@ Promise: No promise is broken. But read_committed consumers must wait for the sl
 
 Rule: The audit measures each transaction in the coordinator's log. It compares times only between records of one leader
 epoch, because those come from the same clock.
-* `timed_out`: The coordinator aborted the transaction after transaction.timeout.ms.
+* `timed_out`: The coordinator aborted the transaction after transaction.timeout.ms. Its records are lost unless they
+  are sent again.
 * `long_running`: The transaction did not time out, but more than `health.long_running_ms` passed from its start to the
   decision to commit or abort.
 * `slow_markers`: More than `health.commit_latency_ms` passed from that decision until all markers were written.

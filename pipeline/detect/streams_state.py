@@ -4,26 +4,28 @@ Promise: A store holds the same data as the committed records of its changelog t
 store can restore it. After a crash under exactly-once, Kafka Streams wipes a store that may hold aborted writes
 (KIP-129).
 
-Rule: Every audit checks the changelogs. With `--state-dir` it also checks the stores, and with `deep: true` it compares
-their contents. The manual's page on Kafka Streams state has the details.
-* `changelog_trimmed`: The changelog of a key-value store no longer begins at offset 0.
+Rule: Every audit checks the changelogs. With `--state-dir` it also checks the stores, and with `deep: true` it
+compares their contents. [The manual's page on Kafka Streams stores](../reference/streams.md) has the details.
+* `changelog_trimmed`: The changelog of a key-value store no longer begins at offset 0. This is proven only if a
+  compared store holds keys that the topic lacks, and the topic has no time to live.
 * `changelog_recreated`: The topic was deleted and created again, but the group continued from its old offsets.
 * `unsafe_changelog`: The topic deletes old records of a key-value store, allows unclean leader elections, or replaces
-  the timestamps of its records.
+  the timestamps of its records. This is not proven for a cleanup.policy, which may be intended.
 * `offset_beyond_end`: A store has applied an offset that the changelog has not reached.
 * `checkpoint_outlived_crash`: A process wrote a `.checkpoint` file, and later wrote records in a transaction that was
-  aborted. The store has not been wiped since.
+  aborted. The store has not been wiped since. This is proven only if the store holds aborted writes, because an older
+  copy of the directory looks the same.
 * `aborted_writes`: A store holds the value of an aborted record, and Kafka Streams will use the store without restoring
   it.
-* `store_differs`: Such a store differs in another way from the committed changelog, up to the store's offset.
+* `store_differs`: Such a store differs in another way from the committed changelog, up to the store's offset. This is
+  not proven if a time to live on the changelog explains the difference.
 * `changed_after_abort`: A process wrote the keys of its aborted transaction again, but with other values. For example,
   a count was 5 in the aborted transaction and is 6 in the retry. This is info, unless the last of those keys got the
   same value after the same number of records, which suggests that the processing is repeatable.
 
 Normal: The changelog of a window store loses its old records. A standby store is behind its changelog. If a key has a
-committed record after the store's offset, the key is not compared, because a restore overwrites it. Kafka Streams
-restores a store anyway if RocksDB marks it as open, or if it has no checkpoint. A store is reported as not checked if
-it may be newer than the copy of the logs, or if the logs do not name its process.
+committed record after the store's offset, the key is not compared, because a restore overwrites it. Timestamps are
+not compared either.
 
 Refuted by: A topic that is named like a changelog but is not one, or results that depend on more than the input.
 """

@@ -13,7 +13,7 @@ import pytest
 from jobs import explain
 from pipeline.detect.pages import CLASSES
 from schemas import DOCUMENTED, gold
-from tools import generate
+from tools import detectors, generate
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -90,11 +90,34 @@ def test_explain_joins_the_lines_of_a_list_item(capsys: pytest.CaptureFixture[st
     assert not re.search(r"\S  +\S", capsys.readouterr().out)
 
 
+@pytest.mark.parametrize("code", sorted(CLASSES))
+def test_a_page_rates_each_class_once(code: str) -> None:
+    page = detectors.render_page(code, explain.PAGES[code])
+    rated = re.findall(r"^\* `(\w+)` \([\w ]+; (\w+)\): ", page, re.M)
+    assert sorted(rated) == sorted((entry.name, entry.certainty) for entry in CLASSES[code])
+
+
+def test_the_overview_names_only_classes_that_can_fail_a_run() -> None:
+    names = set(re.findall(r"`(\w+)`", detectors.render_overview()))
+    assert {"torn", "overtaken", "skipped"} <= names
+    assert not {"split", "timed_out", "moved"} & names
+
+
+def test_the_classes_for_unread_input_are_explained_together() -> None:
+    page = (DOCS / "reference/groups.md").read_text(encoding="utf-8")
+    section = page.split("# Unread input\n")[1].split("\n#")[0]
+    assert set(re.findall(r"^\| `(\w+/\w+)`", section, re.M)) == {
+        f"{entry.code}/{entry.name}"
+        for entry in chain.from_iterable(CLASSES.values())
+        if entry.shows_unread_input
+    }
+
+
 def test_a_docstring_without_a_part_is_refused() -> None:
     text = explain.PAGES["manual_abort"]
-    assert generate.render_detector_page("manual_abort", text).startswith("# manual_abort\n")
+    assert detectors.render_page("manual_abort", text).startswith("# manual_abort\n")
     with pytest.raises(ValueError, match="Normal"):
-        generate.render_detector_page("manual_abort", text.replace("Normal:", "Usual:"))
+        detectors.render_page("manual_abort", text.replace("Normal:", "Usual:"))
 
 
 @pytest.mark.parametrize("name", ["guides/sql.md", "reference/tables.md"])
