@@ -9,7 +9,7 @@ import click
 
 from jobs import attempts, doctor, set_up
 from jobs import run as job
-from jobs.help_texts import COMMANDS, PROGRAM_HELP, SPARK_NOTE
+from jobs.help_texts import COMMAND_GROUPS, COMMANDS, FIRST_OPTIONS, PROGRAM_HELP, SPARK_NOTE
 from jobs.messages import print_message
 from jobs.options import (
     BLOCKED,
@@ -62,6 +62,7 @@ class Job(click.Command):
         super().__init__(name, **attributes)
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        super().format_epilog(ctx, formatter)
         COMMANDS[self.name or ""].write_examples_and_codes(formatter)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -96,18 +97,36 @@ class Jobs(click.Group):
             raise OutputClosed from error
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Lists the options of `audit` too, because most people look for them."""
-        super().format_options(ctx, formatter)
+        """Lists the commands first, and then the options that a new user needs."""
+        self.format_commands(ctx, formatter)
+        audit_options = {option.opts[0]: option for option in self.commands["audit"].params}
+        sections = {
+            "Main options of audit (audit --help lists all of them)": [
+                audit_options[flag] for flag in FIRST_OPTIONS
+            ],
+            "Other options": self.get_params(ctx),
+        }
+        for title, options in sections.items():
+            records = [option.get_help_record(ctx) for option in options]
+            with formatter.section(title):
+                formatter.write_dl([record for record in records if record is not None])
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        width = max(map(len, self.commands))
+        for title, names in COMMAND_GROUPS.items():
+            rows = [
+                (name.ljust(width), self.commands[name].get_short_help_str(formatter.width))
+                for name in names
+            ]
+            with formatter.section(title):
+                formatter.write_dl(rows)
+
+    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         PROGRAM_HELP.write_examples_and_codes(formatter)
-        records = [option.get_help_record(ctx) for option in self.commands["audit"].params]
-        with formatter.section("Options of audit, and of ingest, replay and detect"):
-            formatter.write_dl([record for record in records if record is not None])
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Lists the commands in the order of `COMMANDS`, which has the most used ones first."""
-        names = list(COMMANDS)
-        names.insert(names.index("fetch") + 1, "collect")
-        return names
+        """Lists the commands in the order of the help."""
+        return [name for names in COMMAND_GROUPS.values() for name in names]
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
         """Names the command that was probably meant."""
@@ -126,7 +145,6 @@ class Jobs(click.Group):
     options_metavar="",
     subcommand_metavar="[COMMAND] [OPTIONS] [--spark OPTIONS OF SPARK-SUBMIT]",
     help=f"{PROGRAM_HELP.summary}\n\n{PROGRAM_HELP.description}",
-    epilog=SPARK_NOTE,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 def cli() -> None:
@@ -157,7 +175,7 @@ def _add_job(name: str, options: Options) -> None:
 
     for option in reversed(options + PAGE + COMMON):
         command = option(command)
-    cli.command(name)(command)
+    cli.command(name, epilog=SPARK_NOTE)(command)
 
 
 for _name in attempts.STEPS:

@@ -60,6 +60,25 @@ PROGRAM_HELP = Help(
     _VERDICTS,
 )
 
+COMMAND_GROUPS = {
+    "Check a cluster": ("audit", "blocked", "mirror"),
+    "Understand the results": ("show", "explain", "report", "sql", "notebooks"),
+    "Prepare and automate audits": (
+        "doctor",
+        "set-up",
+        "fetch",
+        "collect",
+        "ingest",
+        "replay",
+        "detect",
+        "gate",
+        "publish",
+    ),
+}
+
+FIRST_OPTIONS = ("--bootstrap-server", "--command-config", "--input", "--topics", "--output")
+"""The options of `audit` that the program's own help shows, because a first audit needs them."""
+
 SPARK_NOTE = (
     "Everything after --spark is passed to spark-submit, for example: "
     "--spark --master spark://host:7077 --conf k=v"

@@ -9,22 +9,17 @@ from collections.abc import Iterable, Iterator
 import click
 
 from jobs.cli import cli
-from jobs.help_texts import COMMANDS, PROGRAM_HELP, SPARK_NOTE, Help
+from jobs.help_texts import COMMAND_GROUPS, COMMANDS, PROGRAM_HELP, SPARK_NOTE, Help
 from pipeline import collect
 from pipeline.model.installation import DISTRIBUTION, LAUNCHER
 
+_AUDIT_LINK = "[`audit`](#audit)"
 _CODE = re.compile(r'(?<![\w-])--[a-z][a-z-]*[a-z]|\b_*[a-z]+(?:_[a-z]+)+\b|s3://[\w/]*|"[^"]+"')
 """Matches what Markdown should show as code: options, identifiers, addresses and quoted text."""
 
 
 def render_page() -> str:
     """Returns the page, with a section for each command."""
-    context = click.Context(cli)
-    commands = {name: cli.commands[name] for name in cli.list_commands(context)}
-    summaries = (
-        (f"[`{name}`](#{name})", command.get_short_help_str(limit=200))
-        for name, command in commands.items()
-    )
     blocks = [
         "# Commands",
         "This page lists every command and option. It is generated from the same texts as `--help`.",
@@ -32,36 +27,62 @@ def render_page() -> str:
         f"In a clone of the repository, the program is `{LAUNCHER}`. After `pip install`, it is `{DISTRIBUTION}`.",
         "To print its version, use `--version`.",
         SPARK_NOTE.replace("after --spark", "after `--spark`").replace(": --", ": `--") + "`",
-        _render_table(("Command", "What it does"), summaries),
     ]
-    first_with_options: dict[str, str] = {}
-    for name, command in commands.items():
+    for title, names in COMMAND_GROUPS.items():
+        summaries = (
+            (f"[`{name}`](#{name})", cli.commands[name].get_short_help_str(limit=200))
+            for name in names
+        )
+        blocks += [f"**{title}**", _render_table(("Command", "What it does"), summaries)]
+    for name in cli.list_commands(click.Context(cli)):
         blocks.append(f"## {name}")
         if name in COMMANDS:
-            blocks += _render_command(name, command, first_with_options)
+            blocks += _render_command(name)
         else:
             blocks += _render_argparse(name, collect.build_parser(f"{LAUNCHER} {name}"))
     return "\n\n".join(blocks) + "\n"
 
 
-def _render_command(
-    name: str, command: click.Command, first_with_options: dict[str, str]
-) -> Iterator[str]:
-    """`first_with_options` has the command that first showed each table of options. Later ones link to it."""
+def _render_command(name: str) -> Iterator[str]:
+    """Renders a section. Options and exit codes that a command shares with `audit` are described only there."""
+    command = cli.commands[name]
     context = click.Context(command)
     text = COMMANDS[name]
     yield text.summary
     yield _mark_code(text.description)
     yield f"Usage: `{' '.join([name, *command.collect_usage_pieces(context)])}`"
     yield from _render_examples(text)
-    options = (param for param in command.params if isinstance(param, click.Option))
-    if records := list(filter(None, (option.get_help_record(context) for option in options))):
-        table = _render_options(records)
-        first = first_with_options.setdefault(table, name)
-        yield table if first == name else f"It takes the same options as [`{first}`](#{first})."
-    if text.exit_codes:
+    if name == "audit":
+        yield _render_options(_list_options(name))
+    else:
+        yield from _render_options_beside_audit(name)
+    if name != "audit" and text.exit_codes == COMMANDS["audit"].exit_codes:
+        yield f"It has the same exit codes as {_AUDIT_LINK}."
+    elif text.exit_codes:
         rows = ((str(code), meaning) for code, meaning in text.exit_codes.items())
         yield _render_table(("Exit code", "Meaning"), rows)
+
+
+def _list_options(name: str) -> list[tuple[str, str]]:
+    """Returns the flag and the help text of each option of a command."""
+    command = cli.commands[name]
+    options = (param for param in command.params if isinstance(param, click.Option))
+    records = (option.get_help_record(click.Context(command)) for option in options)
+    return [record for record in records if record is not None]
+
+
+def _render_options_beside_audit(name: str) -> Iterator[str]:
+    options = _list_options(name)
+    audit_options = _list_options("audit")
+    if options == audit_options:
+        yield f"It takes the same options as {_AUDIT_LINK}."
+        return
+    if shared := [
+        f"`{flag.split()[0]}`" for flag, text in options if (flag, text) in audit_options
+    ]:
+        yield f"Options that it shares with {_AUDIT_LINK}: {', '.join(shared)}."
+    if own := [option for option in options if option not in audit_options]:
+        yield _render_options(own)
 
 
 def _render_examples(text: Help) -> Iterator[str]:
