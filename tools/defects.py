@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from itertools import groupby
 
-from pipeline.answers.errors.defects import FIRST_TRIES, describe_detection, list_sections
+from pipeline.answers.errors.defects import describe_detection, list_sections
 from pipeline.replay.known_defects import (
     Defect,
     Detection,
-    FirstTry,
+    Upgrade,
+    list_upgrades,
     read_defects,
     warn_of_version_2,
 )
@@ -32,41 +34,38 @@ brokers may have.
 
 ## Choose a release
 
-"Fixed in" names the first releases with a fix, and these may have other defects. So follow the line **Upgrade** of an
-entry. It names the newest known patch of the branch, and the listed defects that you can gain by moving there from an
-affected release. A later branch can add others. With `--kafka-version`, the reports compare with your own release.
+If **Affected** has no "since", the first affected release is not known.
+
+**Fixed in** names the first releases with a fix, and these may have other defects. So follow the line **Upgrade**.
+If it names several releases, choose the next one above yours. Each is the newest known patch of its branch. The line
+also names all listed defects that you can gain by moving there from an affected release. A later branch can add
+others. With `--kafka-version`, the reports compare with your own release.
 
 The same holds for a move to `transaction.version` 2. {version_2}
 
 ## Overview
 
-{count} were reproduced: {results}.
+{count} were reproduced. {results}.
+The rules were adjusted to these recordings, so [unseen cases score lower](reliability.md#scores-on-unseen-cases).
 
 * **Reproduced** names the unmodified release on which the defect was made to happen. Its recording is in
   `tests/defects`. For the other defects, "should find it" is only deduced from the audit's rules.
-* **With a delay** means that Byteman held a thread to make a race happen. It changed no value. The entry says where.
+* **Byteman** held a thread in some recordings, to make a race happen. It changed no value.
 * **With a declaration** means that you must [declare the application](../guides/declared-applications.md), because
   only its output shows the harm.
-* **First try** is what release 1.3.0 of the audit reported, before any rule was changed for the recording. That release
-  already had rules for some of these defects. The column is empty if that release was not tried.
 
 The audit reports an effect, such as a hang or a lost record. A finding does not prove which defect caused it.
-"Found" does not mean that the run fails. Several of these findings are unproven, minor or `info`.
-
-| Defect | What happens | Component | Fixed in | Reproduced | The audit | First try |
-|---|---|---|---|---|---|---|"""
+"Finds it" does not mean that the run fails. Several of these findings are unproven, minor or `info`."""
 
 
 def render_page() -> str:
     defects = read_defects().values()
     count = f"{len(_list_reproduced())} of the {len(defects)} defects"
-    lines = [
-        _HEAD.format(count=count, results=_count_results(), version_2=warn_of_version_2()),
-        *map(_render_row, defects),
-    ]
+    lines = [_HEAD.format(count=count, results=_count_results(), version_2=warn_of_version_2())]
+    lines += _render_overview()
     for defect in defects:
         lines += ["", f"## {defect.id}", "", f"{defect.title}.", ""]
-        lines += [f"* **{label}**: {text}" for label, text in list_sections(defect).items()]
+        lines += [f"* **{label}**: {text}" for label, text in _list_page_sections(defect).items()]
     return "\n".join(lines) + "\n"
 
 
@@ -75,7 +74,7 @@ def update_readme(text: str) -> str:
         f"{len(_list_reproduced())} of {len(read_defects())} [known defects of Kafka](docs/reference/defects.md), "
         "reproduced on real releases"
     )
-    text, count = _README_ROW.subn(f"| {subject} | {_count_first_tries()} |", text)
+    text, count = _README_ROW.subn(f"| {subject} | {_count_results()} |", text)
     if count != 1:
         raise ValueError(
             "README.md must have one table row that links to docs/reference/defects.md"
@@ -89,41 +88,44 @@ def _list_reproduced() -> list[Defect]:
 
 def _count_results() -> str:
     counts = Counter(defect.audit for defect in _list_reproduced())
-    return (
-        f"{counts[Detection.FINDS]} found, {counts[Detection.FINDS_WITH_DECLARATION]} found with a declaration, and "
-        f"{counts[Detection.CANNOT_SEE]} not visible. {_count_first_tries()}"
+    declared = counts[Detection.FINDS_WITH_DECLARATION]
+    found = counts[Detection.FINDS] + declared
+    return f"The audit finds {found}, of which {declared} need a declaration"
+
+
+def _render_overview() -> list[str]:
+    """Returns a list of defects for each result of the audit. The tested results come first."""
+    defects = sorted(
+        read_defects().values(),
+        key=lambda defect: (not defect.reproduced, list(Detection).index(defect.audit)),
     )
+    lines = []
+    for detection, members in groupby(defects, describe_detection):
+        lines += ["", f"### The audit {detection}", ""]
+        lines += [f"* {_link(defect)} ({defect.component}): {defect.title}" for defect in members]
+    return lines
 
 
-def _count_first_tries() -> str:
-    counts = Counter(
-        defect.reproduced.first_try
-        for defect in _list_reproduced()
-        if defect.reproduced and defect.reproduced.first_try
+def _list_page_sections(defect: Defect) -> dict[str, str]:
+    """Returns the paragraphs of `explain`, without what the top of the page or another entry says."""
+    sections = list_sections(defect)
+    since = f", since {defect.introduced}" if defect.introduced else ""
+    condition = f", only with {defect.only_with}" if defect.only_with else ""
+    sections["Affected"] = f"{defect.component}{since}{condition}."
+    if upgrades := list_upgrades([defect]):
+        sections["Upgrade"] = f"Choose {', or '.join(map(_describe_upgrade, upgrades))}."
+    if not defect.reproduced and not defect.not_reproduced:
+        del sections["Reproduced"]
+    return sections
+
+
+def _describe_upgrade(upgrade: Upgrade) -> str:
+    gains = ", ".join(
+        _link(defect) if defect.fixed else f"{_link(defect)}, which has no known fix"
+        for defect in upgrade.gained
     )
-    return (
-        f"At the first try of {counts.total()} of them, "
-        f"{counts[FirstTry.FOUND]} found, {counts[FirstTry.FOUND_WITH_DECLARATION]} found with a declaration, "
-        f"{counts[FirstTry.PARTLY_FOUND]} found in part, and {counts[FirstTry.MISSED]} missed"
-    )
+    return f"{upgrade.release} (can add {gains})" if gains else upgrade.release
 
 
-def _describe_release(defect: Defect) -> str:
-    recording = defect.reproduced
-    if recording is None:
-        return "tried without success" if defect.not_reproduced else "no"
-    return f"{recording.affected}, with a delay" if recording.delay else recording.affected
-
-
-def _render_row(defect: Defect) -> str:
-    recording = defect.reproduced
-    cells = (
-        f"[{defect.id}](#{defect.id.lower()})",
-        defect.title,
-        defect.component,
-        f"{defect.fixed_in} (partly)" if defect.remains else defect.fixed_in or "none known",
-        _describe_release(defect),
-        describe_detection(defect),
-        FIRST_TRIES[recording.first_try] if recording and recording.first_try else "",
-    )
-    return f"| {' | '.join(cells)} |"
+def _link(defect: Defect) -> str:
+    return f"[{defect.id}](#{defect.id.lower()})"

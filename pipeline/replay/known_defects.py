@@ -55,28 +55,17 @@ class Detection(StrEnum):
     CANNOT_SEE = "cannot_see"
 
 
-class FirstTry(StrEnum):
-    """What release 1.3.0 reported for a recording, before any rule was changed for it."""
-
-    FOUND = "found"
-    FOUND_WITH_DECLARATION = "found_with_declaration"
-    PARTLY_FOUND = "partly_found"
-    MISSED = "missed"
-
-
 class Reproduction(NamedTuple):
     """A defect's recording in `tests/defects/recordings`.
 
     Attributes:
         affected: The release on which the defect happened.
-        first_try: None if release 1.3.0 was not tried on it.
         fixed: The release on which the same steps did no harm, if one was recorded.
-        note: What happened, and what the first try lacked.
+        note: What happened.
         delay: Where Byteman held a thread, if it did. This completes "Byteman delayed".
     """
 
     affected: str
-    first_try: FirstTry | None = None
     fixed: str = ""
     note: str = ""
     delay: str = ""
@@ -221,8 +210,6 @@ def _build_defect(entry: dict[str, Any]) -> Defect:
     entry["component"] = Component(entry["component"])
     entry["audit"] = Detection(entry["audit"])
     if reproduced := entry.get("reproduced"):
-        if "first_try" in reproduced:
-            reproduced["first_try"] = FirstTry(reproduced["first_try"])
         entry["reproduced"] = Reproduction(**reproduced)
     return Defect(**entry)
 

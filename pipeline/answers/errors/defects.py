@@ -8,17 +8,11 @@ from pipeline.answers.answer import Answer, Fact
 from pipeline.answers.paste.events import Paste
 from pipeline.model.advice import Step
 from pipeline.model.installation import get_launcher
-from pipeline.replay.known_defects import Defect, Detection, FirstTry, advise_upgrade, read_defects
+from pipeline.replay.known_defects import Defect, Detection, advise_upgrade, read_defects
 
 LINE_IS_NO_PROOF = (
     "The line alone does not prove the defect, so compare the affected releases with yours."
 )
-FIRST_TRIES = {
-    FirstTry.FOUND: "found it",
-    FirstTry.FOUND_WITH_DECLARATION: "found it with a declaration",
-    FirstTry.PARTLY_FOUND: "found a part of it",
-    FirstTry.MISSED: "missed it",
-}
 _TICKET = re.compile(r"(?:kafka[-_ ]?)?(\d{4,6})", re.IGNORECASE | re.ASCII)
 
 
@@ -109,8 +103,6 @@ def _describe_reproduction(defect: Defect) -> str:
         sentences.append(f"The same steps were also recorded on {recording.fixed}.")
     if recording.delay:
         sentences.append(f"Byteman delayed {recording.delay}.")
-    if recording.first_try:
-        sentences.append(f"At the first try, the audit {FIRST_TRIES[recording.first_try]}.")
     return " ".join([*sentences, recording.note]).rstrip()
 
 

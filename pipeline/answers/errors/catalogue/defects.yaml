@@ -28,7 +28,6 @@
   reproduced:
     affected: 3.5.2
     fixed: 3.6.2
-    first_try: found
     note: A proxy held a Produce request until the client had given up and aborted. The consumer did not get the later
       commits.
 
@@ -62,10 +61,8 @@
   reproduced:
     affected: 3.6.2
     fixed: 3.7.0
-    first_try: partly_found
-    note: A proxy delivered a TxnOffsetCommit after its retry was committed, and the group could not start. The verdict
-      was unknown for a first copy, of a quiet broker that was killed. Release 1.3.0 finds the hang in the kept copy, of
-      a busy broker that was stopped.
+    note: A proxy delivered a TxnOffsetCommit after its retry was committed, and the group could not start. The broker
+      was busy, and was stopped before the copy.
 
 - id: KAFKA-17754
   title: A late EndTxn request splits the next transaction
@@ -83,7 +80,6 @@
   reproduced:
     affected: 3.9.1
     fixed: 4.0.0
-    first_try: missed
     note: A proxy delivered an abort request during the next transaction. The client committed a debit and a credit, and
       the consumer got only the credit.
 
@@ -100,7 +96,6 @@
   reproduced:
     affected: 4.1.0
     fixed: 4.2.0
-    first_try: found
     note: A proxy between two brokers delivered an ABORT marker during the next transaction. The client committed a
       debit and a credit, and the consumer got only the credit.
 
@@ -118,7 +113,6 @@
   reproduced:
     affected: 4.3.1
     fixed: 4.2.1
-    first_try: found
     note: Two producers committed while a partition's only replica was down. One record hung, and a later ABORT hid the
       other. No fixed release was available, so the control is a release from before the defect.
 
@@ -152,10 +146,8 @@
   reproduced:
     affected: 4.1.0
     fixed: 4.3.1
-    first_try: missed
-    note: Repeated InitProducerId requests used up the epochs before a Java producer took over. Release 1.3.0 passed a
-      first copy, whose coordinator was idle. It finds the hang in the kept copy, where another application keeps
-      working.
+    note: Repeated InitProducerId requests used up the epochs before a Java producer took over. Another application kept
+      the coordinator busy.
 
 - id: KAFKA-20310
   title: A new coordinator forgets a producer's next id
@@ -193,10 +185,8 @@
   reproduced:
     affected: 4.0.0
     fixed: 4.0.1
-    first_try: partly_found
-    note: Repeated InitProducerId requests used up the epochs before a Java producer took over. Release 1.3.0 found the
-      double step. It found the hang only when another application kept working, and advised a restart, which does not
-      help.
+    note: Repeated InitProducerId requests used up the epochs before a Java producer took over. Another application kept
+      the coordinator busy.
 
 - id: KAFKA-16352
   title: A transaction stays in PrepareCommit or PrepareAbort
@@ -262,10 +252,8 @@
   reproduced:
     affected: 4.2.0
     fixed: 4.2.1
-    first_try: partly_found
-    note: The coordinator was upgraded while the partition's leader still ran 4.1.0. The verdict was unknown for a first
-      copy, whose coordinator was quiet. Release 1.3.0 finds the hang in the kept copy, but advises a restart, which
-      does not help.
+    note: The coordinator was upgraded while the partition's leader still ran 4.1.0. Another application kept the
+      coordinator busy.
 
 - id: KAFKA-15552
   title: Two producers get the same producer id
@@ -296,10 +284,8 @@
   reproduced:
     affected: 4.0.0
     fixed: 4.1.0
-    first_try: partly_found
     note: A proxy delayed the metadata of a new partition's leader. The first record of each Java producer expired with
-      an error. On 4.1.0, that happened only to the idempotent producer. The gap was reported as info, so the run
-      passed.
+      an error. On 4.1.0, that happened only to the idempotent producer.
 
 - id: KAFKA-19690
   title: A write after a timeout gets a fatal error
@@ -358,7 +344,6 @@
   reproduced:
     affected: 4.0.0
     fixed: 4.0.1
-    first_try: found
     note: A restarted consumer received 7 committed records again.
 
 - id: KAFKA-13636
@@ -375,9 +360,7 @@
   reproduced:
     affected: 2.8.1
     fixed: 2.8.2
-    first_try: missed
-    note: A restarted consumer skipped 4 records. The broker kept offsets for one minute, and the first try looked
-      only for offsets that were older than a day.
+    note: A restarted consumer skipped 4 records. The broker kept offsets for one minute.
 
 - id: KAFKA-16371
   title: A refused offset commit stays pending
@@ -395,7 +378,6 @@
   reproduced:
     affected: 3.7.0
     fixed: 3.7.1
-    first_try: missed
     note: A consumer received nothing until the broker was restarted.
 
 - id: KAFKA-20634
@@ -436,9 +418,8 @@
   audit_note: The input must hold that replica and another one.
   reproduced:
     affected: 4.1.0
-    first_try: missed
     note: One of three brokers served 2 aborted records, an aborted offset commit and a deleted key, and blocked a
-      partition. The first try passed.
+      partition.
 
 - id: KAFKA-13727
   title: Cleaning a part of a segment exposes aborted records
@@ -455,7 +436,6 @@
   reproduced:
     affected: 2.8.1
     fixed: 2.8.2
-    first_try: missed
     note: After the compaction, a read_committed consumer received 3 aborted records.
 
 - id: KAFKA-14055
@@ -473,9 +453,7 @@
   reproduced:
     affected: 3.2.0
     fixed: 3.2.1
-    first_try: missed
-    note: On a new replica, 3 committed records hung and 3 others were hidden. The first try gave the verdict unknown,
-      because a transaction might hang.
+    note: On a new replica, 3 committed records hung and 3 others were hidden.
 
 - id: KAFKA-13194
   title: Compaction keeps an unreplicated value instead of a committed one
@@ -603,7 +581,6 @@
   reproduced:
     affected: 3.1.2
     fixed: 3.2.3
-    first_try: found_with_declaration
     note: The commit succeeded, and one record was lost.
 
 - id: KAFKA-18019
@@ -618,9 +595,7 @@
   reproduced:
     affected: 3.9.1
     fixed: 4.1.0
-    first_try: found
-    note: The fenced instance repeated 5 records. The first try found them, but also said that such a client can abort
-      and continue.
+    note: The fenced instance repeated 5 records.
 
 - id: KAFKA-14196
   title: Records are consumed twice after a rebalance
@@ -636,7 +611,6 @@
   reproduced:
     affected: 3.2.1
     fixed: 3.2.3
-    first_try: found_with_declaration
     note: The group received 5 records twice.
 
 - id: librdkafka-4953
@@ -646,7 +620,7 @@
     already stored. The broker cannot recognise the duplicate.
   classes: [content_duplicate/resent]
   audit: finds
-  audit_note: The audit needs `--deep` to compare the records.
+  audit_note: The audit needs the setting `deep` to compare the records.
 
 - id: librdkafka-empty-commit
   other_ids: [confluent-kafka-dotnet-1568]
@@ -689,7 +663,6 @@
   reproduced:
     affected: 4.1.0
     fixed: 4.3.1
-    first_try: found
     note: After the restart, the application published counts that were too high.
 
 - id: KAFKA-18943
@@ -705,8 +678,7 @@
   reproduced:
     affected: 3.9.0
     fixed: 3.9.1
-    first_try: partly_found
-    note: After a crash, 5 records were repeated. The first try found them with `by`, but a declared count passed.
+    note: After a crash, 5 records were repeated.
 
 - id: KAFKA-14294
   title: The output of a punctuator is not committed
@@ -721,8 +693,7 @@
   reproduced:
     affected: 3.3.1
     fixed: 3.4.0
-    first_try: partly_found
-    note: The punctuator lost 3 records. The first try named them, but said that the application would write them again.
+    note: The punctuator lost 3 records.
 
 - id: KAFKA-17635
   title: Records of a repartition topic are deleted before they are committed
@@ -752,7 +723,7 @@
   fixed: [3.6.2, 3.7.0]
   classes: [streams_state/store_differs]
   audit: finds
-  audit_note: The audit needs a copy of the state directory, and `--deep`.
+  audit_note: The audit needs a copy of the state directory, and the setting `deep`.
 
 - id: KAFKA-14172
   title: A task reads old values from its cache
