@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections import defaultdict
 from importlib.metadata import Distribution, PackageMetadata, PackageNotFoundError, distribution
 from pathlib import Path
 
@@ -11,15 +11,14 @@ REPOSITORY = Path(__file__).resolve().parent.parent
 PAGE = REPOSITORY / "docs" / "reference/licences.md"
 _HEAD = """# Licences of the dependencies
 
-This page lists the licences of the packages that the audit depends on. None of them is part of this repository; the
-installation downloads what `setup.cfg` names. Spark, Delta Lake and the JARs of Delta Lake (`io.delta`) are under the
-Apache License 2.0.
+This page lists the packages that an installation downloads, by licence. None of them is part of this repository.
+Spark, Delta Lake and the JARs of Delta Lake (`io.delta`) are under the Apache License 2.0.
 
-In the column "Used for", *run* means that an audit needs the package, and *dev* means that only the tests or the manual
-need it. `python -m tools.licences` generates the table from the packages' own metadata.
+`python -m tools.licences` generates the table from the packages' own metadata, for the versions in `constraints.txt`.
+It leaves out the packages that only the tests, the manual or JupyterLab need.
 
-| Package | Version | Used for | Licence |
-|---|---|---|---|
+| Licence | Packages |
+|---|---|
 """
 _CLASSIFIER = "License :: OSI Approved :: "
 
@@ -54,28 +53,16 @@ def find_dependencies(of: str) -> set[str]:
     return dependencies
 
 
-def render_rows(pins: list[str], direct: list[str]) -> Iterator[str]:
-    """Lines of the table, in the order of the pins; what is not installed here is left out.
-
-    Args:
-        pins: Lines `name==version`.
-        direct: Packages that an audit imports.
-    """
-    at_run = set().union(*map(find_dependencies, direct))
-    for pin in pins:
-        package = _find_installed(pin.partition("==")[0])
-        if package is not None:
-            use = "run" if _normalise_name(package.name) in at_run else "dev"
-            yield f"| {package.name} | {package.version} | {use} | {read_licence(package.metadata)} |\n"
-
-
 def render_page() -> str:
-    """The whole page."""
+    """Returns the page, with a row for each licence."""
     from jobs.set_up import read_requirements
 
-    pins = (REPOSITORY / "constraints.txt").read_text(encoding="utf-8").splitlines()
     direct = [_parse_name(text) for text in read_requirements(is_dev=False)]
-    return _HEAD + "".join(render_rows([pin for pin in pins if "==" in pin], direct))
+    packages = defaultdict(list)
+    for name in sorted(set().union(*map(find_dependencies, direct))):
+        packages[read_licence(distribution(name).metadata)].append(name)
+    rows = (f"| {licence} | {', '.join(names)} |\n" for licence, names in sorted(packages.items()))
+    return _HEAD + "".join(rows)
 
 
 def _parse_name(requirement: str) -> str:

@@ -17,7 +17,13 @@ from tools import detectors, generate
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md"))]
+PAGES = [
+    ROOT / "README.md",
+    ROOT / "CHANGELOG.md",
+    ROOT / "CONTRIBUTING.md",
+    ROOT / "tests/lab/README.md",
+    *sorted(DOCS.rglob("*.md")),
+]
 SOURCES = "\n".join(file.read_text() for file in sorted((ROOT / "pipeline").rglob("*.py")))
 TEXTS = [file for file in sorted((ROOT / "pipeline").rglob("*.py")) if "wire" not in file.parts]
 REGENERATE = "run: python -m tools.generate"

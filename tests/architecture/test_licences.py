@@ -5,17 +5,19 @@ from __future__ import annotations
 from tools import licences
 
 
+def _read_licences(page: str) -> dict[str, str]:
+    _, *rows = (line.strip("| ").split(" | ") for line in page.splitlines() if line[:2] == "| ")
+    return {name: licence for licence, names in rows for name in names.split(", ")}
+
+
 def test_the_page_matches_the_installed_packages() -> None:
-    written = licences.PAGE.read_text(encoding="utf-8").splitlines()
-    stale = [line for line in licences.render_page().splitlines() if line not in written]
-    assert stale == [], "run: python -m tools.licences"
-    pins = (licences.REPOSITORY / "constraints.txt").read_text(encoding="utf-8").split()
-    assert len([line for line in written if line[:1] == "|"]) - 2 == len(pins)
+    """Another version of Python may need fewer packages."""
+    written = _read_licences(licences.PAGE.read_text(encoding="utf-8"))
+    installed = _read_licences(licences.render_page())
+    assert installed.items() <= written.items(), "run: python -m tools.licences"
 
 
-def test_runtime_and_development_packages_are_marked() -> None:
-    lines = licences.PAGE.read_text(encoding="utf-8").splitlines()
-    cells = [[cell.strip() for cell in line.split("|")] for line in lines if line[:1] == "|"]
-    use = {name: use for _, name, _, use, *_ in cells}
-    assert {use[name] for name in ("pyspark", "pyarrow", "great_expectations")} == {"run"}
-    assert {use[name] for name in ("mypy", "pytest", "moto")} == {"dev"}
+def test_only_the_packages_of_an_installation_are_listed() -> None:
+    names = set(_read_licences(licences.PAGE.read_text(encoding="utf-8")))
+    assert names >= {"pyspark", "py4j", "pyarrow", "great-expectations"}
+    assert names.isdisjoint({"mypy", "pytest", "moto"})

@@ -61,7 +61,7 @@ def test_ci_and_the_parts_select_each_test_once():
 @pytest.mark.slow
 @pytest.mark.parametrize(("occasion", "marks"), [("commit", "not full"), ("release", "full")])
 def test_the_manual_says_when_its_tests_run(occasion, marks):
-    lists = re.findall(rf"Each {occasion}: (.*?`)\.", TESTED.read_text())
+    lists = re.findall(rf"Each (?:{occasion}|commit and release): (.*?`)\.", TESTED.read_text())
     named = set(re.findall(r"`(.*?)`", " ".join(lists)))
     assert named == {test.partition("::")[0] for test in collect(*named, "-m", marks)}
 
