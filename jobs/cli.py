@@ -143,7 +143,7 @@ class Jobs(click.Group):
 @click.group(
     cls=Jobs,
     options_metavar="",
-    subcommand_metavar="[COMMAND] [OPTIONS] [--spark OPTIONS OF SPARK-SUBMIT]",
+    subcommand_metavar="[COMMAND] [OPTIONS] [--spark SPARK_OPTIONS]",
     help=f"{PROGRAM_HELP.summary}\n\n{PROGRAM_HELP.description}",
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
