@@ -197,13 +197,3 @@ class Table(NamedTuple):
         return ", ".join(
             f"{column.name} {column.type.replace('long', 'bigint')}" for column in self.columns
         )
-
-    def markdown(self) -> str:
-        """The table's page: purpose, key, and one row a column."""
-        lines = [f"## {self.full_name}", "", self.doc, ""]
-        lines += [f"Key: {', '.join(f'`{name}`' for name in self.key)}", ""]
-        lines += ["| column | type | null | meaning |", "|---|---|---|---|"]
-        for column in self.add_code_names().columns:
-            null = "yes" if column.nullable else ""
-            lines.append(f"| `{column.name}` | `{column.type}` | {null} | {column.doc} |")
-        return "\n".join(lines) + "\n"

@@ -14,6 +14,7 @@ from pydantic.fields import FieldInfo
 from jobs import options
 from pipeline.settings import applications, locations, values
 from pipeline.settings.config import Config
+from pipeline.settings.record_rules import Flow, SameKeys
 from pipeline.settings.suppressions import Suppression
 from pipeline.settings.validation import list_sections
 
@@ -73,9 +74,11 @@ range, the audit names the file and the line, and exits with 2.
 
 The names of topics, groups and ids are case-sensitive. Words such as `major` and `true` are not.
 
+## Settings and the name of a run
+
 The default [name of a run](../concepts/how-it-works.md#runs-and-outputs) includes a hash of the settings. These
-settings do not change that hash: `inputs`, `state_dirs`, `cluster`, `output`, `run_id`, `keep_runs`, `now_ms`, `stage`,
-`report`, `max_examples`, `read_all` and `redact_key_file`.
+settings do not change that hash: `inputs`, `state_dirs`, `cluster`, `mirror`, `output`, `run_id`, `keep_runs`,
+`publish`, `now_ms`, `stage`, `report`, `max_examples`, `read_all` and `redact_key_file`.
 """
 _TAIL = """\
 ## Suppressions
@@ -114,11 +117,20 @@ def render_page() -> str:
         if prefix.startswith("suppressions"):
             continue
         lines += [f"## {prefix or 'General'}", "", _read_summary(model), ""]
+        shared = _find_shared_fields(model)
+        if shared:
+            keys = ", ".join(f"`{field.alias or name}`" for name, field in shared.items())
+            lines += [f"It has these settings of [`same_keys`](#gaterecordssame_keys): {keys}.", ""]
+        own = {
+            name: field
+            for name, field in model.model_fields.items()
+            if name not in shared and not _is_section(field)
+        }
+        if not own:
+            continue
         lines += ["| Setting | Values | Default | Option | Meaning |", "|---|---|---|---|---|"]
         meanings = _read_meanings(model)
-        for name, field in model.model_fields.items():
-            if _is_section(field):
-                continue
+        for name, field in own.items():
             if name not in meanings:
                 raise ValueError(f"{model.__name__}.{name} is not explained in its docstring")
             full = f"{prefix}.{field.alias or name}" if prefix else name
@@ -136,11 +148,23 @@ def render_page() -> str:
     return "\n".join(lines) + "\n"
 
 
+def _find_shared_fields(model: type[BaseModel]) -> dict[str, FieldInfo]:
+    """Returns the settings that a record rule has in common with `same_keys`, whose section describes them."""
+    if model is SameKeys or not issubclass(model, Flow):
+        return {}
+    return {
+        name: field
+        for name, field in SameKeys.model_fields.items()
+        if field.default == model.model_fields[name].default
+    }
+
+
 def _collect_options() -> dict[str, click.Option]:
     """Returns the option that overrides each setting. Dots in its name are written as `__`."""
     options_by_setting: dict[str, click.Option] = {}
     groups = (options.READING, options.SELECTION, options.POLICY, options.PAGE, options.COMMON)
     groups += (options.CONNECTION, options.FETCHING, options.COPY, options.TARGET)
+    groups += (options.BLOCKED, (options.PUBLISH,))
     for decorate in (decorator for group in groups for decorator in group):
 
         def command() -> None:
@@ -202,7 +226,11 @@ def _describe_type(annotation: Any) -> list[str]:
     if origin is Literal:
         return [f"`{argument}`" for argument in arguments]
     if origin is typing.Annotated:
-        return _describe_type(arguments[0])
+        # Bounds are added to the annotations of a type such as `Milliseconds`.
+        written_as = [
+            words for kind, words in _READ_AS.items() if typing.get_args(kind)[1] in arguments
+        ]
+        return written_as or _describe_type(arguments[0])
     if origin is tuple:
         inner = arguments[0]
         if inner is Suppression:

@@ -11,8 +11,11 @@ from pathlib import Path
 import pytest
 
 from jobs import explain
+from pipeline.answers.errors.client_errors import ERRORS, find_errors
+from pipeline.answers.paste.events import read_paste
 from pipeline.detect.pages import CLASSES
 from schemas import DOCUMENTED, gold
+from tests.support.table_pages import read_documented_columns
 from tools import detectors, generate
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -44,11 +47,22 @@ def test_every_detector_has_a_page_and_no_page_is_left_over() -> None:
     assert set(CLASSES) == set(explain.PAGES)
 
 
-def test_every_table_has_a_section() -> None:
+def test_every_column_is_described() -> None:
     for table in DOCUMENTED.values():
-        text = (DOCS / f"reference/{table.layer}-tables.md").read_text(encoding="utf-8")
-        assert f"\n## {table.layer}.{table.name}\n" in text
-        assert all(f"| `{name}` |" in text for name in table.names)
+        rows = read_documented_columns(table)
+        columns = table.add_code_names().columns
+        assert set(rows) == {column.name for column in columns}
+        for column in columns:
+            null = "yes" if column.nullable else ""
+            assert rows[column.name].startswith(f"`{column.type}` | {null} | {column.doc}")
+
+
+def test_explain_knows_each_error_by_its_name_in_the_manual() -> None:
+    """The page leaves the causes and the steps for sending again to `explain`."""
+    page = (DOCS / "reference/client-errors.md").read_text(encoding="utf-8")
+    names = re.findall(r"^### (.*?)(?: \(.*\))?$", page, re.MULTILINE)
+    for name, error in zip(names, ERRORS, strict=True):
+        assert error in find_errors(read_paste(name)), name
 
 
 @pytest.mark.parametrize("code", sorted(CLASSES))

@@ -87,8 +87,9 @@ def test_the_nightly_set_up_creates_all_that_the_page_uses(tmp_path: Path) -> No
 
 def test_every_expectation_is_explained() -> None:
     text = (DOCS / "reference/gate.md").read_text(encoding="utf-8")
+    first_cells = " ".join(re.findall(r"^\| (.*?) \| ", text, re.M))
     for expected in build_suites(Gate()):
-        assert f"| `{expected.name}` | " in text
+        assert f"`{expected.name}`" in first_cells
 
 
 def test_the_count_of_faults_is_true() -> None:

@@ -16,6 +16,7 @@ from pipeline.tables.run_tables import RunTables
 from schemas import DOCUMENTED, bronze, get_physical_table, gold, silver
 from tests.spark.audits import run_audit
 from tests.support.recordings import recording
+from tests.support.table_pages import read_documented_columns
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 TABLES = [table for table in (*bronze.TABLES, *silver.TABLES, *gold.TABLES) if table.is_documented]
@@ -29,12 +30,6 @@ def output(spark, tmp_path_factory):
     return root
 
 
-def list_documented_columns(table):
-    page = (DOCS / f"reference/{table.layer}-tables.md").read_text()
-    section = page.split(f"## {table.layer}.{table.name}\n")[1].split("\n#")[0]
-    return re.findall(r"^\| `(\w+)` \|", section, re.MULTILINE)
-
-
 def locate(output, table):
     """Returns the documented folder of a table, and its kind if it is a part of `bronze/entry`."""
     if table.layer == "bronze" and table.name != "segment":
@@ -46,7 +41,7 @@ def read_with_deltalake(output, table, *filters):
     folder, kind = locate(output, table)
     filters = [*filters, ("kind", "=", kind) if kind else ("run_id", "=", "night")]
     return DeltaTable(folder).to_pyarrow_table(
-        columns=list_documented_columns(table), filters=filters, engine="datafusion"
+        columns=list(read_documented_columns(table)), filters=filters, engine="datafusion"
     )
 
 
@@ -121,7 +116,7 @@ def test_delta_spark_reads_the_same(spark, output, tables):
         rows = (
             spark.read.format("delta").load(folder).filter(f"kind = '{kind}'" if kind else "true")
         )
-        rows = rows.select(list_documented_columns(table)).toArrow()
+        rows = rows.select(list(read_documented_columns(table))).toArrow()
         assert sort_rows(rows) == sort_rows(read_with_deltalake(output, table)), table.name
 
 

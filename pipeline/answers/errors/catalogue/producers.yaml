@@ -881,7 +881,8 @@ errors:
     happened: The Java producer runs without idempotence, because another setting conflicts with it.
     written: not_a_write
     data: A retry can write a batch twice. Without acks=all, a change of leader can also lose acknowledged records.
-    log: They show batches without a producer id. With --deep, the detector `content_duplicate` reports repeated records.
+    log: They show batches without a producer id. With the setting deep, the detector `content_duplicate` reports
+      repeated records.
     steps:
       - Remove the setting that the line names. Set enable.idempotence=true, so that such a conflict becomes an error.
 
