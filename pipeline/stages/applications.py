@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+
+import pyarrow as pa
 
 from pipeline.model.query import Span
 from pipeline.replay.markers.partition import Key
+from pipeline.silver.ledger import combined_commits
 from pipeline.silver.ledger import commits as ledger_commits
 from pipeline.silver.ledger import inputs as ledger_inputs
 from pipeline.silver.ledger import outputs as ledger_outputs
@@ -58,24 +60,27 @@ def _write_inputs(
     """Replays only the partitions that some group commits. Their batches are not shuffled; the commits are."""
     tasks = [address.to_task(logs) for address in addresses]
     txns = run.tables.plan(ledger_commits.TXNS)
-    offsets_logs = list(ledger_commits.list_offsets_logs(logs))
-    commits = ledger_commits.describe_commits(
-        committed_offset=run.read(silver.COMMITTED_OFFSET),
-        offsets_txn=map_scans(
-            run.spark, ledger_commits.link_offsets_txns, txns, ddl=ledger_commits.OFFSETS_TXNS
-        ),
-        offsets_logs=make_local_frame(run.spark, offsets_logs, ledger_commits.OFFSETS_LOGS),
-        tasks=make_local_frame(run.spark, tasks, ledger_commits.TASKS),
+
+    def combine(pieces: Iterator[pa.Table]) -> Iterator[pa.RecordBatch]:
+        described = ledger_commits.describe_commits(logs, txns, pieces)
+        return combined_commits.combine_by_partition(described)
+
+    stored = run.tables.plan(ledger_commits.COMMITS)
+    commits = combined_commits.address_to_replicas(
+        map_scans(run.spark, combine, stored, ddl=combined_commits.COMBINED),
+        make_local_frame(run.spark, tasks, combined_commits.TASKS),
     )
     task_ids = {task[-1] for task in tasks}
     earlier = None
     if run.to_facts().is_continued:
         earlier = run.tables.plan(ledger_inputs.SOURCES[0], Span.NIGHTS, task_ids)
-    replayed = map_groups_with_state(
-        read_logs(run, ledger_inputs.SOURCES, task_ids),
-        partial(ledger_inputs.InputReplay, logs, earlier=earlier),
-        attached=commits,
-    )
+
+    def start(replica_id: int, combined: pa.Table) -> ledger_inputs.InputReplay:
+        attached = combined_commits.unpack(combined)
+        return ledger_inputs.InputReplay(logs, replica_id, attached, earlier)
+
+    batches = read_logs(run, ledger_inputs.SOURCES, task_ids)
+    replayed = map_groups_with_state(batches, start, attached=commits)
     run.write_all(replayed, TRANSACTION_INPUT)
 
 

@@ -1,150 +1,195 @@
-"""Gives each commit its transaction, and addresses it to the replay of its input partition."""
+"""Says what `__consumer_offsets` alone shows of each commit: its transaction, its outcome, and where its range begins.
+
+A commit and the marker of its transaction lie in the same log. So the task that reads the commits of a log also reads
+its transactions, and neither is shuffled to find the other.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 
+import numpy as np
 import pyarrow as pa
-from pyspark.sql import DataFrame
+import pyarrow.compute as pc
 
+from pipeline.coverage.night import NightLog
+from pipeline.replay.columns import HIGH, LOW, Longs, Mask, group_row_numbers
 from pipeline.replay.markers.partition import Key
-from pipeline.silver.ledger.links import LINK_COLUMNS, link_transactions
+from pipeline.silver.ledger.links import (
+    LINK_COLUMNS,
+    choose_codes,
+    has_value,
+    link_transactions,
+    to_nullable,
+)
 from pipeline.silver.ledger.logs import LedgerLog
-from pipeline.storage.arrow import parse_ddl
-from pipeline.storage.arrow_arrays import build_batch, to_batch
+from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
+from pipeline.tables.scan import Scan, read_sources
 from pipeline.tables.search import Search
 from schemas import silver
-from schemas.applications import InputReason, LedgerOutcome, Link
+from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome
 from schemas.codes import OFFSETS_TOPIC
 
-_OF_TRANSACTION = (
-    "transactional_id", "transaction_offset", "transaction_key", "marker_offset", "marker_ms", "marker_epoch",
-)  # fmt: skip
 _COPIED = (
     "copy", "topic", "partition", "offsets_partition", "record_offset", "group_id", "is_transactional", "append_ms",
     "committed_offset", "producer_id", "producer_epoch", "ownership", "owner_member_id", "owner_process_id",
     "group_protocol", "group_member_count",
 )  # fmt: skip
-_OF_TXN_ROW = ("copy", "partition", "first_offset", "is_counted_again", "is_carried")
+_OF_TRANSACTION = (
+    "transactional_id", "transaction_offset", "transaction_key", "marker_offset", "marker_ms", "marker_epoch",
+)  # fmt: skip
+_OF_PREVIOUS = ("previous_committed_offset", "previous_record_offset")
+_OF_NIGHT = ("is_provisional", "is_carried")
+_DERIVED = ("link", "outcome", "count_reason", "first_offset", *_OF_NIGHT)
 
+COMMITS = Search(
+    silver.COMMITTED_OFFSET,
+    (*_COPIED, *_OF_PREVIOUS, *_OF_NIGHT, "outcome", "marker_offset"),
+    where=(pc.field("outcome") != "superseded") | pc.field("marker_offset").is_valid(),
+)
+"""This leaves out a commit that a later one of its own transaction replaced."""
 TXNS = Search(
-    silver.PARTITION_TXN,
-    (*LINK_COLUMNS, *_OF_TXN_ROW),
-    {"topic": [OFFSETS_TOPIC], "is_transactional": [True]},
+    silver.PARTITION_TXN, (*LINK_COLUMNS, "first_offset", "is_counted_again", "is_carried")
 )
-OFFSETS_TXNS = (
-    "copy int, partition int, producer_id bigint, first_offset bigint, transactional_id string, "
-    "transaction_offset bigint, transaction_key bigint, marker_offset bigint, marker_ms bigint, marker_epoch int, "
-    "link string, outcome string, is_counted_again boolean, is_carried boolean"
-)
-OFFSETS_LOGS = (
-    "copy int, offsets_partition int, unbroken_offset bigint, certain_offset bigint, gap_reason string, "
-    "is_continued boolean"
-)
-"""`is_continued` is null unless the audit is incremental. `list_offsets_logs` explains the offsets."""
-
-
-TASKS = "copy int, topic string, partition int, offsets_partition int, replica_id bigint"
-
-
-def link_offsets_txns(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
-    """Turns rows of `TXNS` into `OFFSETS_TXNS`, by the rule that also links the outputs."""
-    for txns in map(to_batch, pieces):
-        columns = link_transactions(txns) | {name: txns[name] for name in _OF_TXN_ROW}
-        yield build_batch(parse_ddl(OFFSETS_TXNS), columns, len(txns))
-
-
-def list_offsets_logs(logs: Mapping[Key, LedgerLog]) -> Iterator[tuple[object, ...]]:
-    """Yields `OFFSETS_LOGS`, which say where no commit can be missing between a commit and the one that it replaced.
-
-    That holds if the replaced commit lies at or after `unbroken_offset`. The cleaner keeps the last commit below its
-    checkpoint, so it also holds for each commit from `certain_offset` on.
-    """
-    for (copy, topic, partition), log in logs.items():
-        if topic == OFFSETS_TOPIC:
-            is_missing = log.lacks_records or log.has_unread_records or log.start_offset > 0
-            is_only_cleaned = not is_missing and log.unbroken_offset <= log.cleaner_offset
-            yield (
-                copy,
-                partition,
-                None if log.has_unread_records else log.unbroken_offset,
-                log.cleaner_offset if is_only_cleaned else None,
-                (
-                    InputReason.COMMITS_MISSING if is_missing else InputReason.COMMITS_COMPACTED
-                ).value,
-                log.night and log.night.reason is None,
-            )
+DESCRIBED = pa.schema(
+    map(build_arrow_schema(TRANSACTION_INPUT).field, (*_COPIED, *_OF_TRANSACTION, *_DERIVED))
+).append(pa.field("previous_record_offset", pa.int64()))
+"""What is known of a commit without its input partition. A tombstone has no `committed_offset`."""
 
 
 def describe_commits(
-    *,
-    committed_offset: DataFrame,
-    offsets_txn: DataFrame,
-    offsets_logs: DataFrame,
-    tasks: DataFrame,
-) -> DataFrame:
-    """Returns what is known of each commit without its input partition. A tombstone has no `committed_offset`."""
-    # This leaves out a commit that a later one of its own transaction replaced.
-    commits = committed_offset.where("outcome <> 'superseded' OR marker_offset IS NOT NULL")
-    decided = (
-        _add_transactions(commits, offsets_txn)
-        .join(offsets_logs.hint("broadcast"), ["copy", "offsets_partition"])
-        .join(tasks.hint("broadcast"), ["copy", "topic", "partition", "offsets_partition"])
-        .selectExpr(
-            "*",
-            f"""CASE WHEN outcome IN ('materialised', 'no_group') THEN '{LedgerOutcome.COMMITTED}'
-                WHEN txn.outcome = '{LedgerOutcome.COMMITTED}' THEN '{LedgerOutcome.SUPERSEDED}'
-                ELSE coalesce(txn.outcome, '{LedgerOutcome.UNDECIDED}') END AS ended_as""",
-            """(coalesce(previous_record_offset, 0) >= unbroken_offset OR record_offset >= certain_offset) IS TRUE
-                AS is_previous_certain""",
+    logs: Mapping[Key, LedgerLog], txns: Scan, pieces: Iterable[pa.Table]
+) -> Iterator[pa.RecordBatch]:
+    """Turns rows of `COMMITS` into `DESCRIBED`. Each batch of the result is of one log.
+
+    The commits are stored log by log, so the task holds the `TXNS` of only one log at a time.
+    """
+
+    @lru_cache(maxsize=1)
+    def read_txns(replica_id: int) -> OffsetsTxns:
+        own = txns.replace_conditions(
+            {"replica_id": [replica_id], "is_transactional": [True]}, None
         )
-    )
-    has_previous = f"""is_previous_certain AND previous_committed_offset >= 0
-        AND ended_as IN ('{LedgerOutcome.COMMITTED}', '{LedgerOutcome.UNDECIDED}')"""
-    return decided.selectExpr(
-        "replica_id",
-        *_COPIED,
-        *(f"txn.{name}" for name in _OF_TRANSACTION),
-        f"coalesce(txn.link, if(is_transactional, '{Link.UNKNOWN}', NULL)) AS link",
-        "ended_as AS outcome",
-        # The other outcomes are also the names of reasons.
-        f"""CASE WHEN ended_as <> '{LedgerOutcome.COMMITTED}' THEN ended_as
-            WHEN NOT is_previous_certain THEN gap_reason END AS count_reason""",
-        f"if({has_previous}, previous_committed_offset, NULL) AS first_offset",
-        f"if({has_previous}, previous_record_offset, NULL) AS previous_record_offset",
-        # A transactional commit belongs to the night of its transaction. If this run lacks that, an earlier run had it.
-        """if(is_continued IS NULL, NULL, if(txn IS NULL, is_provisional, txn.is_counted_again) IS TRUE)
-            AS is_provisional""",
-        """if(is_continued IS NULL, NULL,
-            (is_carried OR txn.is_carried OR (is_continued AND is_transactional AND txn IS NULL)) IS TRUE
-        ) AS is_carried""",
-    )
+        stored = [TXNS.schema.empty_table(), *read_sources(own.list_sources())]
+        return OffsetsTxns(to_batch(pa.concat_tables(stored)))
+
+    for piece in map(to_batch, pieces):
+        copies = to_longs(piece["copy"], LOW)
+        partitions = to_longs(piece["offsets_partition"], LOW)
+        by_log = group_row_numbers(copies, partitions)
+        for rows in sorted(by_log, key=np.min):
+            log = logs[int(copies[rows[0]]), OFFSETS_TOPIC, int(partitions[rows[0]])]
+            commits = piece.take(rows)
+            yield _describe(commits, read_txns(log.replica_id).find(commits), log)
 
 
-def _add_transactions(commits: DataFrame, txns: DataFrame) -> DataFrame:
-    """Adds the struct `txn`: the last transaction that the producer began before the commit, unless it had ended."""
-    starts = txns.selectExpr(
-        "copy",
-        "partition AS offsets_partition",
-        "producer_id",
-        "first_offset AS record_offset",
-        "struct(*) AS begun",
+class OffsetsTxns:
+    """The `TXNS` of one partition of `__consumer_offsets`.
+
+    A commit belongs to the last transaction that its producer began before it, unless that one had ended. Say that
+    producer 7 has a transaction from offset 10 to its marker at 12, and an open one from 20 on:
+
+        producer_id   record_offset   its transaction begins at
+        7             11              10
+        7             15              null
+        7             25              20
+        8             25              null
+    """
+
+    def __init__(self, txns: pa.RecordBatch) -> None:
+        producer_ids = to_longs(txns["producer_id"], LOW)
+        first_offsets = to_longs(txns["first_offset"], LOW)
+        self._txns = txns
+        self._producer_ids = np.unique(producer_ids)
+        self._first_offsets = np.sort(first_offsets)
+        starts = self._rank(producer_ids, first_offsets)
+        self._rows = pa.array(starts.argsort())
+        self._starts = np.sort(starts)
+
+    def find(self, commits: pa.RecordBatch) -> pa.RecordBatch:
+        """Returns the transaction of each commit, or a row of nulls."""
+        producer_ids = to_longs(commits["producer_id"], LOW)
+        offsets = to_longs(commits["record_offset"], LOW)
+        latest = self._starts.searchsorted(self._rank(producer_ids, offsets), "right") - 1
+        rows = self._rows.take(to_nullable(latest, latest >= 0))
+        is_of_producer = to_longs(self._txns["producer_id"].take(rows), HIGH) == producer_ids
+        is_before_marker = offsets <= to_longs(self._txns["marker_offset"].take(rows), HIGH)
+        return self._txns.take(pc.if_else(is_of_producer & is_before_marker, rows, None))
+
+    def _rank(self, producer_ids: Longs, offsets: Longs) -> Longs:
+        """Returns one number for each pair. It places the pair among the transactions, by producer and then by offset."""
+        producer_ranks = self._producer_ids.searchsorted(producer_ids)
+        offset_ranks = self._first_offsets.searchsorted(offsets, "right")
+        return producer_ranks * (len(self._first_offsets) + 1) + offset_ranks
+
+
+def _describe(commits: pa.RecordBatch, txns: pa.RecordBatch, log: LedgerLog) -> pa.RecordBatch:
+    """`txns` has a row for each commit. It is linked by the rule that also links the outputs."""
+    linked = link_transactions(txns)
+    outcomes = choose_codes(
+        {
+            LedgerOutcome.COMMITTED: has_value(commits["outcome"], "materialised", "no_group"),
+            LedgerOutcome.SUPERSEDED: has_value(linked["outcome"], LedgerOutcome.COMMITTED),
+            LedgerOutcome.ABORTED: has_value(linked["outcome"], LedgerOutcome.ABORTED),
+            LedgerOutcome.UNDECIDED: np.ones(len(commits), np.bool_),
+        }
     )
-    transactional = (
-        commits.where("is_transactional")
-        .unionByName(starts, allowMissingColumns=True)
-        .selectExpr(
-            "*",
-            """last(begun, true) OVER (
-                PARTITION BY producer_id, copy, offsets_partition ORDER BY record_offset, begun IS NULL
-                ROWS UNBOUNDED PRECEDING
-            ) AS latest""",
-        )
-        .where("begun IS NULL")
-        .selectExpr(
-            *commits.columns, "if(latest.marker_offset < record_offset, NULL, latest) AS txn"
-        )
-    )
-    return transactional.unionByName(
-        commits.where("NOT is_transactional"), allowMissingColumns=True
-    )
+    columns = {name: commits[name] for name in _COPIED}
+    columns |= {name: linked[name] for name in _OF_TRANSACTION}
+    columns["link"] = pc.if_else(commits["is_transactional"], linked["link"], None)
+    columns["outcome"] = outcomes
+    columns |= _find_range_starts(commits, outcomes, log)
+    if log.night:
+        columns |= _assign_to_night(commits, txns, log.night)
+    return build_batch(DESCRIBED, columns, len(commits))
+
+
+def _find_range_starts(
+    commits: pa.RecordBatch, outcomes: pa.Array, log: LedgerLog
+) -> dict[str, pa.Array]:
+    """A range begins at the commit that was replaced, if no other commit can be missing between the two.
+
+    That holds if the replaced commit lies in the unbroken part of the log. The cleaner keeps the last commit below its
+    checkpoint. So if only the cleaner has removed records, it also holds for each commit from that checkpoint on.
+    """
+    lacks_records = log.lacks_records or log.has_unread_records or log.start_offset > 0
+    is_certain = np.zeros(len(commits), np.bool_)
+    if not log.has_unread_records:
+        is_certain |= to_longs(commits["previous_record_offset"], 0) >= log.unbroken_offset
+    if not lacks_records and log.unbroken_offset <= log.cleaner_offset:
+        is_certain |= to_longs(commits["record_offset"], LOW) >= log.cleaner_offset
+
+    previous = to_longs(commits["previous_committed_offset"], LOW)
+    may_take_effect = has_value(outcomes, LedgerOutcome.COMMITTED, LedgerOutcome.UNDECIDED)
+    has_start = is_certain & (previous >= 0) & may_take_effect
+    gap_reason = InputReason.COMMITS_MISSING if lacks_records else InputReason.COMMITS_COMPACTED
+    reasons = {
+        InputReason.UNDECIDED: has_value(outcomes, LedgerOutcome.UNDECIDED),
+        InputReason.ABORTED: has_value(outcomes, LedgerOutcome.ABORTED),
+        InputReason.SUPERSEDED: has_value(outcomes, LedgerOutcome.SUPERSEDED),
+        gap_reason: ~is_certain,
+    }
+    return {
+        "first_offset": to_nullable(previous, has_start),
+        "previous_record_offset": pc.if_else(has_start, commits["previous_record_offset"], None),
+        "count_reason": choose_codes(reasons),
+    }
+
+
+def _assign_to_night(
+    commits: pa.RecordBatch, txns: pa.RecordBatch, night: NightLog
+) -> dict[str, Mask]:
+    """A transactional commit belongs to the night of its transaction. If this run lacks that, an earlier run had it."""
+    has_txn = _is_true(txns["producer_id"].is_valid())
+    is_provisional = pc.if_else(has_txn, txns["is_counted_again"], commits["is_provisional"])
+    is_carried = _is_true(commits["is_carried"]) | _is_true(txns["is_carried"])
+    is_continued = night.reason is None
+    if is_continued:
+        is_carried |= _is_true(commits["is_transactional"]) & ~has_txn
+    return {"is_provisional": _is_true(is_provisional), "is_carried": is_carried}
+
+
+def _is_true(flags: pa.Array) -> Mask:
+    return to_longs(flags, 0) > 0
