@@ -78,7 +78,7 @@ def _replay(run: Run, step: AuditStep) -> None:
     with ThreadPoolExecutor(len(independent)) as pool:
         others = [pool.submit(stage, run) for stage in independent]
         replay_coordinators(run)
-        others.append(pool.submit(prepare_findings, run))
+        figures = pool.submit(prepare_findings, run)
         step.begin_stage("replaying producers and aligning markers")
         replay_producers(run)
         for stage in others:
@@ -86,3 +86,4 @@ def _replay(run: Run, step: AuditStep) -> None:
         streams = pool.submit(check_streams_state, run)
         write_ledger(run, step.begin_stage)
         streams.result()
+        figures.result()
