@@ -74,11 +74,15 @@ def list_mistakes(output: Path, run_id: str) -> list[str]:
     return mistakes
 
 
-def measure(logs: Path, folder: Path, *, has_ledger: bool) -> dict[str, float]:
+def measure(
+    logs: Path, folder: Path, *, has_ledger: bool, checkout: Path = ROOT
+) -> dict[str, float]:
     """Audit the logs and print the figures."""
     output = Path(tempfile.mkdtemp(dir=folder)).absolute()
     launcher = () if has_ledger else (sys.executable, "-P", "-c", _WITHOUT_LEDGER)
-    figures = fleet.measure_audit(logs, output, _MASTER, "--run-id", _RUN_ID, launcher=launcher)
+    figures = fleet.measure_audit(
+        logs, output, _MASTER, "--run-id", _RUN_ID, checkout=checkout, launcher=launcher
+    )
     ledger = [Path(stored.locate(table, str(output))) for table in applications.TABLES]
     for name, folders in (("ledger", ledger), ("output", [output])):
         sizes = (file.stat().st_size for root in folders for file in root.rglob("*.parquet"))
@@ -120,6 +124,9 @@ def main() -> None:
     parser.add_argument("folder", type=Path, help="keeps the generated logs for the next time")
     parser.add_argument("--transactions", type=int, default=400_000, help="of the larger input")
     parser.add_argument("--groups", type=int, default=25)
+    parser.add_argument(
+        "--beside", type=Path, help="another checkout, which audits the larger input too"
+    )
     args = parser.parse_args()
     args.folder.mkdir(parents=True, exist_ok=True)
     os.environ["PYTHONPATH"] = str(ROOT)
@@ -127,9 +134,17 @@ def main() -> None:
         write_input(args.folder, count, args.groups)
         for count in (args.transactions // 10, args.transactions)
     )
+    tenth = measure(small, args.folder, has_ledger=True)
+    whole = measure(large, args.folder, has_ledger=True)
+    if args.beside:
+        print("The other checkout:")
+        other = measure(large, args.folder, has_ledger=True, checkout=args.beside.absolute())
+        print(
+            f"This checkout takes {whole['s    in all'] / other['s    in all']:.2f} of that time."
+        )
     print_summary(
-        tenth=measure(small, args.folder, has_ledger=True),
-        whole=measure(large, args.folder, has_ledger=True),
+        tenth=tenth,
+        whole=whole,
         without=measure(large, args.folder, has_ledger=False),
         peer_s=peer.print_together(list(large.rglob("*.log")), at_once=_CORES),
     )

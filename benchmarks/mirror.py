@@ -22,7 +22,6 @@ from pathlib import Path
 import psutil
 from confluent_kafka import (
     OFFSET_BEGINNING,
-    Consumer,
     KafkaError,
     KafkaException,
     Producer,
@@ -31,7 +30,7 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from benchmarks.fleet import ROOT
-from benchmarks.records import KAFKA_VERSION, PARTITIONS
+from benchmarks.records import KAFKA_VERSION, PARTITIONS, open_peer
 from tests.lab.broker import Cluster
 
 _RECORDS_PER_TRANSACTION = 10_000
@@ -61,18 +60,9 @@ def write_topic(bootstrap: str, topic: str, records: int, *, has_faults: bool) -
 
 def consume(bootstrap: str, topic: str) -> list[tuple[array, array]]:
     """Returns the offsets and hashes of each partition."""
-    settings = {
-        "bootstrap.servers": bootstrap,
-        "group.id": "peer",
-        "isolation.level": "read_committed",
-        "enable.auto.commit": False,
-        "enable.partition.eof": True,
-        "fetch.queue.backoff.ms": 10,  # With the default of a second it would mostly wait.
-        "fetch.wait.max.ms": 10,
-    }
     logs = [(array("q"), array("q")) for _ in range(PARTITIONS)]
     ended = set()
-    with closing(Consumer(settings)) as consumer:
+    with closing(open_peer(bootstrap)) as consumer:
         consumer.assign([TopicPartition(topic, at, OFFSET_BEGINNING) for at in range(PARTITIONS)])
         while len(ended) < PARTITIONS:
             for message in consumer.consume(1000, 0.05):

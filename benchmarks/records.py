@@ -78,11 +78,9 @@ def write_topics(bootstrap: str, events: int) -> None:
     consumer.close()
 
 
-def consume(bootstrap: str, events: int, by: str) -> dict[str, float]:
-    """Is the peer. It runs in a process of its own, so that its peak memory is its own."""
-    started = time.monotonic()
-    started_cpu = time.process_time()
-    consumer = Consumer(
+def open_peer(bootstrap: str) -> Consumer:
+    """Returns a `read_committed` consumer that reports the end of each partition."""
+    return Consumer(
         {
             "bootstrap.servers": bootstrap,
             "group.id": "peer",
@@ -93,6 +91,13 @@ def consume(bootstrap: str, events: int, by: str) -> dict[str, float]:
             "fetch.wait.max.ms": 10,
         }
     )
+
+
+def consume(bootstrap: str, events: int, by: str) -> dict[str, float]:
+    """Is the peer. It runs in a process of its own, so that its peak memory is its own."""
+    started = time.monotonic()
+    started_cpu = time.process_time()
+    consumer = open_peer(bootstrap)
     counts: dict[str, dict[object, int]] = {topic: {} for topic in name_topics(events)}
     partitions = [
         TopicPartition(topic, number, OFFSET_BEGINNING)
