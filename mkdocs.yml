@@ -93,7 +93,7 @@ nav:
       - reference/answers.md
       - reference/client-errors.md
       - Tables:
-          - reference/tables.md
+          - Overview: reference/tables.md
           - reference/gold-tables.md
           - reference/silver-tables.md
           - reference/bronze-tables.md

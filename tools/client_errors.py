@@ -58,7 +58,9 @@ def _render_entry(error: ClientError) -> str:
     title = f"{name} ({', '.join(other_names)})" if other_names else name
     lines = [f"### {title}", "", error.happened, ""]
     if error.is_about_write:
-        lines.append(f"* **Records written**: {error.written.value}")
+        lines.append(
+            f"* **[Records written](#before-you-send-records-again)**: {error.written.value}"
+        )
     lines.append(f"* **Your records**: {error.data}")
     if error.causes:
         argument = f'"{name}"' if " " in name else name

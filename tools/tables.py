@@ -3,26 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NamedTuple
 
-from schemas import DOCUMENTED, applications, cluster, gold, mirror, silver
+from schemas import DOCUMENTED, applications, cluster, delivery, gold, mirror, silver
 from schemas.table import Column, Table
-
-
-class SharedColumns(NamedTuple):
-    """Columns that one section describes for several tables. The other sections only name them, after `label`."""
-
-    label: str
-    columns: tuple[Column, ...]
-
-    def describes(self, column: Column) -> bool:
-        """Whether a shared column says all that this one says. Columns of the same name can differ in meaning."""
-        return any(
-            (shared.name, shared.type, shared.nullable)
-            == (column.name, column.type, column.nullable)
-            and shared.doc.startswith(column.doc)
-            for shared in self.columns
-        )
 
 
 def _get_columns(table: Table, *names: str) -> tuple[Column, ...]:
@@ -35,7 +18,7 @@ _PURPOSES = {
     "silver": "The silver tables hold what brokers, coordinators and log compaction did, as the audit has replayed it.",
     "bronze": "The bronze tables hold the content of the files, decoded but not interpreted.",
 }
-_SHARED_BY_LAYER = {
+_SHARED_BY_LAYER: dict[str, tuple[Column, ...]] = {
     "gold": (),
     "silver": (
         *_get_columns(
@@ -59,44 +42,67 @@ _SHARED_BY_LAYER = {
         "producer_epoch",
     ),
 }
-_AS_IN_FINDING = SharedColumns("Columns as in [`gold.finding`](#goldfinding)", gold.FINDING.columns)
+STATE_TABLES = (gold.PROOF, delivery.DELIVERY_OUTPUT)
+"""These only carry state to the next run, so the pages name their columns without describing them."""
 
 
 def render_page(layer: str) -> str:
     """Returns the page of a layer: a list of its tables, the columns that they share, and a section for each."""
     tables = [table for table in (*DOCUMENTED.values(), *mirror.OWN_TABLES) if table.layer == layer]
-    shared = SharedColumns("[Shared columns](#shared-columns)", _SHARED_BY_LAYER[layer])
+    shared = _SHARED_BY_LAYER[layer]
     paragraphs = [
         f"# {layer.capitalize()} tables",
         f"{_PURPOSES[layer]}\n[Tables](tables.md) helps you to choose one, and shows how to query it.",
         ", ".join(f"[`{table.name}`](#{layer}{table.name})" for table in tables),
     ]
-    if shared.columns:
+    if shared:
         paragraphs += [
             "## Shared columns",
             'These descriptions apply wherever a table lists the column under "Shared columns".',
-            _render_columns(shared.columns),
+            _render_columns(shared),
         ]
     for table in tables:
-        paragraphs += _list_paragraphs(table, _AS_IN_FINDING if table is gold.PROOF else shared)
+        paragraphs += [f"## {table.full_name}", table.doc, f"Key: {_join_names(table.key)}"]
+        paragraphs += (
+            _name_columns(table) if table in STATE_TABLES else _describe_columns(table, shared)
+        )
     return "\n\n".join(paragraphs) + "\n"
 
 
-def _list_paragraphs(table: Table, shared: SharedColumns) -> list[str]:
+def _name_columns(table: Table) -> list[str]:
+    return [
+        f"Columns: {_join_names(table.add_code_names().names)}",
+        "The audit keeps this table for its own use. For the type and meaning of each column, read its schema "
+        "[with `deltalake`](../guides/storage.md#other-engines): "
+        f'`DeltaTable("/audits/{table.layer}/{table.name}").schema().to_json()`.',
+    ]
+
+
+def _describe_columns(table: Table, shared: tuple[Column, ...]) -> list[str]:
     columns = table.add_code_names().columns
-    shared_names = [column.name for column in columns if shared.describes(column)]
-    paragraphs = [f"## {table.full_name}", table.doc, f"Key: {_join_names(table.key)}"]
-    if shared_names:
-        paragraphs.append(f"{shared.label}: {_join_names(shared_names)}")
-    own_columns = [column for column in columns if column.name not in shared_names]
-    return [*paragraphs, _render_columns(own_columns)]
+    shared_names = [column.name for column in columns if _is_shared(column, shared)]
+    own_rows = _render_columns(column for column in columns if column.name not in shared_names)
+    if not shared_names:
+        return [own_rows]
+    return [f"[Shared columns](#shared-columns): {_join_names(shared_names)}", own_rows]
+
+
+def _is_shared(column: Column, shared: tuple[Column, ...]) -> bool:
+    """Whether a shared column says all that this one says. Columns of the same name can differ in meaning."""
+    return any(
+        (other.name, other.type, other.nullable) == (column.name, column.type, column.nullable)
+        and other.doc.startswith(column.doc)
+        for other in shared
+    )
 
 
 def _render_columns(columns: Iterable[Column]) -> str:
     lines = ["| Column | Type | Null | Meaning |", "|---|---|---|---|"]
     for column in columns:
         null = "yes" if column.nullable else ""
-        lines.append(f"| `{column.name}` | `{column.type}` | {null} | {column.doc} |")
+        # Without spaces, a long type cannot wrap and pushes the meaning off the page.
+        spaced_type = column.type.replace(",", ", ")
+        lines.append(f"| `{column.name}` | `{spaced_type}` | {null} | {column.doc} |")
     return "\n".join(lines)
 
 

@@ -16,7 +16,7 @@ from pipeline.answers.paste.events import read_paste
 from pipeline.detect.pages import CLASSES
 from schemas import DOCUMENTED, gold
 from tests.support.table_pages import read_documented_columns
-from tools import detectors, generate
+from tools import detectors, generate, tables
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -52,9 +52,12 @@ def test_every_column_is_described() -> None:
         rows = read_documented_columns(table)
         columns = table.add_code_names().columns
         assert set(rows) == {column.name for column in columns}
+        if table in tables.STATE_TABLES:
+            continue
         for column in columns:
+            spaced_type = column.type.replace(",", ", ")
             null = "yes" if column.nullable else ""
-            assert rows[column.name].startswith(f"`{column.type}` | {null} | {column.doc}")
+            assert rows[column.name].startswith(f"`{spaced_type}` | {null} | {column.doc}")
 
 
 def test_explain_knows_each_error_by_its_name_in_the_manual() -> None:
