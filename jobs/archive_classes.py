@@ -10,15 +10,15 @@ from pathlib import Path
 from pyspark.sql import SparkSession
 
 from jobs import run
-from pipeline.model.installation import ROOT
+from pipeline.model.installation import CODE_FOLDERS
 from pipeline.spark import session
 
 
 def main(archive: Path) -> None:
     """Audits the sample, so that the archive holds the classes that an audit loads."""
     # pip does this for a wheel. A checkout would be compiled at every start if PYTHONDONTWRITEBYTECODE is set.
-    for package in ("jobs", "pipeline", "schemas"):
-        compileall.compile_dir(ROOT / package, quiet=1)
+    for folder in CODE_FOLDERS:
+        compileall.compile_dir(folder, quiet=1)
     written = archive.with_suffix(".new")
     spark = session.build(
         options=["--master", "local[*]", "--deploy-mode", "client"],

@@ -18,6 +18,8 @@ from pipeline.spark import java, options
 from pipeline.spark_compat import check_pyspark
 from pipeline.storage import store, trial
 
+_CHECKED_RANGES = ("great-expectations", "pandas", "pyarrow")
+"""Platforms bring their own versions of these packages. Of the others, only the pinned ones are checked."""
 LEAST_FREE_BYTES = 1 << 30
 SHOWN = 3
 """How many differences are printed of those that are normal in the copy of a running broker."""
@@ -62,23 +64,27 @@ def _check_python() -> str:
 
 
 def _check_packages() -> str:
-    requirements = requires(DISTRIBUTION) if IS_WHEEL else set_up.read_requirements(is_dev=False)
-    pins = dict(line.split("==") for line in requirements or () if "==" in line and ";" not in line)
-    for name, wanted in pins.items():
+    from packaging.requirements import Requirement  # A clone installs it together with Spark.
+
+    lines = requires(DISTRIBUTION) if IS_WHEEL else set_up.read_requirements(is_dev=False)
+    found = []
+    for requirement in map(Requirement, lines or ()):
+        name, wanted = requirement.name, requirement.specifier
+        if requirement.marker or not ("==" in str(wanted) or name in _CHECKED_RANGES):
+            continue
         fix = (
-            f"pip install {name}=={wanted}"
-            if IS_WHEEL
-            else "remove .venv and run the command again"
+            f"pip install '{requirement}'" if IS_WHEEL else "remove .venv and run the command again"
         )
         try:
             installed = version(name)
         except PackageNotFoundError:
-            raise UsageError(f"{name} {wanted} is not installed. To fix this: {fix}") from None
-        if installed != wanted:
+            raise UsageError(f"{name} is not installed. To fix this: {fix}") from None
+        if not wanted.contains(installed, prereleases=True):
             raise UsageError(
-                f"{name} has the version {installed}, but the audit needs {wanted}. To fix this: {fix}"
+                f"{name} has the version {installed}, but the audit needs {requirement}. To fix this: {fix}"
             )
-    return "packages: " + ", ".join(f"{name} {wanted}" for name, wanted in pins.items())
+        found.append(f"{name} {installed}")
+    return "packages: " + ", ".join(found)
 
 
 def _check_spark() -> str:

@@ -20,7 +20,7 @@ def main() -> int:
         return _refuse(
             f"Python 3.11 to 3.14 is needed, but {sys.executable} is {sys.version.split()[0]}"
         )
-    package = find_spec("jobs")
+    package = find_spec("kafka_transaction_audit")
     if package is None:
         return _refuse(
             f"kafka-transaction-audit is not installed in {sys.executable}. Send its wheel with --py-files."
@@ -31,7 +31,7 @@ def main() -> int:
             with ZipFile(package.loader.archive) as wheel:
                 wheel.extractall(folder)
             sys.path.insert(0, folder)
-        from jobs import __main__ as process
+        from kafka_transaction_audit import __main__ as process
 
         return process.main()
 

@@ -21,7 +21,7 @@ from jobs.messages import print_message
 from jobs.progress import StageCallback, show_progress
 from pipeline.model.address import parse_address
 from pipeline.model.errors import AuditError, UsageError
-from pipeline.model.installation import CONF
+from pipeline.model.installation import CONF, qualify_module
 from pipeline.model.summary import describe_loss
 from pipeline.settings.config import Config, load
 from pipeline.spark import java, options, tuning
@@ -420,8 +420,8 @@ def _with_spark(
     # The Python API keeps the session for later audits, so only `tune_session` fits it to a small input.
     session_bytes = max(_estimate_new_bytes(config, input_bytes), tuning.PLANNED_ONCE_BYTES)
     with ThreadPoolExecutor(1) as pool:
-        imported = pool.submit(import_module, "pipeline.audit")
-        pool.submit(import_module, "pipeline.gate.checkpoint")
+        imported = pool.submit(import_module, qualify_module("pipeline.audit"))
+        pool.submit(import_module, qualify_module("pipeline.gate.checkpoint"))
         running = (
             session.build(
                 options=spark, log=log, with_delta=bool(target or tables), input_bytes=session_bytes

@@ -27,7 +27,7 @@ from jobs.levels import Level
 from jobs.messages import print_message
 from pipeline import spark_compat
 from pipeline.model.errors import AuditError, UnsupportedEnvironment
-from pipeline.model.installation import CONF, ROOT, get_launcher
+from pipeline.model.installation import CONF, IMPORT_ROOT, ROOT, get_launcher, qualify_module
 from pipeline.spark import java
 
 VENV = ROOT / ".venv"
@@ -217,7 +217,8 @@ def _has_delta_jars() -> bool:
 
 
 def _complete_in_new_process(level: Level) -> None:
-    if subprocess.run([str(PYTHON), "-m", "jobs", "set-up"], cwd=ROOT, check=False).returncode != 0:
+    command = [str(PYTHON), "-m", qualify_module("jobs"), "set-up"]
+    if subprocess.run(command, cwd=ROOT, check=False).returncode != 0:
         if level is Level.DEV:
             raise AuditError("the tests need the Delta JARs; see the error above")
         _say(
@@ -364,9 +365,9 @@ def _archive_classes(environment: Path, log: Path) -> None:
     archive.unlink(missing_ok=True)
     with log.open("ab") as sink:
         subprocess.run(
-            [sys.executable, "-m", "jobs.archive_classes", str(archive)],
-            cwd=ROOT,
-            env={**os.environ, "PYTHONPATH": str(ROOT)},
+            [sys.executable, "-m", qualify_module("jobs.archive_classes"), str(archive)],
+            cwd=IMPORT_ROOT,
+            env={**os.environ, "PYTHONPATH": str(IMPORT_ROOT)},
             stdout=sink,
             stderr=sink,
             check=False,

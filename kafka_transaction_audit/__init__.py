@@ -5,14 +5,41 @@ run = kta.audit("/copies/tonight")
 run.findings
 """
 
-from kafka_transaction_audit.mirrors import MirrorRun, mirror
-from kafka_transaction_audit.results import Answer, Application, Plot, Rows, display, plot
-from kafka_transaction_audit.runs import Run, audit, list_runs, open_run
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from pipeline.model.errors import AuditError, UsageError
-from pipeline.model.installation import SAMPLES
-from pipeline.model.verdict import Verdict
+from pipeline.model.installation import SAMPLES, qualify_module
 from pipeline.model.version import VERSION
-from schemas.codes import STATE_NAMES
+
+# In a wheel, every command and Python worker imports this package. So large modules wait until they are used.
+_LAZY_NAMES = {
+    f"{__name__}.mirrors": ("MirrorRun", "mirror"),
+    f"{__name__}.results": ("Answer", "Application", "Plot", "Rows", "display", "plot"),
+    f"{__name__}.runs": ("Run", "audit", "list_runs", "open_run"),
+    qualify_module("pipeline.model.verdict"): ("Verdict",),
+    qualify_module("schemas.codes"): ("STATE_NAMES",),
+}
+
+if TYPE_CHECKING:
+    from kafka_transaction_audit.mirrors import MirrorRun, mirror
+    from kafka_transaction_audit.results import Answer, Application, Plot, Rows, display, plot
+    from kafka_transaction_audit.runs import Run, audit, list_runs, open_run
+    from pipeline.model.verdict import Verdict
+    from schemas.codes import STATE_NAMES
+else:
+
+    def __getattr__(name: str) -> object:
+        for module, names in _LAZY_NAMES.items():
+            if name in names:
+                return getattr(import_module(module), name)
+            if module == f"{__name__}.{name}":
+                return import_module(module)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})
+
 
 __version__ = VERSION
 __all__ = [

@@ -1,7 +1,7 @@
 """The fixture `kafka_audit`.
 
 pytest loads this in every project that has the package, so it imports nothing else until a test asks for the fixture.
-It is installed as `pytest_kafka_audit`, because a project's own `pipeline` would hide it and stop pytest.
+It is installed as `pytest_kafka_audit`, so that not even the package is imported before that.
 """
 
 from __future__ import annotations

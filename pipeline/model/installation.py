@@ -1,4 +1,4 @@
-"""What differs between a clone and an installed wheel: the command's name and the place of bundled files."""
+"""What differs between a clone and a wheel: the names of the command and the modules, and the bundled files."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import shlex
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-"""The folder that holds the packages `pipeline`, `jobs` and `schemas`."""
+"""The folder that holds the packages `pipeline`, `jobs` and `schemas`. In a wheel, it is `kafka_transaction_audit`."""
 
 _BUNDLED = ROOT / "pipeline" / "bundled"
 """Exists only in a wheel: `package_dir` of `setup.cfg` copies settings, samples and notebooks there."""
@@ -15,6 +15,14 @@ _BUNDLED = ROOT / "pipeline" / "bundled"
 IS_WHEEL = _BUNDLED.is_dir()
 CONF = _BUNDLED / "conf" if IS_WHEEL else ROOT / "conf"
 NOTEBOOKS = (_BUNDLED if IS_WHEEL else ROOT) / "notebooks"
+IMPORT_ROOT = ROOT.parent if IS_WHEEL else ROOT
+"""The folder that another process needs on its module path."""
+CODE_FOLDERS = [ROOT] if IS_WHEEL else [ROOT / "jobs", ROOT / "pipeline", ROOT / "schemas"]
+
+
+def qualify_module(name: str) -> str:
+    """Returns the name that a module of the repository has here. `setup.py` rewrites imports, but no strings."""
+    return __name__.removesuffix("pipeline.model.installation") + name
 
 
 def _locate_recording(bundled: str, name: str) -> Path:

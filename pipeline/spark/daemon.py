@@ -16,13 +16,15 @@ from importlib.abc import MetaPathFinder
 from importlib.util import find_spec
 from pathlib import PurePath
 
-from pipeline.model.installation import ONLY_AUDIT_VARIABLE
+from pipeline.model.installation import ONLY_AUDIT_VARIABLE, qualify_module
 
 ARCHIVES = ("pyspark.zip", "py4j-*-src.zip")
 PRELOADED = (
     "pyspark.worker",
-    "pipeline.ingest.decode",
-    *(f"pipeline.stages.{name}" for name in ("coordinators", "offsets", "producers")),
+    qualify_module("pipeline.ingest.decode"),
+    qualify_module("pipeline.stages.coordinators"),
+    qualify_module("pipeline.stages.offsets"),
+    qualify_module("pipeline.stages.producers"),
 )
 
 

@@ -27,7 +27,7 @@ from pyspark.java_gateway import launch_gateway
 from pyspark.sql import SparkSession
 
 from pipeline.model.errors import AuditError, UnsupportedEnvironment
-from pipeline.model.installation import CONF, ROOT
+from pipeline.model.installation import CODE_FOLDERS, CONF, IMPORT_ROOT, qualify_module
 from pipeline.model.text import sanitise
 from pipeline.spark import java, versions
 from pipeline.spark.allocator import choose_worker_settings
@@ -93,7 +93,7 @@ _LOCAL_SETTINGS = {
     # These hash every shuffled row, in case a stage is repeated after an executor was lost.
     "spark.sql.shuffle.orderIndependentChecksum.enabled": "false",
     "spark.sql.shuffle.orderIndependentChecksum.enableFullRetryOnMismatch": "false",
-    "spark.python.daemon.module": "pipeline.spark.daemon",
+    "spark.python.daemon.module": qualify_module("pipeline.spark.daemon"),
 }
 _scratch_names: set[str] = set()
 
@@ -279,7 +279,7 @@ def _launch(
     # PySpark reads only the variable. spark-submit would set it for a program that it starts.
     os.environ["PYSPARK_PYTHON"] = find_setting("spark.pyspark.python", options) or sys.executable
     os.environ["PYTHONPATH"] = os.pathsep.join(
-        filter(None, (str(ROOT), os.environ.get("PYTHONPATH", "")))
+        filter(None, (str(IMPORT_ROOT), os.environ.get("PYTHONPATH", "")))
     )
     # Workers are started with `-m`, which puts the working folder first on the path. It may hold another `pipeline`.
     os.environ["PYTHONSAFEPATH"] = "1"
@@ -415,8 +415,8 @@ def _build_code_archive() -> str:
     """Packs the project's modules and their data into a zip that executors on other machines import from."""
     archive = _make_scratch_folder("code") / "audit-code.zip"
     with ZipFile(archive, "w") as target:
-        for package in ("jobs", "pipeline", "schemas"):
-            for file in sorted((ROOT / package).rglob("*")):
+        for folder in CODE_FOLDERS:
+            for file in sorted(folder.rglob("*")):
                 if file.suffix in (".py", ".yaml"):
-                    target.write(file, file.relative_to(ROOT))
+                    target.write(file, file.relative_to(IMPORT_ROOT))
     return str(archive)

@@ -16,6 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
+from inspect import signature
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -316,9 +317,11 @@ def _choose_encodings(schema: pa.Schema) -> dict[str, Any]:
         if (leaf.physical_type == "INT64" and not leaf.path.endswith(("_id", "_count")))
         or (leaf.physical_type == "INT32" and _GROWING.fullmatch(leaf.path))
     ]
-    return {
+    options: dict[str, Any] = {
         "use_dictionary": [leaf.path for leaf in columns if leaf.path not in numbers],
         "column_encoding": dict.fromkeys(numbers, "DELTA_BINARY_PACKED"),
         "write_batch_size": 1 << 13,
-        "max_rows_per_page": 1 << 17,
     }
+    if "max_rows_per_page" in signature(pq.ParquetWriter).parameters:  # Older Arrows have no limit.
+        options["max_rows_per_page"] = 1 << 17
+    return options

@@ -37,7 +37,14 @@ def copy_checkout(folder: Path) -> Path:
         *samples,
     ):
         shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
-    for name in ("spark-submit.sh", "setup.cfg", "constraints.txt", "pyproject.toml", "README.md"):
+    for name in (
+        "spark-submit.sh",
+        "setup.cfg",
+        "setup.py",
+        "constraints.txt",
+        "pyproject.toml",
+        "README.md",
+    ):
         shutil.copy2(ROOT / name, folder / name)
     return folder
 

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import sys
+import sysconfig
 import venv
 from functools import cache
 from pathlib import Path
@@ -16,6 +18,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from jobs.set_up import read_requirements
 from pipeline.model.installation import ROOT
 from tests.e2e.processes import run_command
 from tests.storage.released import unpack
@@ -25,10 +28,17 @@ from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 
+LOWEST = [
+    f"{match[1]}=={match[2]}"
+    for line in read_requirements(is_dev=False)
+    if (match := re.match(r"(great-expectations|pandas|pyarrow)>=([\d.]+)", line))
+    and sys.version_info < (3, 13)
+]
+"""The lowest versions that `setup.cfg` allows. Newer Pythons cannot install them."""
 PLATFORMS = {
     "3.5": ("pyspark==3.5.10", "delta-spark==3.3.3"),
     "4.0": ("pyspark==4.0.5", "delta-spark==4.0.1"),
-    "4.1": ("pyspark==4.1.4", "delta-spark==4.4.0"),
+    "4.1": ("pyspark==4.1.4", "delta-spark==4.4.0", *LOWEST),
 }
 IN_DETAIL = list(PLATFORMS) if IS_LARGE else ["3.5", "4.0"]
 """The releases whose `spark-submit` and Delta are tested too."""
@@ -152,6 +162,16 @@ def test_a_running_session_gives_the_same_results(
         assert has_parts(results["source_batches"], "kafka_segments ... Spark 4.0")
     else:
         assert results["source_batches"] == expected["source_batches"]
+
+
+@pytest.mark.skipif(not LOWEST, reason="the lowest versions need Python 3.11 or 3.12")
+@pytest.mark.parametrize("release", ["4.1"])
+def test_the_lowest_versions_pass_the_tests_of_the_gate(platform: Platform, tmp_path: Path) -> None:
+    """These include a team's suite and Data Docs. Only what the platform lacks comes from the tests' environment."""
+    code = f"import sys; sys.path.append({sysconfig.get_path('purelib')!r}); import pytest; sys.exit(pytest.main())"
+    modules = ("tests/gate/test_checkpoint.py", "tests/gate/test_events.py")
+    options = ("-p", "no:kafka_audit", "-m", "not full", "--basetemp", tmp_path / "temp")
+    platform.run(ROOT, platform.python, "-c", code, *modules, *options)
 
 
 @pytest.mark.parametrize("release", IN_DETAIL)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -15,14 +17,22 @@ import pytest
 
 from jobs import explain
 from pipeline.model.installation import CONF, NOTEBOOKS, ROOT, SAMPLE, SAMPLES
+from tests.broker.conftest import VERSIONS, run_lab
 from tests.e2e.processes import (
+    QUICK_JVM,
     build_environment,
+    format_settings,
     isolate_from_network,
     make_misleading_folder,
     run_command,
+    run_standalone_cluster,
 )
+from tests.support.score import find_mismatches, read_expectation, read_findings
 
 pytestmark = pytest.mark.slow
+
+PACKAGE = "kafka_transaction_audit"
+COMMON_NAMES = ("jobs", "pipeline", "schemas")
 
 
 @pytest.fixture(scope="module")
@@ -47,17 +57,39 @@ def _run(folder: Path, *words: str | Path, **variables: str) -> str:
     return printed
 
 
+def _run_python(command: Path, folder: Path, *lines: str, **variables: str) -> str:
+    return _run(folder, command.with_name("python"), "-c", "\n".join(lines), **variables)
+
+
+def _write_own_module(file: Path) -> None:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text("OWNER = 'user'\n")
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
+    """A user's folder with all three names: a module, a package, and a folder without `__init__.py`."""
+    for name in ("schemas.py", "pipeline/__init__.py", "jobs/nightly.py"):
+        _write_own_module(tmp_path / "project" / name)
+    return tmp_path / "project"
+
+
+@pytest.fixture
+def lab(tmp_path: Path):
+    yield from run_lab(VERSIONS[0], tmp_path / "lab", {})
+
+
 def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
-    folders = {
-        name: ROOT / name for name in ("jobs", "kafka_transaction_audit", "pipeline", "schemas")
-    }
+    folders = {name: ROOT / name for name in COMMON_NAMES}
     folders |= {"pipeline/bundled/conf": CONF, "pipeline/bundled/sample/logs": SAMPLE / "logs"}
     folders |= {f"pipeline/bundled/{name}/logs": SAMPLES[name] for name in ("aborted", "groups")}
     folders["pipeline/bundled/shop/logs"] = SAMPLES["shop"]
     folders["pipeline/bundled/shop_after_abort/logs"] = SAMPLES["shop-after-abort"]
     folders["pipeline/bundled/offset_race/logs"] = SAMPLES["offset-race"]
     folders["pipeline/bundled/notebooks"] = NOTEBOOKS
-    folders["pytest_kafka_audit"] = ROOT / "kafka_transaction_audit" / "pytest_plugin"
+    folders = {f"{PACKAGE}/{name}": folder for name, folder in folders.items()}
+    folders[PACKAGE] = ROOT / PACKAGE
+    folders["pytest_kafka_audit"] = ROOT / PACKAGE / "pytest_plugin"
     expected = {
         f"{name}/{file.relative_to(folder)}"
         for name, folder in folders.items()
@@ -66,10 +98,13 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
     }
     with ZipFile(wheel) as archive:
         packed = {name for name in archive.namelist() if ".dist-info/" not in name}
+    expected.remove(f"{PACKAGE}/released_names.py")
     assert packed == expected | {
-        "pipeline/bundled/sample/expect.json",
-        "pipeline/bundled/shop/expect.json",
-        "pipeline/bundled/services/logs.tar.gz",
+        f"_{PACKAGE}_names.py",
+        f"{PACKAGE}.pth",
+        f"{PACKAGE}/pipeline/bundled/sample/expect.json",
+        f"{PACKAGE}/pipeline/bundled/shop/expect.json",
+        f"{PACKAGE}/pipeline/bundled/services/logs.tar.gz",
     }
 
 
@@ -77,10 +112,10 @@ def test_the_fixture_costs_nothing_where_it_is_not_used(command: Path, tmp_path:
     (tmp_path / "pipeline.py").write_text("raise SystemExit('the own module of a project')")
     (tmp_path / "test_other.py").write_text(
         "import sys\ndef test():\n"
-        "    assert not {'pipeline', 'pyspark', 'pandas', 'pyarrow', 'kafka'} & sys.modules.keys()"
+        "    assert not {'kafka_transaction_audit', 'pyspark', 'pandas', 'pyarrow', 'kafka'} & sys.modules.keys()"
     )
     pytest_command = (command.with_name("python"), "-m", "pytest")
-    assert "1 passed" in _run(tmp_path, *pytest_command)
+    assert "1 passed in" in _run(tmp_path, *pytest_command)
     assert "kafka_audit [session scope]" in _run(tmp_path, *pytest_command, "--fixtures")
 
 
@@ -89,6 +124,137 @@ def test_help_explain_and_doctor_name_the_installed_command(command: Path, tmp_p
     assert set(explain.PAGES) <= set(_run(tmp_path, command, "explain").split())
     assert f"{command.name} show" in _run(tmp_path, command, "explain", "ProducerFencedException")
     assert f": {command} set-up" in _run(tmp_path, command, "doctor")
+
+
+def test_a_start_imports_only_what_it_needs(command: Path, tmp_path: Path) -> None:
+    _run_python(
+        command,
+        tmp_path,
+        "import sys",
+        f"assert not {{'{PACKAGE}', 'typing'}} & sys.modules.keys()",
+        f"import {PACKAGE}.jobs.cli",
+        "assert not {'pyspark', 'pandas', 'pyarrow', 'jobs', 'pipeline', 'schemas'} & sys.modules.keys()",
+    )
+
+
+def test_released_imports_give_the_installed_modules(command: Path, tmp_path: Path) -> None:
+    _run_python(
+        command,
+        tmp_path,
+        "from pipeline import catalog",
+        "import sys, pipeline.api, pipeline.catalog, pipeline.errors, jobs.cli, schemas.gold",
+        f"for name in [name for name in sys.modules if name.split('.')[0] in {COMMON_NAMES}]:",
+        f"    assert sys.modules[name] is sys.modules['{PACKAGE}.' + name], name",
+        f"assert catalog is pipeline.catalog and catalog.__spec__.name == '{PACKAGE}.pipeline.catalog'",
+    )
+
+
+@pytest.mark.parametrize("module", ["jobs", "jobs.main", "jobs.collect", PACKAGE])
+def test_modules_run_as_programs(command: Path, tmp_path: Path, module: str) -> None:
+    assert "usage: " in _run(tmp_path, command.with_name("python"), "-m", module, "--help").lower()
+
+
+@pytest.mark.parametrize("file", ["jobs.py", "jobs/__init__.py", "jobs/nightly.py"])
+def test_a_name_of_the_user_wins_and_the_others_remain(
+    command: Path, tmp_path: Path, file: str
+) -> None:
+    _write_own_module(tmp_path / file)
+    module = file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+    _run_python(
+        command,
+        tmp_path,
+        f"import pipeline.errors, schemas.gold, {PACKAGE}.jobs.levels, unittest",
+        f"from {module} import OWNER",
+        "unittest.TestCase().assertRaises(ModuleNotFoundError, __import__, 'jobs.levels')",
+    )
+
+
+def test_a_later_finder_wins(command: Path, project: Path, tmp_path: Path) -> None:
+    """The editable installation of a user's project adds such a finder."""
+    _run_python(
+        command,
+        tmp_path,
+        "import sys, types; from importlib.machinery import PathFinder",
+        f"find = lambda name, *_: PathFinder.find_spec(name, [{str(project)!r}])",
+        "sys.meta_path.append(types.SimpleNamespace(find_spec=find))",
+        "from pipeline import OWNER",
+    )
+
+
+def test_another_distribution_wins_but_leftover_bytecode_does_not(
+    command: Path, tmp_path: Path
+) -> None:
+    folder = next(command.parents[1].glob("lib/*/site-packages")) / "pipeline"
+    try:
+        _write_own_module(folder / "model/__pycache__/errors.cpython-311-pytest-9.2.0.pyc")
+        _run_python(command, tmp_path, "import pipeline.model.errors")
+        _write_own_module(folder / "model/own.py")
+        _run_python(command, tmp_path, "from pipeline.model.own import OWNER")
+    finally:
+        shutil.rmtree(folder)
+
+
+def test_the_program_file_unpacks_a_wheel(wheel: Path, project: Path) -> None:
+    """`--py-files` puts the wheel on the path. `sql` reads its questions from a file."""
+    program = shutil.copy(ROOT / "jobs/main.py", project)
+    printed = _run(project, sys.executable, program, "sql", PYTHONPATH=str(wheel))
+    assert "What did the run find?" in printed
+
+
+@pytest.mark.spark
+@pytest.mark.broker
+def test_a_plain_installation_works_beside_all_three_names(
+    wheel: Path, project: Path, lab, tmp_path: Path
+) -> None:
+    """Without `constraints.txt`, pip chooses the newest versions that `setup.cfg` allows."""
+    venv.create(tmp_path / "venv", symlinks=True)
+    python = tmp_path / "venv/bin/python"
+    pip = (sys.executable, "-m", "pip", "--python", python)
+    _run(tmp_path, *pip, "install", "--no-compile", wheel, "pytest", "confluent-kafka")
+    assert not list(tmp_path.glob("venv/lib/*/site-packages/posthog")), "this would send telemetry"
+    variables = {"PYTHONPATH": str(project), "PYTHONDONTWRITEBYTECODE": ""}
+
+    lab.create_topic("invoices")
+    shutil.copy(Path(__file__).with_name("users_project.py"), project / "test_project.py")
+    tests = (python, "-m", "pytest", "--basetemp", tmp_path / "temp")
+    assert "3 passed" in _run(project, *tests, BOOTSTRAP_SERVERS=lab.cluster.bootstrap, **variables)
+
+    # It exits with 0 only if the findings of the sample are the expected ones.
+    _run(project, python.with_name("kafka-transaction-audit"), **variables)
+
+
+@pytest.mark.spark
+@pytest.mark.full
+def test_a_clone_and_a_wheel_continue_each_other(
+    command: Path, project: Path, tmp_path: Path
+) -> None:
+    """The wheel runs on a cluster, whose executors have the user's modules but not the package."""
+    output = tmp_path / "out"
+    logs = ("--input", SAMPLE / "logs", "--incremental")
+    worker = {"PYTHONPATH": str(project), "JDK_JAVA_OPTIONS": QUICK_JVM}
+    with run_standalone_cluster(tmp_path, **worker) as master:
+        settings = {"spark.pyspark.python": sys.executable, "spark.executor.memory": "512m"}
+        cluster = ("--spark", "--master", master, *format_settings(settings))
+        for is_wheel, words, run_id, exit_code in (
+            (False, ("ingest", *logs), "first", 0),
+            (True, ("replay",), "first", 0),
+            (False, ("detect",), "first", 1),
+            (True, logs, "second", 1),
+            (False, logs, "third", 1),
+        ):
+            arguments = (*words, "--output", output, "--run-id", run_id)
+            if is_wheel:
+                done = run_command(
+                    command, *arguments, *cluster, cwd=project, SPARK_LOCAL_IP="127.0.0.1"
+                )
+            else:
+                done = run_command(sys.executable, "-m", "jobs", *arguments, cwd=ROOT)
+            assert done.returncode == exit_code, done.stdout + done.stderr
+    assert list(tmp_path.glob("worker-0/app-*/*/audit-code.zip"))
+    for previous, run_id in (("first", "second"), ("second", "third")):
+        run = output / "runs" / run_id
+        assert json.loads((run / "summary.json").read_text())["night"]["continued_from"] == previous
+        assert find_mismatches(read_findings(run), read_expectation(SAMPLE)) == []
 
 
 @pytest.mark.spark

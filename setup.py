@@ -1,0 +1,57 @@
+"""Moves the code below `kafka_transaction_audit` when a wheel is built. All other settings are in `setup.cfg`.
+
+Many projects have their own `jobs`, `pipeline` or `schemas`, so an installation must not take these names.
+"""
+
+import ast
+import shutil
+from pathlib import Path
+
+from setuptools import setup
+from setuptools.command.build_py import build_py
+
+PACKAGE = "kafka_transaction_audit"
+MOVED = ("jobs", "pipeline", "schemas")
+FINDER = f"_{PACKAGE}_names"
+
+
+def is_moved(module: str) -> bool:
+    return module.partition(".")[0] in MOVED
+
+
+def rewrite_imports(file: Path) -> None:
+    """Changes only import statements, so texts and line numbers are those of the repository."""
+    source = file.read_text(encoding="utf-8")
+    lines = source.split("\n")
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.ImportFrom) and node.level == 0 and is_moved(node.module):
+            old, new = "from ", f"from {PACKAGE}."
+        elif isinstance(node, ast.Import) and any(is_moved(alias.name) for alias in node.names):
+            if any(alias.name not in MOVED for alias in node.names):
+                raise ValueError(f"{file}:{node.lineno}: write this as `from ... import ...`")
+            old, new = "import ", f"from {PACKAGE} import "
+        else:
+            continue
+        lines[node.lineno - 1] = lines[node.lineno - 1].replace(old, new, 1)
+    file.write_text("\n".join(lines), encoding="utf-8")
+
+
+class BuildBelowPackage(build_py):
+    def run(self) -> None:
+        if self.editable_mode:  # An editable installation runs the clone as it is.
+            super().run()
+            return
+        built = Path(self.build_lib)
+        for name in (PACKAGE, *MOVED):
+            if (built / name).exists():  # An earlier build has left it.
+                shutil.rmtree(built / name)
+        super().run()
+        for name in MOVED:
+            (built / name).rename(built / PACKAGE / name)
+        for file in built.rglob("*.py"):
+            rewrite_imports(file)
+        (built / PACKAGE / "released_names.py").replace(built / f"{FINDER}.py")
+        (built / f"{PACKAGE}.pth").write_text(f"import {FINDER}; {FINDER}.install()\n")
+
+
+setup(cmdclass={"build_py": BuildBelowPackage})

@@ -1,0 +1,61 @@
+"""In a wheel, our modules lie below `kafka_transaction_audit`. The build rewrites imports, but no strings."""
+
+import ast
+import re
+
+import pytest
+
+import kafka_transaction_audit as kta
+from pipeline.model.installation import ROOT
+
+MOVED = ("jobs", "pipeline", "schemas")
+NAME = f"({'|'.join(MOVED)})"
+MODULE_IN_TEXT = re.compile(
+    rf"^{NAME}([.:][\w.:]*)?$|(-m|\bimport) {NAME}\b|\bfrom {NAME}\S* import\b"
+)
+
+
+def find_unmoved_names(source):
+    """Returns the lines that name a module as only a clone does."""
+    allowed, lines = set(), []
+    for node in ast.walk(ast.parse(source)):
+        match node:
+            case ast.Call(func=ast.Name(id="qualify_module")) | ast.BinOp(op=ast.Div()):
+                allowed.update(ast.walk(node))  # Paths below ROOT are the same in a wheel.
+            case ast.Constant(value=str(text)) if node not in allowed:
+                if MODULE_IN_TEXT.search(text):
+                    lines.append(node.lineno)
+            case ast.Import(names=names):
+                if any(re.match(rf"{NAME}\.", alias.name) for alias in names):
+                    lines.append(node.lineno)
+    return lines
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import pipeline.audit",
+        "import_module(f'pipeline.stages.{name}')",
+        "files('schemas')",
+        "print(f'run {python} -m jobs doctor')",
+        "code = 'from jobs.cli import run'",
+    ],
+)
+def test_a_name_that_the_build_would_miss_is_noticed(source):
+    assert find_unmoved_names(source) == [1]
+
+
+def test_each_module_name_in_a_string_goes_through_qualify_module():
+    places = [
+        f"{file.relative_to(ROOT)}:{line}"
+        for folder in (*MOVED, "kafka_transaction_audit", "notebooks")
+        for file in (ROOT / folder).rglob("*.py")
+        if file.name not in ("installation.py", "released_names.py")
+        for line in find_unmoved_names(file.read_text())
+    ]
+    assert places == []
+
+
+def test_the_package_has_each_name_that_it_offers():
+    assert [name for name in kta.__all__ if not hasattr(kta, name)] == []
+    assert set(kta.__all__) <= set(dir(kta))
