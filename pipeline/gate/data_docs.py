@@ -51,9 +51,9 @@ def write_data_docs(checks: Sequence[Checked], run_folder: str, run_id: str, as_
         }
         context.add_data_docs_site("audit", settings)
         for name, results in pages.items():
-            context.suites.add(
-                gx.ExpectationSuite(name, [result.expectation for result in results])
-            )
+            configurations = filter(None, (result.expectation_config for result in results))
+            expectations = [configuration.to_domain_obj() for configuration in configurations]
+            context.suites.add(gx.ExpectationSuite(name, expectations))
             key = ValidationResultIdentifier(ExpectationSuiteIdentifier(name), run, "audit")
             context.validation_results_store.set(key, _combine(name, results, run))
         context.build_data_docs()
