@@ -17,7 +17,7 @@ import pytest
 
 from jobs import explain
 from pipeline.model.installation import CONF, NOTEBOOKS, ROOT, SAMPLE, SAMPLES
-from tests.broker.conftest import VERSIONS, run_lab
+from tests.broker.conftest import VERSIONS
 from tests.e2e.processes import (
     QUICK_JVM,
     build_environment,
@@ -27,6 +27,8 @@ from tests.e2e.processes import (
     run_command,
     run_standalone_cluster,
 )
+from tests.lab.broker import Cluster
+from tests.lab.lab import Lab
 from tests.support.score import find_mismatches, read_expectation, read_findings
 
 pytestmark = pytest.mark.slow
@@ -72,11 +74,6 @@ def project(tmp_path: Path) -> Path:
     for name in ("schemas.py", "pipeline/__init__.py", "jobs/nightly.py"):
         _write_own_module(tmp_path / "project" / name)
     return tmp_path / "project"
-
-
-@pytest.fixture
-def lab(tmp_path: Path):
-    yield from run_lab(VERSIONS[0], tmp_path / "lab", {})
 
 
 def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
@@ -204,7 +201,7 @@ def test_the_program_file_unpacks_a_wheel(wheel: Path, project: Path) -> None:
 @pytest.mark.spark
 @pytest.mark.broker
 def test_a_plain_installation_works_beside_all_three_names(
-    wheel: Path, project: Path, lab, tmp_path: Path
+    wheel: Path, project: Path, tmp_path: Path
 ) -> None:
     """Without `constraints.txt`, pip chooses the newest versions that `setup.cfg` allows."""
     venv.create(tmp_path / "venv", symlinks=True)
@@ -213,10 +210,16 @@ def test_a_plain_installation_works_beside_all_three_names(
     _run(tmp_path, *pip, "install", "--no-compile", wheel, "pytest", "confluent-kafka")
     variables = {"PYTHONPATH": str(project), "PYTHONDONTWRITEBYTECODE": ""}
 
-    lab.create_topic("invoices")
     shutil.copy(Path(__file__).with_name("users_project.py"), project / "test_project.py")
     tests = (python, "-m", "pytest", "--basetemp", tmp_path / "temp")
-    assert "3 passed" in _run(project, *tests, BOOTSTRAP_SERVERS=lab.cluster.bootstrap, **variables)
+    lab = Lab(Cluster(VERSIONS[0], tmp_path / "lab"))
+    try:
+        lab.cluster.start()
+        lab.create_topic("invoices")
+        printed = _run(project, *tests, BOOTSTRAP_SERVERS=lab.cluster.bootstrap, **variables)
+    finally:
+        lab.kill()
+    assert "3 passed" in printed
 
     # It exits with 0 only if the findings of the sample are the expected ones.
     _run(project, python.with_name("kafka-transaction-audit"), **variables)
