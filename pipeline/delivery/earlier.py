@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeVar
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.delivery.logs import PipelineLogs
+from pipeline.delivery.logs import Log, PipelineLogs
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition
 from pipeline.settings.applications import DeclaredApplication, is_continued_by
@@ -58,6 +58,10 @@ class EarlierRun(NamedTuple):
     def has_declaration(self, entry: DeclaredApplication) -> bool:
         """Whether nothing was added to the declaration since."""
         return entry.format_declaration() in {row.declaration for row in self.all_inputs.values()}
+
+    def get_due_offset(self, log: Log) -> int:
+        row = self.inputs.get(log.key)
+        return (row.due_offset or 0) if row else 0
 
     def has_same_rules(self, entry: DeclaredApplication) -> bool:
         return self.has_declaration(entry) and not self.is_before_1_5

@@ -87,7 +87,7 @@ class InputCounter:
         if not judgement.windows.entry.reads_input:
             counts[InputCount.UNCHECKED] += rest.compacted_count
         _add_needs(counts, judgement, self._needs[judgement, log.key])
-        if judgement.windows.is_output_cut:
+        if judgement.windows.timeline.is_output_cut:
             counts[InputCount.UNCHECKED] += counts.pop(InputCount.BEFORE_START, 0)
         readable_count = sum(header.record_count for header in headers)
         is_known = log.is_intact and all(header.is_exact for header in headers)

@@ -129,7 +129,7 @@ class Judgement:
             )
         return self.is_only_writer and any(
             total.first_offset
-            < self.windows.find_explained_outputs(self._logs[total.key], margin_ms=0).stop
+            < self.windows.timeline.find_explained_outputs(self._logs[total.key], margin_ms=0).stop
             for total in self._totals[Fate.UNEXPECTED]
         )
 
@@ -196,7 +196,7 @@ class Judgement:
         if total.is_deletable:
             return MissingCause.MAYBE_TOMBSTONE
         is_input_cut = windows.absent or any(log.start for log in windows.inputs)
-        if self._entry.deduplicates and is_input_cut and windows.is_output_cut:
+        if self._entry.deduplicates and is_input_cut and windows.timeline.is_output_cut:
             return MissingCause.MAYBE_DUPLICATE
         return MissingCause.NEVER_ARRIVED
 
@@ -450,7 +450,7 @@ class Judgement:
             is_cut = windows.absent or any(log.start for log in windows.inputs)
             is_unclear = is_cut or self.doubt or self.count(Fate.SHARED_ID)
             return has_unexpected and self.is_only_writer and not is_unclear
-        is_odd = has_unexpected or (self._is_idle_group and not windows.is_output_cut)
+        is_odd = has_unexpected or (self._is_idle_group and not windows.timeline.is_output_cut)
         lacks_output = self.count(Fate.LOST) > 0 or (self.count(Fate.BEFORE_START) > 0 and is_odd)
         return lacks_output and not self.count_arrived()
 
@@ -463,15 +463,19 @@ class Judgement:
         windows = self.windows
         log = self._logs[total.key]
         if total.fate == Fate.UNEXPECTED:
-            return windows.find_explained_outputs(log, margin_ms=max(self._entry.max_delay, 1))
+            return windows.timeline.find_explained_outputs(
+                log, margin_ms=max(self._entry.max_delay, 1)
+            )
         if self._is_ambiguous(total):
             self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
             return range(0)
         if total.fate == Fate.REPEATED:
             # An input that is not in the copy may have had the id twice too.
             return range(0) if all(row.is_output for row in self._totals[Fate.REPEATED]) else _ALL
-        proven = windows.find_passed(log, is_proven=True) if windows.outputs else _ALL.stop
-        proven = max(proven, windows.get_earlier_due(log) if self._earlier.is_complete else 0)
+        proven = windows.timeline.find_passed(log, is_proven=True) if windows.outputs else _ALL.stop
+        proven = max(
+            proven, windows.earlier.get_due_offset(log) if self._earlier.is_complete else 0
+        )
         if total.last_offset >= proven:
             self._note(
                 DeliveryObstacle.NOT_COPIED,
@@ -484,7 +488,7 @@ class Judgement:
         windows = self.windows
         if total.fate == Fate.LOST:
             return not total.is_exact and (
-                windows.is_output_cut or bool(self._totals[Fate.BEFORE_START])
+                windows.timeline.is_output_cut or bool(self._totals[Fate.BEFORE_START])
             )
         if not self._has_shared_ids:
             return False

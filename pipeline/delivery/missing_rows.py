@@ -430,7 +430,7 @@ class _Explanation:
             return self._everything
         windows = self._windows
         time_ms = max(removal.time_ms for removal in removals)
-        unread = windows.find_unread_at(time_ms)
+        unread = windows.timeline.find_unread_at(time_ms)
         # A checkpoint keeps only its last batches, and the cleaner only the last commits.
         unwritten = windows.logs.find_ends_at(windows.inputs, time_ms + _CLIENT_CLOCK_MARGIN_MS)
         is_recent = any(removal.follows(self._decided_versions) for removal in removals)

@@ -149,5 +149,5 @@ def _may_have_unseen_tombstones(windows: PipelineWindows) -> bool:
     entry = windows.entry
     if not entry.upserts or entry.tombstones == "ignore":
         return False
-    has_gap = any(log.start > windows.get_earlier_due(log) for log in windows.inputs)
+    has_gap = any(log.start > windows.earlier.get_due_offset(log) for log in windows.inputs)
     return bool(has_gap or windows.absent or windows.list_outrun_logs())

@@ -141,7 +141,7 @@ def _add_output_counts(judgement: Judgement, row: Delivery, earlier_arrivals: in
 
 
 def _describe_position(windows: PipelineWindows, log: Log) -> Delivery:
-    progress = windows.progress.get(log.key)
+    progress = windows.timeline.progress.get(log.key)
     earlier = windows.earlier.inputs.get(log.key)
     row = describe_pipeline(windows.logs, windows.entry)._replace(
         topic=log.topic,
@@ -170,9 +170,9 @@ def _add_counts(judgement: Judgement, row: Delivery, log: Log, window: LogWindow
     unchecked = sum(
         judgement.count(fate, log.key) for fate in (Fate.UNCHECKED, Fate.AMBIGUOUS, Fate.UNDECODED)
     )
-    if known_start is not None or windows.is_output_cut:
+    if known_start is not None or windows.timeline.is_output_cut:
         first_owed = log.start if known_start is None else known_start
-        unchecked += max(first_checked - max(first_owed, windows.get_earlier_due(log)), 0)
+        unchecked += max(first_checked - max(first_owed, windows.earlier.get_due_offset(log)), 0)
     if checkpoint := windows.checkpoint:
         restart = _find_restart(checkpoint, log.key, earlier, start or 0)
         row = row._replace(query_id=checkpoint.query_id, restart_offset=restart)
@@ -213,7 +213,9 @@ def _add_table_state(judgement: Judgement, row: Delivery, log: Log, gap_count: i
         newly_removed = (row.removed_count or 0) - (earlier.removed_count or 0)
         unchecked += max(zones.vanished_count - max(newly_removed, 0), 0)
     if former := windows.formers.get(log.key):
-        first_shared = max(former.shared.start, former.skipped_end, windows.get_earlier_due(log))
+        first_shared = max(
+            former.shared.start, former.skipped_end, windows.earlier.get_due_offset(log)
+        )
         unchecked += len(range(first_shared, min(former.shared_end, row.due_offset or 0)))
         row = former.add_to(row)
     if earlier and earlier.is_log_unread and (row.lost_count or row.removed_count):
@@ -244,8 +246,8 @@ def _find_restart(
 def _find_doubt(
     windows: PipelineWindows, row: Delivery, log: Log
 ) -> tuple[DeliveryObstacle, str] | None:
-    progress = windows.progress.get(log.key)
-    passed = windows.find_passed(log)
+    progress = windows.timeline.progress.get(log.key)
+    passed = windows.timeline.find_passed(log)
     if progress is None:
         return None
     if passed > log.end and log.is_final and not windows.checkpoint:
@@ -254,7 +256,9 @@ def _find_doubt(
     if needs_no_output and not row.input_before_start_count:
         return None
     start = windows.find_start(log)
-    if not (row.arrived_count or windows.is_output_cut) and (start is None or start > log.end):
+    if not (row.arrived_count or windows.timeline.is_output_cut) and (
+        start is None or start > log.end
+    ):
         first = max(progress.first_offset, log.start)
         wait = windows.logs.find_waits([(log, first)] if first < passed else []).get(log.replica_id)
         if wait and wait.first_offset < passed and windows.entry.outputs_per_input.min:

@@ -65,7 +65,7 @@ def divide_log(judgement: Judgement, log: Log) -> TableZones:
         return zones
     first_checked = max(due.start, judgement.find_first_delivered(log.key))
     # If retention has overtaken the job, `due` lies beyond its position.
-    passed = min(due.stop, max(windows.find_passed(log), seen.stop))
+    passed = min(due.stop, max(windows.timeline.find_passed(log), seen.stop))
     if windows.entry.outputs_per_input.min:
         zones = zones._replace(compared=range(first_checked, due.stop))
     if windows.offsets and not windows.entry.upserts:

@@ -12,7 +12,9 @@ def find_waits(windows: PipelineWindows, rows: list[Delivery]) -> dict[int, Read
     """Without a commit in a partition, only the records count that came after the group's first commit."""
     logs = windows.logs
     pairs = list(zip(windows.inputs, rows, strict=True))
-    first_ms = min((row.first_ms for row in windows.progress.values() if row.first_ms), default=0)
+    first_ms = min(
+        (row.first_ms for row in windows.timeline.progress.values() if row.first_ms), default=0
+    )
     unread = [
         log for log, row in pairs if row.position is None and log.end > log.start and first_ms
     ]

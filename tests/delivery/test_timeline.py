@@ -1,9 +1,9 @@
-"""The example in `pipeline.delivery.due_offsets`. Times are in minutes after 11:00."""
+"""The example in `pipeline.delivery.timeline`. Times are in minutes after 11:00."""
 
 import pytest
 
-from pipeline.delivery.due_offsets import choose_moments
 from pipeline.delivery.progress import _COMMITS
+from pipeline.delivery.timeline import choose_moments
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from tests.support.query_steps import run_steps
 
