@@ -120,14 +120,16 @@ def mirror(
         "target_prefix": target_prefix,
         "exactly_once": exactly_once,
     }
-    given = {f"mirror.{name}": value for name, value in arguments.items() if value is not None}
+    mirror_settings = {
+        f"mirror.{name}": value for name, value in arguments.items() if value is not None
+    }
     config = build_config(
         *([source] if source else []),
         bootstrap_servers=bootstrap_servers,
         command_config=command_config,
         output=output,
         conf=conf,
-        settings={**(settings or {}), **given},
+        settings={**(settings or {}), **mirror_settings},
         is_audit=False,
     )
     return MirrorRun(mirror_job.execute(config, 0, spark or ()))

@@ -87,18 +87,18 @@ class LetterMatcher(NamedTuple):
         """`records` are `InputRecords.rows`, if the pipeline has `by`. Raises `NotComparable`."""
         letters = self._read_letters(hash_key)
         recalled = self._recall()
-        new = letters.join(recalled, _LETTER, "left_anti")
-        known = recalled.union(self._match_headers(new, self._list_connectors(letters)))
+        new_letters = letters.join(recalled, _LETTER, "left_anti")
+        matches = recalled.union(self._match_headers(new_letters, self._list_connectors(letters)))
         if records is not None:
-            known = known.union(self._match_ids(new.where("NOT has_headers"), records))
-        known = known.localCheckpoint()
-        places = known.where("offset IS NOT NULL").select(_PLACE).distinct()
-        expired_count = self._count_expired(known, letters)
+            matches = matches.union(self._match_ids(new_letters.where("NOT has_headers"), records))
+        matches = matches.localCheckpoint()
+        places = matches.where("offset IS NOT NULL").select(_PLACE).distinct()
+        expired_count = self._count_expired(matches, letters)
         owner = {"group_id": F.lit(self.entry.name), "output": F.lit(self.entry.output_name)}
         return DeadLetters(
-            rows=known.withColumns(owner),
+            rows=matches.withColumns(owner),
             places=places,
-            unmatched_count=letters.join(known, _LETTER, "left_anti").count(),
+            unmatched_count=letters.join(matches, _LETTER, "left_anti").count(),
             expired_count=expired_count,
             expired_ends={
                 log.key: self._find_expired_end(log, expired_count) for log in self.inputs
@@ -167,14 +167,15 @@ class LetterMatcher(NamedTuple):
     def _match_headers(self, letters: DataFrame, connectors: Sequence[str]) -> DataFrame:
         """A group can have another name than its connector, or a pseudonym. In doubt, a letter stays unmatched."""
         group = self.entry.name
-        own = [name for name in connectors if _GROUP_PREFIX + name == group]
-        others = [
+        own_connectors = [name for name in connectors if _GROUP_PREFIX + name == group]
+        other_connectors = [
             name
             for name in connectors
-            if name not in own and (own or self.graph.get_inputs(_GROUP_PREFIX + name))
+            if name not in own_connectors
+            and (own_connectors or self.graph.get_inputs(_GROUP_PREFIX + name))
         ]
-        if len(connectors) == len(others) + 1 and not group.startswith(_GROUP_PREFIX):
-            own = [name for name in connectors if name not in others]
+        if len(connectors) == len(other_connectors) + 1 and not group.startswith(_GROUP_PREFIX):
+            own_connectors = [name for name in connectors if name not in other_connectors]
         ends = make_local_frame(
             self.run.spark,
             [(*log.key, log.end) for log in self.inputs],
@@ -182,9 +183,9 @@ class LetterMatcher(NamedTuple):
         )
         letters = letters.join(F.broadcast(ends), ["topic", "partition"], "left")
         is_own = F.expr("offset < log_end") & (
-            F.col("connector").isNull() | F.col("connector").isin(own)
+            F.col("connector").isNull() | F.col("connector").isin(own_connectors)
         )
-        is_foreign = F.col("connector").isin(others)
+        is_foreign = F.col("connector").isin(other_connectors)
         if not (self.run.config.redact and any(is_private_topic(log.topic) for log in self.inputs)):
             is_foreign |= ~self._names_input
         return _keep_places(letters.where(F.col("has_headers") & (is_own | is_foreign)), is_own)
@@ -211,11 +212,11 @@ class LetterMatcher(NamedTuple):
             is_certain += " OR id_count = 1"
         return of_letters.join(candidates, "id").where(is_certain).select(*_LETTER, *_PLACE)
 
-    def _count_expired(self, known: DataFrame, letters: DataFrame) -> int:
+    def _count_expired(self, matches: DataFrame, letters: DataFrame) -> int:
         if not (offset_count := sum(log.start for log in self.logs)):
             return 0
-        seen = known.select(_LETTER).union(letters.select(_LETTER)).distinct()
-        of_logs = seen.join(self._describe_logs(), [*_LETTER_LOG, "letter_topic_id"])
+        read_letters = matches.select(_LETTER).union(letters.select(_LETTER)).distinct()
+        of_logs = read_letters.join(self._describe_logs(), [*_LETTER_LOG, "letter_topic_id"])
         return offset_count - of_logs.where("letter_offset < log_start").count()
 
     def _find_expired_end(self, log: Log, expired_count: int) -> int:

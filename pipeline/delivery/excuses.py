@@ -100,9 +100,9 @@ def _list_deleted(windows: PipelineWindows) -> DataFrame:
     if deleted.isEmpty():
         return deleted
     never_again = deleted.where("last_of_id <= last_delete")
-    kept = never_again.join(windows.read_keys(), "key", "left_semi")
+    still_in_table = never_again.join(windows.read_keys(), "key", "left_semi")
     excused = never_again if windows.entry.deduplicates else deleted
-    return excused.join(kept, [*_LOG, "kafka_key"], "left_anti")
+    return excused.join(still_in_table, [*_LOG, "kafka_key"], "left_anti")
 
 
 def _set_cause(pieces: DataFrame, condition: str, cause: str) -> DataFrame:

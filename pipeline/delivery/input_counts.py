@@ -184,8 +184,8 @@ def _count_needs(
         return
     bounds = [
         (number, *window.key, window.read.start, window.due.start, window.due.stop)
-        for number, own in enumerate(judgements)
-        for window in own.request.inputs
+        for number, judgement in enumerate(judgements)
+        for window in judgement.request.inputs
     ]
     place = ["request", "topic", "partition"]
     zone = (

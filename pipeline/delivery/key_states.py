@@ -57,7 +57,9 @@ def join_keys(
         "offset AS row_offset",
         "version AS row_version",
     ).where("key IS NOT NULL OR log.topic IS DISTINCT FROM ''")
-    both = _select_records(records, bounds, entry).unionByName(of_rows, allowMissingColumns=True)
+    records_and_rows = _select_records(records, bounds, entry).unionByName(
+        of_rows, allowMissingColumns=True
+    )
     newest = f"""struct(life, {ENDS_ROW} AS ends_row, if({ENDS_ROW}, offset, rank) AS position, offset, rank,
         {_IS_DELETE} AS is_delete, last_copy, content, has_source, may_be_deleted)"""
     is_event = f"{_IS_DELETE} AND has_source"
@@ -78,7 +80,7 @@ def join_keys(
         f"min(if(kind = '{ChangeKind.WRITE}', version, NULL)) AS first_version",
         f"count_if(is_due AND kind = '{ChangeKind.WRITE}' AND rank IS NULL) > 0 AS lacks_version",
     )
-    keys = _rank(both, entry).groupBy("key").agg(*map(F.expr, figures))
+    keys = _rank(records_and_rows, entry).groupBy("key").agg(*map(F.expr, figures))
     return keys.select("*", "log.*").join(bounds, _LOG, "left")
 
 
@@ -100,11 +102,11 @@ def _select_records(records: DataFrame, bounds: DataFrame, entry: DeclaredApplic
     )
 
 
-def _rank(both: DataFrame, entry: DeclaredApplication) -> DataFrame:
+def _rank(records_and_rows: DataFrame, entry: DeclaredApplication) -> DataFrame:
     """`origin` is the offset of the first copy of a change. All windows share one shuffle."""
     of_key = "OVER (PARTITION BY key)"
     so_far = "OVER (PARTITION BY key ORDER BY offset)"
-    with_lives = both.selectExpr(
+    with_lives = records_and_rows.selectExpr(
         "*",
         f"count_if({ENDS_ROW} OR {_IS_SNAPSHOT}) {so_far} - int({ENDS_ROW}) AS life",
         f"offset = max(row_offset) {of_key} AS is_of_row",

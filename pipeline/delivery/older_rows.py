@@ -138,9 +138,9 @@ def _count_keys(windows: PipelineWindows, series: Sequence[Removal]) -> int:
     present = windows.selection.keys.selectExpr(
         "key", "if(has_record, NULL, coalesce(row_offset, row_rank))"
     )
-    kept = read(series[-1].version).union(present).toDF("kept_key", "kept_age")
+    remaining_rows = read(series[-1].version).union(present).toDF("kept_key", "kept_age")
     is_kept = F.expr("key = kept_key AND (kept_age < age) IS NOT TRUE")
-    removed = read(series[0].version - 1).join(kept, is_kept, "left_anti")
+    removed = read(series[0].version - 1).join(remaining_rows, is_kept, "left_anti")
     return removed.select("key").distinct().count()
 
 

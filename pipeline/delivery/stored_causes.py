@@ -39,7 +39,7 @@ def make_guess_pattern(history: TableHistory) -> str:
 
 def is_replacement_refuted(operations: str, history: TableHistory, versions: Versions) -> bool:
     """Whether the history still has a commit that was called a replacement, and had no real one by then."""
-    named = set(map(int, re.findall(rf"{_GUESSED}(\d+)", operations)))
+    guessed_versions = set(map(int, re.findall(rf"{_GUESSED}(\d+)", operations)))
     older = [removal for removal in history.removals if not removal.follows(versions)]
     has_replacement = any(removal.is_replacement for removal in older)
-    return not has_replacement and any(removal.version in named for removal in older)
+    return not has_replacement and any(removal.version in guessed_versions for removal in older)

@@ -164,8 +164,8 @@ def open_table(
             columns = [select("key", output.key, _ID).alias("key")] if output.key else []
         types = {"topic": _TEXT, "partition": _WHOLE, "offset": _WHOLE}
         columns += [
-            select(setting, name, wanted).alias(setting)
-            for setting, wanted in types.items()
+            select(setting, name, allowed_types).alias(setting)
+            for setting, allowed_types in types.items()
             if (name := getattr(output, setting))
         ]
         if row_version:

@@ -99,9 +99,11 @@ def _continue_at(
 
 def _find_next(source: HashedLog, target: HashedLog, target_at: int, cursor: int) -> CopiedStretch:
     """Among equal stretches, one that leaves out no record wins."""
-    wanted = target.hashes.values[target_at:]
+    target_hashes = target.hashes.values[target_at:]
     stretches = (
-        CopiedStretch(target_at, view, *view.hashes.find_longest(wanted, view.locate(cursor)))
+        CopiedStretch(
+            target_at, view, *view.hashes.find_longest(target_hashes, view.locate(cursor))
+        )
         for view in source.views
     )
     return max(stretches, key=lambda row: (row.length, row.view_at <= row.view.locate(cursor)))

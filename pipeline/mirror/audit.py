@@ -68,9 +68,9 @@ def _find(config: Config, comparison: MirrorComparison) -> list[Finding]:
         return stored.read_small_table(table, config.output, run_ids[-1]) if run_ids else []
 
     note_changes(comparison, read_previous(MIRROR_PARTITION), config.mirror.given_prefix)
-    known = {row["finding_id"] for row in read_previous(gold.FINDING)}
+    previous_ids = {row["finding_id"] for row in read_previous(gold.FINDING)}
     return [
-        replace(finding, status="open" if finding.finding_id in known else "new")
+        replace(finding, status="open" if finding.finding_id in previous_ids else "new")
         for finding in rules.find(comparison, config.mirror)
     ]
 

@@ -47,17 +47,19 @@ class KeyMatching(Matching):
         hashes = self.target.hashes.values[block]
         origins = np.full(len(hashes), ABSENT)
         for view in reversed(self.source.views):
-            found = view.hashes.find_last(hashes)
-            origins[found != ABSENT] = view.positions[found[found != ABSENT]]
+            last_positions = view.hashes.find_last(hashes)
+            origins[last_positions != ABSENT] = view.positions[
+                last_positions[last_positions != ABSENT]
+            ]
         return origins
 
     def _find_tail(self) -> CopiedStretch:
         end = find_last(lambda block: self.origins[block] != ABSENT, len(self.target)) + 1
-        wanted = self.target.hashes.values[:end][::-1]
+        reversed_hashes = self.target.hashes.values[:end][::-1]
         tails = []
         for view in self.source.views:
             count = len(view.hashes)
-            distance, length = view.hashes.backwards.find_longest(wanted, near=count)
+            distance, length = view.hashes.backwards.find_longest(reversed_hashes, near=count)
             tails.append(CopiedStretch(end - length, view, count - distance - length, length))
         return max(tails, key=lambda tail: tail.length)
 

@@ -130,13 +130,13 @@ class OrderMatching(Matching):
     def _passed(self) -> range:
         """The source positions from the first to the last record whose copy cannot be that of another record."""
         hashes = self.source.hashes
-        known: list[int] = []
+        certain_positions: list[int] = []
         for stretch in () if self.is_guessed else self._stretches:
             origins = stretch.origins
             if stretch.length < _TELLING_LENGTH:
                 origins = origins[hashes.is_unique(hashes.values[origins])]
-            known += (*origins[:1], *origins[-1:])
-        return range(min(known, default=0), max(known, default=-1) + 1)
+            certain_positions += (*origins[:1], *origins[-1:])
+        return range(min(certain_positions, default=0), max(certain_positions, default=-1) + 1)
 
     @property
     def _is_anchored(self) -> bool:
@@ -201,8 +201,8 @@ class OrderMatching(Matching):
     def _find_earliest(self, copies: Array, needed: Array) -> int:
         earliest = len(self.target)
         for block in split(len(needed)):
-            found = copies[needed[block]]
-            earliest = int(found[found != ABSENT].min(initial=earliest))
+            copy_positions = copies[needed[block]]
+            earliest = int(copy_positions[copy_positions != ABSENT].min(initial=earliest))
         return earliest
 
     def _step_back(self, place: int, position: int, needed: Array) -> int:
@@ -212,12 +212,14 @@ class OrderMatching(Matching):
         """
         source = self.source.hashes
         target = self.target.hashes.values
-        found = find_first(lambda block: self.last_copies[needed[block]] == ABSENT, len(needed))
-        if found == len(needed):
+        first_uncopied = find_first(
+            lambda block: self.last_copies[needed[block]] == ABSENT, len(needed)
+        )
+        if first_uncopied == len(needed):
             return place
-        missing = int(needed[found])
+        missing = int(needed[first_uncopied])
         last_distinct = find_last(
-            lambda block: ~source.contains(source.values[needed[block]], missing), found
+            lambda block: ~source.contains(source.values[needed[block]], missing), first_uncopied
         )
         if last_distinct != ABSENT:
             return place

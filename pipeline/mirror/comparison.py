@@ -142,9 +142,9 @@ def _read_side_groups(side: MirrorSide, core_count: int) -> SideGroups:
             groups.failures.append(side.explain_absence(OFFSETS_TOPIC, partition))
         elif any(task.size for task in log.tasks):
             logs.append(log._replace(is_compacted=True))
-    for found in _run_tasks(_try_groups, logs, [log.cost for log in logs], core_count):
-        groups.by_id.update(found.by_id)
-        groups.failures.extend(found.failures)
+    for log_groups in _run_tasks(_try_groups, logs, [log.cost for log in logs], core_count):
+        groups.by_id.update(log_groups.by_id)
+        groups.failures.extend(log_groups.failures)
     _add_served_offsets(side, groups.by_id)
     return groups
 

@@ -156,8 +156,8 @@ class HashedLog:
         )
 
     def drop_before(self, offset: int) -> HashedLog:
-        kept = self._drop(range(self.locate(offset)))
-        return replace(kept, log=self.log._replace(deleted_below=offset), start_offset=offset)
+        remainder = self._drop(range(self.locate(offset)))
+        return replace(remainder, log=self.log._replace(deleted_below=offset), start_offset=offset)
 
     def _drop(self, positions: range) -> HashedLog:
         def keep(values: Array) -> Array:
@@ -273,8 +273,10 @@ class LogReader:
             Outcome.COMMITTED,
         )
         is_unread = ~batches.is_control & (batches.records_count != 0)
-        wanted = np.flatnonzero(is_unread).tolist()
-        for records in locate_records((index, chunk.batch_bytes(index)) for index in wanted):
+        unread_batches = np.flatnonzero(is_unread).tolist()
+        for records in locate_records(
+            (index, chunk.batch_bytes(index)) for index in unread_batches
+        ):
             is_unread[records.batch] = False
             offsets = batches.base_offset[records.batch] + records.offset_delta
             yield records, offsets, outcomes[records.batch]

@@ -63,8 +63,8 @@ def find_first(is_wanted: Condition, stop: int, start: int = 0) -> int:
     """Returns the first wanted position, or `stop`. The blocks grow, so that a near one is found quickly."""
     size = min(_FIRST_COMPARED, BLOCK)
     while start < stop:
-        if (wanted := is_wanted(slice(start, min(start + size, stop)))).any():
-            return start + int(wanted.argmax())
+        if (matches := is_wanted(slice(start, min(start + size, stop)))).any():
+            return start + int(matches.argmax())
         start += size
         size = min(4 * size, BLOCK)
     return stop
@@ -113,24 +113,24 @@ class Hashes:
 
     def find(self, hashes: Array, start: Array | int = 0) -> Array:
         """Returns the first position of each hash from `start` on, or `ABSENT`."""
-        found = np.full(len(hashes), ABSENT)
-        wanted = self._pack(hashes, start)
-        rows = np.argsort(wanted)  # The search then reads the index in order.
-        places = self._index.searchsorted(wanted[rows])
+        first_positions = np.full(len(hashes), ABSENT)
+        search_keys = self._pack(hashes, start)
+        rows = np.argsort(search_keys)  # The search then reads the index in order.
+        places = self._index.searchsorted(search_keys[rows])
         while len(rows) and len(self):
             entries = self._index.take(places, mode="clip")
             positions = (entries & self._position_mask).astype(np.int64)
             is_similar = (places < len(self)) & (entries ^ hashes[rows] <= self._position_mask)
             is_equal = is_similar & (self.values[positions] == hashes[rows])
-            found[rows[is_equal]] = positions[is_equal]
+            first_positions[rows[is_equal]] = positions[is_equal]
             is_open = is_similar & ~is_equal
             rows = rows[is_open]
             places = places[is_open] + 1
-        return found
+        return first_positions
 
     def find_last(self, hashes: Array) -> Array:
-        found = self.backwards.find(hashes)
-        return np.where(found == ABSENT, ABSENT, len(self) - 1 - found)
+        distances_from_end = self.backwards.find(hashes)
+        return np.where(distances_from_end == ABSENT, ABSENT, len(self) - 1 - distances_from_end)
 
     def contains(self, hashes: Array, start: Array | int = 0) -> Array:
         return np.asarray(self.find(hashes, start) != ABSENT)
@@ -149,8 +149,8 @@ class Hashes:
     def count(self, value: np.uint64, start: int, stop: int) -> int:
         return sum(map(len, self.list_positions(value, start, stop)))
 
-    def find_longest(self, wanted: Array, near: int, start: int = 0) -> tuple[int, int]:
-        """Returns the position from which the most hashes equal the first ones of `wanted`, and their number.
+    def find_longest(self, pattern: Array, near: int, start: int = 0) -> tuple[int, int]:
+        """Returns the position from which the most hashes equal the first ones of `pattern`, and their number.
 
         Among equal matches it prefers the nearest one up to `near`, and then the nearest one after it.
         """
@@ -160,15 +160,15 @@ class Hashes:
 
         best = ABSENT
         longest = 0
-        for positions in self.list_positions(wanted[0], start, len(self)) if len(wanted) else ():
+        for positions in self.list_positions(pattern[0], start, len(self)) if len(pattern) else ():
             self.tried_count += len(positions)
             ranked = positions[np.argsort(rank(positions), kind="stable")]
-            position, length = self._try_positions(wanted, ranked)
+            position, length = self._try_positions(pattern, ranked)
             if length > longest or (length == longest and rank(position) < rank(best)):
                 best, longest = position, length
         return best, longest
 
-    def _try_positions(self, wanted: Array, positions: Array) -> tuple[int, int]:
+    def _try_positions(self, pattern: Array, positions: Array) -> tuple[int, int]:
         """A longer match must agree where a tried one has ended, so each attempt rules out many positions."""
         best = ABSENT
         longest = 0
@@ -177,11 +177,11 @@ class Hashes:
             # Among identical neighbours, each next position would be better by only one record.
             position = int(positions[0 if attempts < _TRIED_IN_ORDER else len(positions) // 2])
             attempts += 1
-            length = count_equal(self.values[position:], wanted)
+            length = count_equal(self.values[position:], pattern)
             if length > longest:
                 best, longest = position, length
-            if length == len(wanted):
+            if length == len(pattern):
                 break
             positions = positions[positions + longest < len(self)]
-            positions = positions[self.values[positions + length] == wanted[length]]
+            positions = positions[self.values[positions + length] == pattern[length]]
         return best, longest

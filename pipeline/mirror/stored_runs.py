@@ -70,5 +70,7 @@ def open_stored_run(output: str, run_id: str | None) -> StoredMirrorRun:
     if chosen := [run for run in runs if run_id in (None, run.run_id)]:
         return chosen[-1]
     newest = ", ".join(run.run_id for run in runs[-5:]) or "none"
-    wanted = f"run {run_id}" if run_id else "run"
-    raise UsageError(sanitise(f"{output} has no completed {wanted}. Its newest ones are: {newest}"))
+    run_name = f"run {run_id}" if run_id else "run"
+    raise UsageError(
+        sanitise(f"{output} has no completed {run_name}. Its newest ones are: {newest}")
+    )

@@ -92,8 +92,8 @@ def print_answer(target: Console, run: StoredMirrorRun, question: str) -> None:
         print_line(target, texts.describe_offsets(group))
         _print_grid(target, texts.tabulate_offsets(offsets))
         print_line(target, " ".join(texts.list_group_notes(group)))
-        own = [row for row in run.findings if row.group_id == sanitise(question)]
-        _print_findings(target, run, own)
+        group_findings = [row for row in run.findings if row.group_id == sanitise(question)]
+        _print_findings(target, run, group_findings)
     _print_failover(target, run, groups)
 
 

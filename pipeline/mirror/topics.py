@@ -30,16 +30,18 @@ class TopicPairs(NamedTuple):
 def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics) -> TopicPairs:
     """Raises `UsageError` if nothing can be compared, or if the names allow several pairs."""
     patterns = config.selection.topics or "*"
-    named = set(split(patterns))
+    explicit_topics = set(split(patterns))
     given_prefix = config.mirror.given_prefix
 
     def select(topics: Iterable[str]) -> list[str]:
-        wanted = (topic for topic in topics if topic in named or not fits(topic, _INTERNAL))
+        candidates = (
+            topic for topic in topics if topic in explicit_topics or not fits(topic, _INTERNAL)
+        )
         return sorted(
-            name for name in wanted if fits(name, patterns) and name not in INTERNAL_TOPICS
+            name for name in candidates if fits(name, patterns) and name not in INTERNAL_TOPICS
         )
 
-    on_source = list_source(named)
+    on_source = list_source(explicit_topics)
     on_target = list_target(())
     visible = _match_names(select(on_source), on_source, on_target, given_prefix)
     prefixes = {name.removesuffix(topic) for topic, name in visible.items()} or {given_prefix or ""}
@@ -57,7 +59,7 @@ def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics
             f"--topics {unmatched} matches no topic of the source{suggest(unmatched, on_source)}"
         )
         raise UsageError(sanitise(problem))
-    expected = {topic: max(prefixes) + topic for topic in topics if topic in named}
+    expected = {topic: max(prefixes) + topic for topic in topics if topic in explicit_topics}
     targets = expected | _match_names(topics, on_source, on_target, given_prefix)
     if not targets:
         lacks_dot = any(f"{given_prefix}.{topic}" in on_target for topic in topics)
@@ -81,9 +83,11 @@ def _match_names(
     """
     if prefix is not None:
         return {topic: prefix + topic for topic in topics if prefix + topic in on_target}
-    wanted = set(topics)
-    equal = {topic: topic for topic in wanted if topic in on_target}
-    names = sorted(name for name in set(on_target) - on_source if name.partition(".")[2] in wanted)
+    selected_topics = set(topics)
+    equal = {topic: topic for topic in selected_topics if topic in on_target}
+    names = sorted(
+        name for name in set(on_target) - on_source if name.partition(".")[2] in selected_topics
+    )
     with_alias = {name.partition(".")[2]: name for name in names}
     aliases = {name.partition(".")[0] for name in names}
     are_confirmed = all(

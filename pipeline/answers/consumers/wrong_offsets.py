@@ -17,11 +17,11 @@ def warn_of_wrong_offsets(copy: CopyTables, name: str, parts: Iterable[Part]) ->
     groups = {name}
     if findings and name in copy.ids:
         groups.update(copy.ids.find_applications([name])[name].group_ids)
-    own = [row for row in findings if row.group_id in groups]
+    of_groups = [row for row in findings if row.group_id in groups]
     of_input = [row for row in findings if name in (row.topic, row.partition_name)]
-    for finding in (own or of_input)[:MAX_NAMED]:
+    for finding in (of_groups or of_input)[:MAX_NAMED]:
         yield cite_finding("WARNING", finding)
-    for finding in {row.group_id: row for row in (own or of_input)[:MAX_NAMED]}.values():
+    for finding in {row.group_id: row for row in (of_groups or of_input)[:MAX_NAMED]}.values():
         yield refer_to(finding)
     # Any other step or remedy for the application could restart it.
-    yield from (part for part in parts if isinstance(part, Fact) or not own)
+    yield from (part for part in parts if isinstance(part, Fact) or not of_groups)

@@ -392,8 +392,10 @@ def find_unchecked_offsets(copy: CopyTables, replicas: Sequence[Row]) -> dict[st
             start = max(row["first_offset_min"] or 0, copy.find_start(replica))
             if span := range(start, row["marker_offset_max"] + 1):
                 name = name_partition(replica)
-                known = offsets.get(name, span)
-                offsets[name] = range(min(known.start, span.start), max(known.stop, span.stop))
+                earlier_span = offsets.get(name, span)
+                offsets[name] = range(
+                    min(earlier_span.start, span.start), max(earlier_span.stop, span.stop)
+                )
     return offsets
 
 

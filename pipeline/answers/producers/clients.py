@@ -158,17 +158,17 @@ def _select_open(copy: CopyTables, named: dict[str, list[Any]]) -> list[Row]:
 
 def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Part]:
     """Answers for the named producer id and epoch alone. Other transactions of the id are only counted."""
-    named = select_writer(writer)
+    writer_filter = select_writer(writer)
     column = "producer_id" if writer.transactional_id is None else "transactional_id"
-    owner = {column: named[column]}
-    open_rows = _select_open(copy, named)
+    owner = {column: writer_filter[column]}
+    open_rows = _select_open(copy, writer_filter)
     for row in open_rows[:MAX_NAMED]:
         yield Fact(
             "OPEN",
             f"The records of {writer} in {name_offsets(row)} belong to {describe_open(copy, row)}",
         )
     yield from advise_on_open(copy, open_rows)
-    outcomes = copy.count_values(silver.TRANSACTION, "outcome", **named)
+    outcomes = copy.count_values(silver.TRANSACTION, "outcome", **writer_filter)
     if outcomes.total() > 1:
         yield Fact(
             "Several",
@@ -176,7 +176,9 @@ def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Part]:
             f"{outcomes[ControlType.ABORT]:,} aborted. To select one, ask for the offset of one of its records. "
             "The most recent are:",
         )
-    for row in copy.read_last(silver.TRANSACTION, ["first_step_offset"], MAX_NAMED, **named):
+    for row in copy.read_last(
+        silver.TRANSACTION, ["first_step_offset"], MAX_NAMED, **writer_filter
+    ):
         if row["is_ended"]:
             lead = f"With producer {row['producer_id']} and epoch {row['producer_epoch']}, a transaction"
             if outcomes.total() > 1:
@@ -194,11 +196,11 @@ def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Part]:
         yield Fact(
             "Others",
             f"The id has {format_count(others.total(), 'other transaction')} ({others[None]:,} open), which this "
-            f"answer is not about. To see the most recent one, ask for {named[column][0]} without an epoch.",
+            f"answer is not about. To see the most recent one, ask for {writer_filter[column][0]} without an epoch.",
         )
     yield from describe_id_history(copy, writer)
     if outcomes or open_rows or any(copy.scan(silver.OWNER, None, **owner)):
-        yield from describe_expired_of_writers(copy, column, named[column])
+        yield from describe_expired_of_writers(copy, column, writer_filter[column])
 
 
 def _describe_without_coordinator(

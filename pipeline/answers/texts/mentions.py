@@ -326,13 +326,15 @@ def _add_line(
     ]
 
 
-def _find_partitions(line: str, known: Collection[str]) -> list[MentionedPlace]:
-    named = _NAMED_PARTITION.findall(line) + _TOPIC_AND_PARTITION.findall(line)
-    loose = _LOOSE_PARTITION.findall(line) if known else []
+def _find_partitions(line: str, partition_names: Collection[str]) -> list[MentionedPlace]:
+    partitions = _NAMED_PARTITION.findall(line) + _TOPIC_AND_PARTITION.findall(line)
+    loose = _LOOSE_PARTITION.findall(line) if partition_names else []
     for number, label, topic in _PARTITION_OF_TOPIC.findall(line):
-        (named if label else loose).append((topic, number))
-    named += [(topic, number) for topic, number in loose if f"{topic}-{number}" in known]
-    return [MentionedPlace(topic, int(number)) for topic, number in named]
+        (partitions if label else loose).append((topic, number))
+    partitions += [
+        (topic, number) for topic, number in loose if f"{topic}-{number}" in partition_names
+    ]
+    return [MentionedPlace(topic, int(number)) for topic, number in partitions]
 
 
 def _find_offsets(line: str, unused: list[str]) -> list[int]:
@@ -353,17 +355,18 @@ def _find_offsets(line: str, unused: list[str]) -> list[int]:
     return offsets
 
 
-def _find_placed_offsets(line: str, known: Collection[str]) -> list[MentionedPlace]:
+def _find_placed_offsets(line: str, partition_names: Collection[str]) -> list[MentionedPlace]:
     """Returns the offsets that a line writes together with their partition."""
-    found = [(topic, number, offset) for topic, number, offset in _PLACE.findall(line) if offset]
-    found += [(topic, number, offset) for offset, topic, number in _OFFSET_OF.findall(line)]
-    found += [
+    places = [(topic, number, offset) for topic, number, offset in _PLACE.findall(line) if offset]
+    places += [(topic, number, offset) for offset, topic, number in _OFFSET_OF.findall(line)]
+    places += [
         (topic, number, offset)
         for topic, number, offset in _TERSE_PLACE.findall(line)
-        if f"{topic}-{number}" in known
+        if f"{topic}-{number}" in partition_names
     ]
     return [
-        MentionedPlace(topic, int(number), _parse_offset(offset)) for topic, number, offset in found
+        MentionedPlace(topic, int(number), _parse_offset(offset))
+        for topic, number, offset in places
     ]
 
 

@@ -42,12 +42,12 @@ def name_offset_race(facts: Facts, findings: Sequence[Finding]) -> list[Finding]
     by_group = group_rows(
         find_wrong_starts(facts, groups), lambda row: GroupKey(row.start.copy, row.start.group_id)
     )
-    named = []
+    with_races = []
     for finding in findings:
         group = _get_harmed_group(finding)
         starts = [wrong for wrong in by_group[group] if _is_about(finding, wrong)] if group else []
-        named.append(_add_race(finding, starts) if starts else finding)
-    return named
+        with_races.append(_add_race(finding, starts) if starts else finding)
+    return with_races
 
 
 def _get_harmed_group(finding: Finding) -> GroupKey | None:
@@ -85,11 +85,11 @@ def _overlaps(span: AffectedRange, wrong: WrongStart) -> bool:
 
 
 def _add_race(finding: Finding, starts: Sequence[WrongStart]) -> Finding:
-    named = starts[-_STARTS_NAMED:]
+    newest_starts = starts[-_STARTS_NAMED:]
     newest = starts[-1]
     sentences = [
         finding.explanation,
-        *map(_describe_start, named),
+        *map(_describe_start, newest_starts),
         "A broker with KAFKA-17507 can serve such an offset. An application that keeps its own positions can leave "
         "the same logs, so this cause is not proven.",
     ]
@@ -99,7 +99,7 @@ def _add_race(finding: Finding, starts: Sequence[WrongStart]) -> Finding:
         explanation=" ".join(sentences),
         advice=Advice(
             "The application may be correct. The first suspect is the race KAFKA-17507 in the broker, which would "
-            f"explain {_name_offsets(named, len(starts))}. The group has committed since, so a restart of the "
+            f"explain {_name_offsets(newest_starts, len(starts))}. The group has committed since, so a restart of the "
             "broker does not undo the damage.",
             _advise_check(newest),
             finding.advice,
@@ -107,10 +107,10 @@ def _add_race(finding: Finding, starts: Sequence[WrongStart]) -> Finding:
     )
 
 
-def _name_offsets(named: Sequence[WrongStart], total: int) -> str:
-    text = ", ".join(map(_name_range, named))
-    if total > len(named):
-        text += f" and {format_count(total - len(named), 'other range')}"
+def _name_offsets(starts: Sequence[WrongStart], total: int) -> str:
+    text = ", ".join(map(_name_range, starts))
+    if total > len(starts):
+        text += f" and {format_count(total - len(starts), 'other range')}"
     return text
 
 

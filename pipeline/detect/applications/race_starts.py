@@ -355,12 +355,13 @@ def _match_records(facts: Facts, candidates: Sequence[WrongStart]) -> Iterator[W
         "start.group_id", "start.topic", "start.partition", "first_offset", "last_offset", "is_loss"
     )
     spans = [(number, *get_span(row)) for number, row in enumerate(candidates) if pipelines]
-    for found in sorted(facts.select(_COMPARED, spans=spans)):
-        wrong = candidates[found.number]
-        entry = pipelines[wrong.start.group_id, found.output]
+    for comparison in sorted(facts.select(_COMPARED, spans=spans)):
+        wrong = candidates[comparison.number]
+        entry = pipelines[wrong.start.group_id, comparison.output]
         may_drop = entry.where or entry.deduplicates or not entry.outputs_per_input.min
         is_inside = (
-            wrong.first_offset <= found.first_offset and found.last_offset <= wrong.last_offset
+            wrong.first_offset <= comparison.first_offset
+            and comparison.last_offset <= wrong.last_offset
         )
-        if is_inside and (may_drop or found.record_count >= wrong.min_records):
+        if is_inside and (may_drop or comparison.record_count >= wrong.min_records):
             yield wrong

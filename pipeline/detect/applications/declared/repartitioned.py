@@ -95,10 +95,12 @@ def explain_difference(count: DeclaredCount, passage: Passage, difference: Diffe
 
 def count_unchecked(count: DeclaredCount, passage: Passage) -> int:
     """Returns how many input records of the counted stretches can lack their output without a difference."""
-    known = {night: waiting for night, waiting in passage.waiting.items() if waiting.is_known}
+    waiting_by_night = {
+        night: waiting for night, waiting in passage.waiting.items() if waiting.is_known
+    }
     nights = [stretch.sums.night for stretch in count.counted_stretches]
-    if not known or not nights:
+    if not waiting_by_night or not nights:
         return 0
     first = passage.get_waiting_before(nights[0])
     consumed = sum(stretch.input_records for stretch in count.counted_stretches)
-    return min(first.most - first.least + known[max(known)].most, consumed)
+    return min(first.most - first.least + waiting_by_night[max(waiting_by_night)].most, consumed)

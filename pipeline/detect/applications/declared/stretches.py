@@ -166,8 +166,8 @@ def count_stretches(
     all_sums, passages = _read_sums(facts, nights, subjects, counted_groups)
     counter = _StretchCounter(facts, nights, all_sums)
     stretches = {
-        account: counter.count(own, subjects[account], passages.get(account))
-        for account, own in group_rows(all_sums, lambda sums: sums.account).items()
+        account: counter.count(account_sums, subjects[account], passages.get(account))
+        for account, account_sums in group_rows(all_sums, lambda sums: sums.account).items()
     }
     return stretches, passages
 
@@ -242,7 +242,7 @@ def _read_sums(
 
 def _sum_backlogs(rows: Sequence[PartitionBacklog], nights: KeptNights) -> dict[int, Waiting]:
     by_night = group_rows(rows, lambda row: row.night)
-    waiting = {night: Waiting.from_partitions(own) for night, own in by_night.items()}
+    waiting = {night: Waiting.from_partitions(night_rows) for night, night_rows in by_night.items()}
     if not nights.lacks_beginning:
         waiting[_BEGINNING] = Waiting(least=0, most=0)
     return waiting
@@ -365,9 +365,9 @@ class _StretchCounter:
             and (stored["since_ms"], stored["last_ms"]) != (sums.since_ms, sums.last_ms)
         ):
             stored = None
-        kept = _restore(stretch, stored) if stored else None
-        if kept and (kept == stretch or _knows_less(stretch, kept)):
-            return kept
+        stored_stretch = _restore(stretch, stored) if stored else None
+        if stored_stretch and (stored_stretch == stretch or _knows_less(stretch, stored_stretch)):
+            return stored_stretch
         if stretch.hindrances:
             return stretch
         return stretch._replace(
@@ -395,8 +395,8 @@ class _StretchCounter:
 
         # An instance may have begun and ended between two nights, so that none of its commits is left.
         possible = [part for part in written if part.topic in declaration.outputs]
-        own = [part for part in possible if part.is_own]
-        choices = (possible, own) if passage else (own, possible)
+        own_parts = [part for part in possible if part.is_own]
+        choices = (possible, own_parts) if passage else (own_parts, possible)
         outputs = min(choices, key=lambda parts: abs(measure(_sum_records(parts))))
         deviation = measure(_sum_records(outputs))
 
@@ -427,7 +427,7 @@ class _StretchCounter:
             for topic in (*declaration.outputs, *loops)
             if not nights.has_read(topic, sums.night)
         ]
-        if measure(_sum_records(own)) < 0 < measure(_sum_records(possible)):
+        if measure(_sum_records(own_parts)) < 0 < measure(_sum_records(possible)):
             reasons += [
                 (Hindrance.OTHER_WRITERS, part.topic) for part in possible if not part.is_own
             ]
@@ -452,7 +452,7 @@ class _StretchCounter:
             hindrances=hindrances,
             fits=not deviation and not unread,
             counts_deleted_input=any(part.is_deleted for part in inputs),
-            unowned_records=_sum_records(outputs) - _sum_records(own),
+            unowned_records=_sum_records(outputs) - _sum_records(own_parts),
         )
 
     def _check_passage(
@@ -528,12 +528,14 @@ def _list_ranges(
     return []
 
 
-def _knows_less(stretch: Stretch, kept: Stretch) -> bool:
+def _knows_less(stretch: Stretch, stored_stretch: Stretch) -> bool:
     """Whether a new count lacks evidence that a full one had. No evidence takes away output that was read."""
-    if stretch.hindrances or (stretch.counts_deleted_input and not kept.counts_deleted_input):
+    if stretch.hindrances or (
+        stretch.counts_deleted_input and not stored_stretch.counts_deleted_input
+    ):
         return True
-    return stretch.input_records == kept.input_records and stretch.deviation < min(
-        kept.deviation, 0
+    return stretch.input_records == stored_stretch.input_records and stretch.deviation < min(
+        stored_stretch.deviation, 0
     )
 
 

@@ -87,13 +87,15 @@ def _is_proven(assessment: Assessment, checked: CheckedCount, imbalance: Imbalan
         deviation.behaviour is None and deviation.is_missing == imbalance.is_loss
         for deviation in checked.deviations
     )
-    named = {
+    deviating_offsets = {
         txn.record_offset
         for declared in assessment.list_imbalances(checked.declared.account.number)
         if declared.is_loss == imbalance.is_loss
         for txn in declared.transactions
     }
-    return has_proof and any(txn.record_offset in named for txn in imbalance.transactions)
+    return has_proof and any(
+        txn.record_offset in deviating_offsets for txn in imbalance.transactions
+    )
 
 
 def _is_refuted(checked: CheckedCount, imbalance: Imbalance) -> bool:
