@@ -13,7 +13,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.delivery.earlier import EarlierRun
-from pipeline.delivery.logs import Log
+from pipeline.delivery.logs import Log, PipelineLogs
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.delivery.selection import make_change_reader
 from pipeline.delivery.tables import hash_kafka_key
@@ -31,6 +31,7 @@ _PLACE = ["topic", "partition", "offset"]
 _LETTER_LOG = ["letter_topic", "letter_partition"]
 _LETTER = [*_LETTER_LOG, "letter_topic_id", "letter_offset"]
 _LOGS = "letter_topic string, letter_partition int, letter_topic_id string, log_start bigint, stable_end bigint"
+_PAYLOAD_HASH = "xxhash64(key, value)"
 _GROUP_PREFIX = "connect-"
 _MAX_CONNECTORS = 1_000
 
@@ -82,12 +83,16 @@ class LetterMatcher(NamedTuple):
     inputs: Sequence[Log]
     earlier: EarlierRun
     graph: TopicGraph
+    all_logs: PipelineLogs
 
     def match(self, records: DataFrame | None, hash_key: bytes) -> DeadLetters:
         """`records` are `InputRecords.rows`, if the pipeline has `by`. Raises `NotComparable`."""
         letters = self._read_letters(hash_key)
         recalled = self._recall()
         new_letters = letters.join(recalled, _LETTER, "left_anti")
+        if (of_former_logs := self._find_former_letters(new_letters)) is not None:
+            recalled = recalled.union(_keep_places(of_former_logs, F.lit(False)))
+            new_letters = new_letters.join(of_former_logs.select(_LETTER), _LETTER, "left_anti")
         matches = recalled.union(self._match_headers(new_letters, self._list_connectors(letters)))
         if records is not None:
             matches = matches.union(self._match_ids(new_letters.where("NOT has_headers"), records))
@@ -124,6 +129,8 @@ class LetterMatcher(NamedTuple):
         letters = read_records(self.run, windows, with_headers=True, changes=reader).selectExpr(
             *(f"{name} AS letter_{name}" for name in _PLACE),
             *("is_committed", "change_id AS key", "change_content AS content"),
+            "unix_millis(timestamp) AS letter_ms",
+            f"{_PAYLOAD_HASH} AS letter_hash",
             f"{_format_header('topic')} AS topic",
             f"try_cast({_format_header('partition')} AS int) AS partition",
             f"try_cast({_format_header('offset')} AS bigint) AS offset",
@@ -147,6 +154,43 @@ class LetterMatcher(NamedTuple):
             for topic, number in earlier.all_inputs.keys() - earlier.inputs.keys()
         ]
         return _keep_places(rows, ~F.concat_ws("-", "topic", "partition").isin(formers))
+
+    def _find_former_letters(self, letters: DataFrame) -> DataFrame | None:
+        """Returns the letters that are older than the record at their offset, and no copy of it.
+
+        The headers have no topic id, so only this shows that a letter is of a topic that was created again.
+        """
+        windows = self._cover_old_letters(letters)
+        if not windows:
+            return None
+        records = read_records(self.run, windows, with_headers=False).selectExpr(
+            *_PLACE, "unix_millis(timestamp) AS record_ms", f"{_PAYLOAD_HASH} AS record_hash"
+        )
+        is_older = F.col("letter_ms") + self.run.config.clock_skew_ms < F.col("record_ms")
+        pairs = letters.join(records, _PLACE)
+        return pairs.where(is_older).where("letter_hash != record_hash").localCheckpoint()
+
+    def _cover_old_letters(self, letters: DataFrame) -> list[LogWindow]:
+        """Returns the offsets whose letters are older than their whole log. Usually there is none to read."""
+        logs = {log.replica_id: log for log in self.inputs if log.has_payloads}
+        first_writes = self.all_logs.find_first_writes(logs.values())
+        rows = [
+            (replica_id, *log.key, log.readable_start, log.end, first_writes[replica_id].time_ms)
+            for replica_id, log in logs.items()
+            if replica_id in first_writes
+        ]
+        ddl = "replica_id bigint, topic string, partition int, input_start bigint, input_end bigint, first_ms bigint"
+        bounds = F.broadcast(make_local_frame(self.run.spark, rows, ddl))
+        spans = (
+            letters.join(bounds, ["topic", "partition"])
+            .where("letter_ms < first_ms AND offset >= input_start AND offset < input_end")
+            .groupBy("replica_id")
+            .agg(F.min("offset"), F.max("offset"))
+        )
+        return [
+            LogWindow(replica_id, *logs[replica_id].key, range(first, last + 1), range(0))
+            for replica_id, first, last in spans.collect()
+        ]
 
     @property
     def _names_input(self) -> Column:

@@ -95,6 +95,7 @@ class PipelineWindows:
                 inputs=self.inputs,
                 earlier=self.earlier,
                 graph=self._declared.read_graph(),
+                all_logs=self.logs,
             )
             records = self.read_records().rows if entry.by else None
             self.dead_letters = matcher.match(records, self._hash_key)

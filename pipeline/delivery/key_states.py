@@ -76,6 +76,7 @@ def join_keys(
         f"max(if(NOT {_IS_DELETE} AND (is_selected OR NOT is_committed), offset, NULL)) AS last_write",
         f"max(if(NOT {_IS_DELETE} AND rank = row_rank, offset, NULL)) AS shown_offset",
         "max(if(is_of_row, content, NULL)) AS row_content",
+        "max(if(is_of_row, version, NULL)) AS version_at_row_offset",
         "max(version) AS top_version",
         f"min(if(kind = '{ChangeKind.WRITE}', version, NULL)) AS first_version",
         f"count_if(is_due AND kind = '{ChangeKind.WRITE}' AND rank IS NULL) > 0 AS lacks_version",

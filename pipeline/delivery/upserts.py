@@ -50,6 +50,10 @@ _MAY_BE_RESENT = "newest.has_source AND NOT newest.ends_row AND row_content IS N
 """The record of the row has left Kafka, and may have been the first copy of the newest change."""
 _LOG_POSITION = re.compile(r"(?i)[._](source[._]|lsn$|scn$)")
 _MIN_DISTINCT_VERSIONS = 10
+_MAX_VERSION_GROWTH = 100
+"""Records that are newer than the copy do not multiply the highest version of the whole input by more than this."""
+_SMALL_VERSION = 10**8
+"""A counter or the log of a new database can grow faster, so a lower version counts as this one."""
 _CHECK_VERSION = (
     "Check that version names the same number, with the same unit and precision, on both sides"
 )
@@ -140,6 +144,8 @@ def _measure_keys(keys: DataFrame) -> DataFrame:
     )
     has_both = "row_count > 0 AND NOT newest.ends_row AND newest.rank IS NOT NULL"
     is_impossible = "complete_from = 0 AND (row_rank < newest.rank OR row_rank > newest.rank AND NOT may_hide_records)"
+    # A record outside the copy would have given the row its offset too.
+    is_impossible += " OR version_at_row_offset < newest.rank AND row_rank > top_version"
     return keys.withColumn("is_lone", F.expr(is_lone)).selectExpr(
         "count_if(is_spread AND key IS NOT NULL) AS spread_count",
         f"count_if(key IS NOT NULL AND {_IS_ORPHAN}) AS orphan_count",
@@ -151,7 +157,9 @@ def _measure_keys(keys: DataFrame) -> DataFrame:
         f"count_if({has_both} AND row_rank IS NULL) AS unversioned_count",
         "count_if(shown_offset IS NOT NULL OR row_offset = newest.offset) AS shown_count",
         f"count_if({HAS_OWN_VERSION} AND row_rank < newest.rank) AS lower_count",
-        f"count_if({HAS_OWN_VERSION} AND {is_impossible}) AS impossible_count",
+        f"count_if({HAS_OWN_VERSION} AND ({is_impossible})) AS impossible_count",
+        f"max(if({HAS_OWN_VERSION}, row_rank, NULL)) AS top_row_version",
+        "max(top_version) AS top_record_version",
         "count_if(key IS NULL) > 0 AND count_if(row_count = 0 AND NOT newest.ends_row) > 0 AS may_lack_ids",
         "count(first_version) AS first_version_count",
         "count(DISTINCT first_version) AS distinct_version_count",
@@ -194,6 +202,14 @@ def _require_match(entry: DeclaredApplication, totals: Row) -> None:
         )
 
 
+def _has_unreachable_version(totals: Row) -> bool:
+    """Snapshots alone do not show how large versions are, because they may have a placeholder such as 0."""
+    if not (totals.top_row_version and totals.top_record_version and totals.first_version_count):
+        return False
+    limit = _MAX_VERSION_GROWTH * max(totals.top_record_version, _SMALL_VERSION)
+    return bool(totals.top_row_version > limit)
+
+
 def _find_doubt(entry: DeclaredApplication, totals: Row, *, is_complete: bool) -> str | None:
     if totals.unread_count:
         topic, partition, offset, problem = totals.unread
@@ -208,6 +224,11 @@ def _find_doubt(entry: DeclaredApplication, totals: Row, *, is_complete: bool) -
     if entry.version and totals.impossible_count:
         rows = format_count(totals.impossible_count, "row")
         return f"its table has {rows} with a version that no record has. {_CHECK_VERSION}"
+    if entry.version and _has_unreachable_version(totals):
+        return (
+            f"its table has a row whose version is more than {_MAX_VERSION_GROWTH} times that of any record, so that "
+            f"row may have missed updates. {_CHECK_VERSION}"
+        )
     if entry.by and totals.may_lack_ids:
         return "its table lacks keys, but also has rows without an id"
     applies_all = not (entry.where or entry.dead_letters) and entry.tombstones == "compare"

@@ -180,5 +180,7 @@ def _explain_no_file(
 
 
 def _add_up(rows: Sequence[Row], names: Sequence[str]) -> Counts:
-    known = {name: [row[name] for row in rows if row.get(name) is not None] for name in names}
-    return {name: sum(values) if values else None for name, values in known.items()}
+    counts_by_column = {
+        name: [row[name] for row in rows if row.get(name) is not None] for name in names
+    }
+    return {name: sum(values) if values else None for name, values in counts_by_column.items()}

@@ -96,6 +96,14 @@ def shop(spark, tmp_path_factory):
     shop.add("filtered", "a1 b2 b-", "", by=BY_VALUE, where=NOTHING)
     shop.add("failed", "a1", "a1", OFFSETS, max_pause="1m").feed("b2 c?").reject("c?")
     shop.add("paused", "a1", "a1", OFFSETS).feed("b2")
+    recreated = shop.add("recreated", "a1 b? c?", "d1 g4", OFFSETS).reject("b? c?")
+    shop.broker.recreate("recreated")
+    shop.broker.now_ms += MAX_DELAY_MS
+    recreated.words.clear()
+    recreated.read("d1 e2 f? g4").reject("f?")
+    versioned = {"upserts": True, "by": BY_KEY, "version": LSN}
+    shop.add("huge", "a1 b2 b3", f"a1 b{10**12}", **versioned)
+    shop.add("raised", "a1 b2 b3", "a1 b50", OFFSETS, **versioned).words[1] = "b50"
     shop.audit(versions="g14")
     return shop
 
@@ -110,6 +118,7 @@ def shop(spark, tmp_path_factory):
         ("letters", {"lost": "d3 e4"}),
         ("bare", {"no_dead_letter": "b?", "lost": "c2 d3"}),
         ("bare_ids", {"lost": "d3"}),
+        ("recreated", {"lost": "e2"}),
         ("late", {}),
         ("earliest", {"lost": "a1 b2"}),
     ],
@@ -159,6 +168,21 @@ def test_the_answer_says_what_was_not_compared(shop, capsys, topic, text):
     answer = " ".join(capsys.readouterr().out.split())
     assert text in answer
     assert "CLEAR" not in answer
+
+
+@pytest.mark.parametrize("name", ["connect-huge", "connect-raised"])
+def test_a_version_that_no_newer_record_explains_is_a_doubt(shop, name):
+    """The row of `raised` has the offset of an older record. The row f50 of `versions` is no doubt."""
+    assert shop.night.list_obstacles(name) == {DeliveryObstacle.NO_MATCH}
+    assert "version" in shop.night.rows[name][0]["obstacle_text"]
+    assert not shop.night.findings[name]
+
+
+def test_a_loss_in_a_table_names_no_defect_of_a_producer(shop):
+    advice = shop.night.findings["connect-earliest"]["lost"]["advice"]
+    assert not [
+        ticket for ticket in ("KAFKA-19479", "KAFKA-9279", "KAFKA-17635") if ticket in advice
+    ]
 
 
 def test_an_unproven_stall_is_a_doubt_only_with_max_pause(shop):

@@ -96,7 +96,7 @@ def advise(
         warning,
         *map(Step, steps),
         _FILE_SINK if lacks_rows and entry.checkpoint and not has_history else "",
-        "" if entry.checkpoint else _name_client_defects(label),
+        "" if entry.checkpoint else _name_client_defects(entry, label),
         _LOST_COMMIT if label == "repeated" and not entry.checkpoint else "",
     )
 
@@ -129,11 +129,15 @@ def advise_on_older_rows() -> Advice:
     )
 
 
-def _name_client_defects(label: str) -> str:
+def _name_client_defects(entry: DeclaredApplication, label: str) -> str:
+    """Neither a producer nor Kafka Streams writes the rows of a table."""
+    unrelated = {Component.BROKER}
+    if entry.tables:
+        unrelated |= {Component.JAVA_PRODUCER, Component.STREAMS}
     causes = [
         f"{defect.component}, {defect.cite()}"
         for defect in read_defects().values()
-        if defect.component is not Component.BROKER and f"delivery/{label}" in defect.classes
+        if defect.component not in unrelated and f"delivery/{label}" in defect.classes
     ]
     if not causes:
         return ""
