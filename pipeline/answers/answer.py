@@ -14,7 +14,7 @@ from pipeline.model.advice import Step
 
 EvidenceT_contra = TypeVar("EvidenceT_contra", contravariant=True)
 EvidenceT = TypeVar("EvidenceT")
-_WARNINGS = ("WARNING", "BLOCKED", "REFUSED", "REMOVED", "SKIPPED", "UNKNOWN")
+_WARNINGS = ("WARNING", "BLOCKED", "WAITING", "REFUSED", "REMOVED", "SKIPPED", "UNKNOWN")
 OLD_MARKERS = "old_markers"
 """The kind of the fact that some transactions could not be checked. It counts as a warning."""
 

@@ -80,7 +80,7 @@ def _describe_waiting(
     if blockers:
         if any(row["judgement"] in HANGING for row in blockers):
             # Beside a hang, an ordinary open transaction would look like another one.
-            blockers = [row for row in blockers if classify([row]) is not WaitingKind.ORDINARY]
+            blockers = select_unusual(copy, blockers)
         return kind, describe_blockers(copy, sorted(blockers, key=rank))
     if blocked := {*copy.blockers, *((row.topic, row.partition) for row in hangs)}:
         kind = WaitingKind.BLOCKED if hangs else classify(list(copy.blockers.values()))
@@ -89,6 +89,12 @@ def _describe_waiting(
             f"Transactions outside the selection block {format_count(len(blocked), 'partition')}.",
         )
     return _describe_none_open(copy, summary)
+
+
+def select_unusual(copy: CopyTables, open_rows: Sequence[Row]) -> list[Row]:
+    """Leaves out the ordinary open transactions, which every running producer has."""
+    classify = partial(_classify, copy, index_hanging(copy), _find_slow_ids(copy))
+    return [row for row in open_rows if classify([row]) is not WaitingKind.ORDINARY]
 
 
 def _find_slow_ids(copy: CopyTables) -> set[str | None]:

@@ -48,7 +48,9 @@ def _ask(root, rows, question, findings=(), doubts=()):
         ({"committed_offset": {"committed_offset": 9}}, "WARNING", "beyond_end", {}),
         ({"partition_history": {"marker_type": 0}}, "CLEAR", "proven:markers", {}),
         ({"replica": {"is_current": False}}, "UNKNOWN", "partly_read", {}),
-        ({"segment": {"base_offset": 1}, "partition_history": OPEN}, "BLOCKED", "open_transaction", {"BLOCKED": [1]}),
+        ({"partition_history": OPEN}, "WAITING", "open_transaction", {"WAITING": [0]}),
+        ({"partition_history": OPEN | {"judgement": "unaccounted"}}, "BLOCKED", "open_transaction", {}),
+        ({"segment": {"base_offset": 1}, "partition_history": OPEN}, "REMOVED", "open_transaction", {"WAITING": [1]}),
         ({"segment": {"base_offset": 1}}, "REMOVED", "open:retention", {}),
         ({"segment": {"base_offset": 1}, "replica": {"deleted_below_offset": 0}}, "UNKNOWN", "before_copy", {}),
         ({"segment": {"base_offset": 1}, "replica": {"local_log_start_offset": 1}}, "UNKNOWN", "before_copy", {}),
@@ -62,7 +64,7 @@ def _ask(root, rows, question, findings=(), doubts=()):
             "REMOVED", "deleted", {"REMOVED": [73]},
         ),
         ({"committed_offset": {"outcome": "no_group"}}, "REMOVED", "no_group", {}),
-        ({"committed_offset": {"partition": 1}, "partition_history": OPEN}, "BLOCKED", "unread_partition", {}),
+        ({"committed_offset": {"partition": 1}, "partition_history": OPEN}, "WAITING", "unread_partition", {}),
     ],
 )  # fmt: skip
 def test_a_group_is_clear_only_without_an_objection(tmp_path, changes, label, code, numbers):
@@ -74,6 +76,15 @@ def test_a_group_is_clear_only_without_an_objection(tmp_path, changes, label, co
     assert first_label == label
     assert code in list_codes(result)
     assert {key: list_numbers(result, key)[: len(numbers[key])] for key in numbers} == numbers
+
+
+def test_a_lag_of_markers_does_not_advise_against_a_repair(tmp_path):
+    """The steps for a loss of the same group can follow."""
+    rows = build_rows()
+    rows["committed_offset"][0]["committed_offset"] = 1
+    _, result = _ask(tmp_path, rows, "billing")
+    remedies = {cause.name: cause.remedy for row in result.explanations for cause in row.causes}
+    assert "repair" not in remedies["markers"]
 
 
 def test_a_marker_that_ends_a_segment_can_stop_a_client(tmp_path):

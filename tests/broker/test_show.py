@@ -44,7 +44,7 @@ GROUPS = {
     "on-marker": (TOPIC, 1, 11, "CLEAR"),
     "at-end": (TOPIC, 1, 12, "CLEAR"),
     "waiting": ("held", 0, 2, "BLOCKED"),
-    "pending": (TOPIC, 0, 1, "BLOCKED"),
+    "pending": (TOPIC, 0, 1, "WAITING"),
     "passed": ("cut", 0, 2, "REMOVED"),
     "deleted": ("cut", 0, 13, "REMOVED"),
 }

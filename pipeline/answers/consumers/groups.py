@@ -56,6 +56,7 @@ from pipeline.answers.logs.partitions import (
     name_marker,
 )
 from pipeline.answers.logs.records import describe_next_data
+from pipeline.answers.overview import select_unusual
 from pipeline.answers.producers.transactions import advise_on_open, describe_open
 from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect import committed_offset, offset_race, replica_divergence, spark_checkpoint
@@ -163,13 +164,15 @@ def answer_group(copy: CopyTables, name: str) -> Iterator[Part]:
         return
     parts = list(_check_group(copy, group))
     objections = [part for part in parts if isinstance(part, Fact) and part.label.isupper()]
-    yield from [*objections, *_check_pipelines(copy, name)] or [_describe_unhindered(group)]
+    outcomes = [*objections, *_check_pipelines(copy, name)]
+    outcomes.sort(key=lambda fact: fact.label == "WAITING")
+    yield from outcomes or [_describe_unhindered(group)]
     yield from _describe_partitions(copy, group)
     yield from (part for part in parts if part not in objections)
     yield from _describe_history(copy, group, objections)
     offsets = {key: position.offset for key, position in group.positions.items()}
     yield from describe_counted_logs(copy, offsets)
-    may_be_blocked = any(fact.label in ("BLOCKED", "UNKNOWN") for fact in objections)
+    may_be_blocked = any(fact.label in ("BLOCKED", "WAITING", "UNKNOWN") for fact in objections)
     if not may_be_blocked:
         yield from _explain_lag(group.tool, _list_free_positions(copy, group))
 
@@ -229,8 +232,8 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
 
 def _check_pipelines(copy: CopyTables, name: str) -> Iterator[Fact]:
     """The view of the application, which follows the answer, has all reasons."""
-    own = (row for row in copy.deliveries if row.group_id == name)
-    for output, rows in group_rows(own, lambda row: row.output).items():
+    of_group = (row for row in copy.deliveries if row.group_id == name)
+    for output, rows in group_rows(of_group, lambda row: row.output).items():
         obstacles = (f"The reason is that {row.obstacle_text}." for row in rows if row.obstacle)
         if reasons := [*obstacles, *list_gaps(rows)]:
             text = f"The delivery of group {name} to {output} was not fully checked. {reasons[0]}"
@@ -433,11 +436,18 @@ def _locate(copy: CopyTables, commits: dict[Key, Row]) -> dict[Key, _Position]:
 
 def _describe_blocks(copy: CopyTables, group: str, commits: dict[Key, Row]) -> Iterator[Part]:
     pending = [row for row in copy.pending_commits if row["group_id"] == group]
-    yield from describe_pending(copy, pending)
+    writers = find_pending_writers(copy, pending)
+    are_writers_ordinary = bool(writers) and not select_unusual(copy, writers)
+    for fact in describe_pending(copy, pending):
+        yield fact._replace(label="WAITING") if are_writers_ordinary else fact
     # A group that is blocked at the first offset of a partition never commits there.
     topics = {topic for topic, _ in commits}
     blocked = [(topic, partition) for topic, partition in copy.blockers if topic in topics]
-    blocked.sort(key=lambda key: (key not in commits, key))
+    # A hanging transaction can lie behind an ordinary one.
+    unusual = {
+        (row["topic"], row["partition"]) for row in select_unusual(copy, copy.open_transactions)
+    }
+    blocked.sort(key=lambda key: (key not in unusual, key not in commits, key))
     if blocked:
         key = blocked[0]
         is_unread = key not in commits
@@ -451,9 +461,10 @@ def _describe_blocks(copy: CopyTables, group: str, commits: dict[Key, Row]) -> I
         elif commits[key]["committed_offset"] > blocker["last_stable_offset"]:
             text += " The group has nevertheless committed a later offset."
             yield weigh("the group is past the open transaction", _PAST_BLOCKER_CAUSES, None)
-        yield Fact("BLOCKED", text, "unread_partition" if is_unread else "open_transaction")
+        label = "BLOCKED" if key in unusual else "WAITING"
+        yield Fact(label, text, "unread_partition" if is_unread else "open_transaction")
     blockers = [copy.blockers[key] for key in blocked]
-    yield from advise_on_open(copy, [*find_pending_writers(copy, pending), *blockers])
+    yield from advise_on_open(copy, [*writers, *blockers])
 
 
 def _list_doubts(

@@ -122,7 +122,7 @@ SMALL_LAG_CAUSES: tuple[Cause[Lag], ...] = (
         "markers",
         "Only transaction markers or aborted records are left. They take up offsets, but a read_committed "
         "consumer does not receive them, so it has nothing left to read.",
-        "This lag needs no repair. Let your lag alerts allow for these offsets.",
+        "Let your lag alerts allow for these offsets.",
         lambda lag: decide(proven=lag.has_records is False, refuted=lag.has_records),
     ),
     Cause(
