@@ -97,7 +97,7 @@ def _open_copy(output: Path, name: str) -> CopyTables:
         ("f-1", ["COMMITTED", " 2 ", " 4 ", "initTransactions"], set()),
         ("o-in [0] offset -1: UNSTABLE_OFFSET_COMMIT", ["BLOCKED", "g-pending", "o-3"], set()),
         ("Was h-topic-3\u00a0offset\u00a06 committed?", ["ABORTED h-topic-3@6"], set()),
-        ("g-pending", ["BLOCKED", "o-in-0", "o-3"], {"pending_offsets", "wait"}),
+        ("g-pending", ["WAITING", "o-in-0", "o-3"], {"pending_offsets", "wait"}),
         ("g-simple", ["WARNING", "o-in-3"], {"rewind"}),
     ],
 )
