@@ -35,12 +35,16 @@ def combine_by_partition(described: Iterable[pa.RecordBatch]) -> Iterator[pa.Rec
             for rows in group_row_numbers(topics, to_longs(commits["partition"], LOW))
             for start in range(0, len(rows), _COMMITS_PER_ROW)
         ]
-        messages = [commits.take(rows).serialize() for rows in groups]
         first_rows = [rows[0] for rows in groups]
         columns = {name: commits[name].take(first_rows) for name in _ADDRESS}
-        columns["commits"] = [_CODEC.compress(message, asbytes=True) for message in messages]
-        columns["commit_bytes"] = list(map(len, messages))
+        packed = [_pack(commits.take(rows)) for rows in groups]
+        columns["commits"], columns["commit_bytes"] = zip(*packed, strict=True)
         yield build_batch(parse_ddl(COMBINED), columns, len(groups))
+
+
+def _pack(commits: pa.RecordBatch) -> tuple[bytes, int]:
+    message = commits.serialize()
+    return _CODEC.compress(message, asbytes=True), len(message)
 
 
 def address_to_replicas(combined: DataFrame, tasks: DataFrame) -> DataFrame:

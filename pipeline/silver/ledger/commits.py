@@ -7,14 +7,13 @@ its transactions, and neither is shuffled to find the other.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.coverage.night import NightLog
-from pipeline.replay.columns import HIGH, LOW, Longs, Mask, group_row_numbers
+from pipeline.replay.columns import HIGH, LOW, Longs, Mask
 from pipeline.replay.markers.partition import Key
 from pipeline.silver.ledger.links import (
     LINK_COLUMNS,
@@ -24,9 +23,10 @@ from pipeline.silver.ledger.links import (
     to_nullable,
 )
 from pipeline.silver.ledger.logs import LedgerLog
+from pipeline.silver.stateful import group_sorted
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
-from pipeline.tables.scan import Scan, read_sources
+from pipeline.tables.scan import Scan
 from pipeline.tables.search import Search
 from schemas import silver
 from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome
@@ -66,23 +66,13 @@ def describe_commits(
 
     The commits are stored log by log, so the task holds the `TXNS` of only one log at a time.
     """
-
-    @lru_cache(maxsize=1)
-    def read_txns(replica_id: int) -> OffsetsTxns:
-        own = txns.replace_conditions(
-            {"replica_id": [replica_id], "is_transactional": [True]}, None
-        )
-        stored = [TXNS.schema.empty_table(), *read_sources(own.list_sources())]
-        return OffsetsTxns(to_batch(pa.concat_tables(stored)))
-
-    for piece in map(to_batch, pieces):
-        copies = to_longs(piece["copy"], LOW)
-        partitions = to_longs(piece["offsets_partition"], LOW)
-        by_log = group_row_numbers(copies, partitions)
-        for rows in sorted(by_log, key=np.min):
-            log = logs[int(copies[rows[0]]), OFFSETS_TOPIC, int(partitions[rows[0]])]
-            commits = piece.take(rows)
-            yield _describe(commits, read_txns(log.replica_id).find(commits), log)
+    for copy, of_copy in group_sorted(map(to_batch, pieces), "copy"):
+        for partition, of_log in group_sorted(of_copy, "offsets_partition"):
+            log = logs[copy, OFFSETS_TOPIC, partition]
+            of_replica = {"replica_id": [log.replica_id], "is_transactional": [True]}
+            own_txns = OffsetsTxns(to_batch(txns.replace_conditions(of_replica, None).read()))
+            for commits in of_log:
+                yield _describe(commits, own_txns.find(commits), log)
 
 
 class OffsetsTxns:
@@ -119,7 +109,7 @@ class OffsetsTxns:
         return self._txns.take(pc.if_else(is_of_producer & is_before_marker, rows, None))
 
     def _rank(self, producer_ids: Longs, offsets: Longs) -> Longs:
-        """Returns one number for each pair. It places the pair among the transactions, by producer and then by offset."""
+        """Returns a number that places each pair among the transactions, by producer and then by offset."""
         producer_ranks = self._producer_ids.searchsorted(producer_ids)
         offset_ranks = self._first_offsets.searchsorted(offsets, "right")
         return producer_ranks * (len(self._first_offsets) + 1) + offset_ranks

@@ -64,7 +64,7 @@ class CommittedPartition(NamedTuple):
     has_plain_commits: bool
 
     def to_task(self, logs: Mapping[Key, LedgerLog]) -> tuple[int, str, int, int, int]:
-        """Returns a row of `combined_commits.TASKS`. Without the input partition, only the commits of a group must meet."""
+        """Returns a row of `TASKS`. Without the input partition, only the commits of one group have to meet."""
         key = PartitionKey(self.copy, self.topic, self.partition)
         log = logs.get(key)
         task_id = log.replica_id if log else compute_stable_id(*key, self.offsets_partition)
