@@ -17,8 +17,8 @@ from pipeline.spark import session
 def main(archive: Path) -> None:
     """Audits the sample, so that the archive holds the classes that an audit loads."""
     # pip does this for a wheel. A checkout would be compiled at every start if PYTHONDONTWRITEBYTECODE is set.
-    for folder in CODE_FOLDERS:
-        compileall.compile_dir(folder, quiet=1)
+    for package in CODE_FOLDERS:
+        compileall.compile_dir(package, quiet=1)
     written = archive.with_suffix(".new")
     spark = session.build(
         options=["--master", "local[*]", "--deploy-mode", "client"],

@@ -27,7 +27,7 @@ from pipeline.silver.stateful import group_sorted
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
 from pipeline.tables.scan import Scan
-from pipeline.tables.search import Search
+from pipeline.tables.search import Only, Search
 from schemas import silver
 from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome
 from schemas.codes import OFFSETS_TOPIC
@@ -69,7 +69,7 @@ def describe_commits(
     for copy, of_copy in group_sorted(map(to_batch, pieces), "copy"):
         for partition, of_log in group_sorted(of_copy, "offsets_partition"):
             log = logs[copy, OFFSETS_TOPIC, partition]
-            of_replica = {"replica_id": [log.replica_id], "is_transactional": [True]}
+            of_replica: Only = {"replica_id": [log.replica_id], "is_transactional": [True]}
             own_txns = OffsetsTxns(to_batch(txns.replace_conditions(of_replica, None).read()))
             for commits in of_log:
                 yield _describe(commits, own_txns.find(commits), log)
