@@ -188,3 +188,8 @@ def test_options_in_pages_exist(page: Path) -> None:
     for line in re.findall(r"^.*spark-submit\.sh.*$", page.read_text(encoding="utf-8"), re.M):
         own_arguments = line.partition("spark-submit.sh")[2].partition("--spark ")[0]
         assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", own_arguments)) <= options, line
+
+
+def test_the_readme_quotes_the_tested_output_of_the_offset_race() -> None:
+    (block,) = re.findall(r"```console\n.*?```", (ROOT / "README.md").read_text(), re.DOTALL)
+    assert block in (DOCS / "guides/offset-race.md").read_text()
