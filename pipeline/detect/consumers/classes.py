@@ -17,6 +17,7 @@ SKIPPED = FindingClass(
     (MAJOR, MINOR),
     PROVEN,
     "The group went on without reading some records.",
+    prevents_pass=Objection.PASSED_RECORDS,
     shows_unread_input=True,
 )
 POSSIBLE_SKIP = FindingClass(
