@@ -207,7 +207,10 @@ def test_a_plain_installation_works_beside_all_three_names(
     venv.create(tmp_path / "venv", symlinks=True)
     python = tmp_path / "venv/bin/python"
     pip = (sys.executable, "-m", "pip", "--python", python)
-    _run(tmp_path, *pip, "install", "--no-compile", wheel, "pytest", "confluent-kafka")
+    settings = tmp_path / "setuptools.cfg"  # pip need not compress the JARs of PySpark again.
+    settings.write_text("[bdist_wheel]\ncompression = stored\n")
+    packages = (wheel, "pytest", "confluent-kafka")
+    _run(tmp_path, *pip, "install", "--no-compile", *packages, DIST_EXTRA_CONFIG=str(settings))
     variables = {"PYTHONPATH": str(project), "PYTHONDONTWRITEBYTECODE": ""}
 
     shutil.copy(Path(__file__).with_name("users_project.py"), project / "test_project.py")
