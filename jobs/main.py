@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 import tempfile
+from importlib import import_module
 from importlib.util import find_spec
 from zipfile import ZipFile
 from zipimport import zipimporter
@@ -31,9 +32,9 @@ def main() -> int:
             with ZipFile(package.loader.archive) as wheel:
                 wheel.extractall(folder)
             sys.path.insert(0, folder)
-        from kafka_transaction_audit import __main__ as process
-
-        return process.main()
+        # Copies of this file run outside the package, so they need the name that a clone and a wheel share.
+        code: int = import_module(f"{package.name}.__main__").main()
+        return code
 
 
 def _refuse(message: str) -> int:
