@@ -120,6 +120,13 @@ def test_an_answer_claims_only_what_the_copy_shows(
     assert code in list_codes(result)
 
 
+def test_compacted_offsets_are_clear_and_name_what_was_not_checked(tmp_path: Path) -> None:
+    topic = {"topic": "__consumer_offsets"}
+    output = _write(tmp_path, {"replica": topic, "partition_txn": topic | {"alignment": "context"}})
+    result = ask(open_copies(RunTables(output, RUN_ID), summary(), []), "__consumer_offsets-0")
+    assert [fact.label for fact in result.facts[:3]] == ["CLEAR", "INTERNAL", "Unchecked"]
+
+
 @pytest.mark.parametrize(
     ("timeout_ms", "has_deadline"), [(60_000, True), (TWO_PHASE_TIMEOUT_MS, False)]
 )

@@ -400,6 +400,7 @@ def find_unchecked_offsets(copy: CopyTables, replicas: Sequence[Row]) -> dict[st
 
 
 def _describe_unchecked(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Fact]:
+    """This warns those who consume the records. Of an internal topic, CLEAR says only that it is not blocked."""
     if offsets := find_unchecked_offsets(copy, replicas):
         places = [
             f"{format_offsets([(span[0], span[-1])])} of {name}"
@@ -409,7 +410,7 @@ def _describe_unchecked(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[F
             "Unchecked",
             f"Transactions within {join_some(places)} were not compared with their coordinator's decisions, because "
             "the logs no longer held that history. A lost or wrong marker there can go unnoticed.",
-            OLD_MARKERS,
+            "old_internal_markers" if replicas[0]["topic"] in INTERNAL_TOPICS else OLD_MARKERS,
         )
 
 
