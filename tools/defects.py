@@ -23,7 +23,7 @@ _HEAD = """\
 This page lists defects of Kafka and its clients that break exactly-once processing. For each, it says which releases
 have it, and whether the audit finds its effect. The list is not complete, and a vendor's build may have further fixes.
 
-The command `explain` prints the same entries. Give it a ticket, or a line from a broker's log:
+The command `explain` also describes each defect. Give it a ticket, or a line from a broker's log:
 
 ```
 ./spark-submit.sh explain KAFKA-17507
