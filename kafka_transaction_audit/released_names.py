@@ -89,13 +89,22 @@ class _Alias:
         self._name = real.name
         self._loader: Any = real.loader
 
-    def create_module(self, spec: ModuleSpec) -> None:
-        return None
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        """Until `exec_module` replaces this placeholder, another thread can get it. So it forwards to the module."""
+        from importlib import import_module
+        from types import ModuleType
+
+        module = import_module(self._name)
+        placeholder = ModuleType(spec.name)
+        vars(placeholder)["__getattr__"] = lambda name: getattr(module, name)
+        return placeholder
 
     def exec_module(self, module: ModuleType) -> None:
-        from importlib import import_module
+        sys.modules[module.__name__] = sys.modules[self._name]
 
-        sys.modules[module.__name__] = import_module(self._name)
+    def get_data(self, pathname: str) -> Any:
+        """`pkgutil` calls this."""
+        return self._loader.get_data(pathname)
 
     def get_code(self, fullname: str) -> Any:
         """`python -m` calls this."""

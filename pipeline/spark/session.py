@@ -27,7 +27,7 @@ from pyspark.java_gateway import launch_gateway
 from pyspark.sql import SparkSession
 
 from pipeline.model.errors import AuditError, UnsupportedEnvironment
-from pipeline.model.installation import CODE_FOLDERS, CONF, IMPORT_ROOT, qualify_module
+from pipeline.model.installation import CODE_FOLDERS, CONF, IMPORT_ROOT, IS_WHEEL, qualify_module
 from pipeline.model.text import sanitise
 from pipeline.spark import java, versions
 from pipeline.spark.allocator import choose_worker_settings
@@ -282,7 +282,9 @@ def _launch(
         filter(None, (str(IMPORT_ROOT), os.environ.get("PYTHONPATH", "")))
     )
     # Workers are started with `-m`, which puts the working folder first on the path. It may hold another `pipeline`.
-    os.environ["PYTHONSAFEPATH"] = "1"
+    # That does not disturb a wheel. So there the user's functions find their modules in the workers too.
+    if not IS_WHEEL or os.getcwd() not in map(os.path.abspath, sys.path):
+        os.environ["PYTHONSAFEPATH"] = "1"
     if find_master(options).startswith("local"):
         os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
     _start(_build_start_settings(options, input_bytes, java_flags), options, log)

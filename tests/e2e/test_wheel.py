@@ -146,6 +146,20 @@ def test_released_imports_give_the_installed_modules(command: Path, tmp_path: Pa
     )
 
 
+def test_threads_import_a_released_name_at_once(command: Path, tmp_path: Path) -> None:
+    printed = _run_python(
+        command,
+        tmp_path,
+        "import time, concurrent.futures",
+        "def load(number):",
+        "    time.sleep(number / 200)",
+        "    from schemas import TABLES",
+        "    return id(TABLES)",
+        "print(len(set(concurrent.futures.ThreadPoolExecutor(16).map(load, range(16)))))",
+    )
+    assert printed.split() == ["1"]
+
+
 @pytest.mark.parametrize("module", ["jobs", "jobs.main", "jobs.collect", PACKAGE])
 def test_modules_run_as_programs(command: Path, tmp_path: Path, module: str) -> None:
     assert "usage: " in _run(tmp_path, command.with_name("python"), "-m", module, "--help").lower()
@@ -211,7 +225,7 @@ def test_a_plain_installation_works_beside_all_three_names(
     settings.write_text("[bdist_wheel]\ncompression = stored\n")
     packages = (wheel, "pytest", "confluent-kafka")
     _run(tmp_path, *pip, "install", "--no-compile", *packages, DIST_EXTRA_CONFIG=str(settings))
-    variables = {"PYTHONPATH": str(project), "PYTHONDONTWRITEBYTECODE": ""}
+    variables = {"PYTHONDONTWRITEBYTECODE": ""}
 
     shutil.copy(Path(__file__).with_name("users_project.py"), project / "test_project.py")
     tests = (python, "-m", "pytest", "--basetemp", tmp_path / "temp")
@@ -225,7 +239,7 @@ def test_a_plain_installation_works_beside_all_three_names(
     assert "3 passed" in printed
 
     # It exits with 0 only if the findings of the sample are the expected ones.
-    _run(project, python.with_name("kafka-transaction-audit"), **variables)
+    _run(project, python.with_name("kafka-transaction-audit"), PYTHONPATH=str(project), **variables)
 
 
 @pytest.mark.spark

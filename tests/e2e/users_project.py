@@ -1,6 +1,7 @@
 """The tests of a project with its own `jobs`, `pipeline` and `schemas`. `test_wheel.py` copies and runs them."""
 
 import os
+from importlib import import_module
 
 from confluent_kafka import Producer
 
@@ -23,6 +24,8 @@ def test_the_fixture(kafka_audit):
 def test_the_api():
     run = kta.audit(kta.SAMPLES["hanging"], output="audits")
     assert "hanging_transaction" in set(run.findings.code)
+    names = run.spark.sparkContext.parallelize(["schemas", "pipeline", "jobs.nightly"], 1)
+    assert names.map(lambda name: import_module(name).OWNER).collect() == ["user"] * 3
 
 
 def test_the_project_keeps_its_modules():
