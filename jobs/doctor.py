@@ -104,7 +104,7 @@ def _check_jars() -> str:
     names = ", ".join(Path(jar).name for jar in find_delta_jars())
     return "JARs: " + (
         names
-        or f"none. An audit needs none. To use Delta's own SQL commands, run: {get_launcher()} set-up"
+        or f"none. To check a Delta table, or to use Delta's own SQL commands, run: {get_launcher()} set-up"
     )
 
 

@@ -239,8 +239,8 @@ COMMANDS = {
     "set-up": Help(
         "Make Spark start faster (optional).",
         "You can run this command once after pip install. It prepares an archive of Java classes with which Spark "
-        "starts faster. It also downloads the JARs that are needed only for Delta's own SQL commands. An audit works "
-        "without either.",
+        "starts faster. It also downloads the JARs that are needed to check a Delta table, and for Delta's own SQL "
+        "commands. Other audits work without either.",
         {"Complete the installation": "set-up"},
     ),
 }

@@ -314,7 +314,9 @@ RUN: Options = (
 )
 
 SETTINGS = click.option(
-    "--conf", metavar="FILE", help="A YAML file with settings.  [default: conf/audit.yaml]"
+    "--conf",
+    metavar="FILE",
+    help="A YAML file with settings.  [default: the audit's own conf/audit.yaml]",
 )
 
 _SETTINGS_AND_FORMAT: Options = (

@@ -93,7 +93,13 @@ FINDING = Table(
         Column("producer_epoch", "int", "Producer epoch.", True),
         Column("transactional_id", "string", "Transactional id.", True),
         Column("group_id", "string", "Consumer group.", True),
-        Column("first_offset", "long", "The first affected offset.", True),
+        Column(
+            "first_offset",
+            "long",
+            "The first affected offset. For a finding about a commit, it can be that commit's offset in "
+            "`__consumer_offsets`. To find the records, use `gold.affected_range`.",
+            True,
+        ),
         Column("last_offset", "long", "The last affected offset (inclusive).", True),
         Column(
             "first_timestamp_ms",
