@@ -19,7 +19,8 @@ STATEMENTS = [
     ("OPTIMIZE {table}", None),
     (MERGE + "WHEN MATCHED THEN DELETE", True),
     ("DELETE FROM {table}", False),
-    ("RESTORE {table} VERSION AS OF 0", False),
+    ("RESTORE {table} VERSION AS OF 0", None),  # The table was empty.
+    ("RESTORE {table} VERSION AS OF 1", False),
     ("INSERT OVERWRITE {table} VALUES (0, 1)", False),
     ("CREATE OR REPLACE TABLE {table} USING delta AS SELECT 0 AS p, 2L AS o", False),
 ]
