@@ -57,8 +57,12 @@ class _Finder:
 
 def _is_left_over(spec: ModuleSpec) -> bool:
     """Whether this is only a folder of an earlier release, which pip has kept for the bytecode in it."""
-    former = os.path.realpath(os.path.join(os.path.dirname(__file__), spec.name))
-    if set(map(os.path.realpath, spec.submodule_search_locations or ())) != {former}:
+    folders = set(map(os.path.realpath, spec.submodule_search_locations or ()))
+    if len(folders) != 1:
+        return False
+    (former,) = folders
+    # `__file__` does not show where pip has installed the package, because it can lie in the wheel of `--py-files`.
+    if not os.path.exists(os.path.join(os.path.dirname(former), f"{_PACKAGE}.pth")):
         return False
     return all(folder.endswith("__pycache__") for folder, _, files in os.walk(former) if files)
 
