@@ -93,7 +93,7 @@ class _Alias:
         self._name = real.name
         self._loader: Any = real.loader
 
-    def create_module(self, spec: ModuleSpec) -> ModuleType:
+    def create_module(self, spec: ModuleSpec) -> Any:
         """Until `exec_module` replaces this placeholder, another thread can get it. So it forwards to the module."""
         from importlib import import_module
         from types import ModuleType
