@@ -18,7 +18,7 @@ from pipeline.settings.config import Config
 from schemas.codes import TXN_TOPIC
 from tests.collect import collecting
 from tests.replicas.cleaners import COPIES, RECORDINGS, run_cleaners
-from tests.replicas.written import Case, Replica, write_case
+from tests.replicas.written import STEP_MS, Case, Replica, write_case
 from tests.support import builders, harness, log_layout
 from tests.support.archives import unpack_archive
 from tests.support.counts import choose_count
@@ -61,6 +61,16 @@ FAULTS = {
     "timestamps and checkpoints": (
         Case("pdAdCp", [Replica("...xx|x", 5), Replica(".x.xx|x", 5)], version=1),
         Fault("aborted", [1]),
+    ),
+    "timestamps that the clocks can explain, and checkpoints": (
+        Case(
+            "pdAdCp",
+            [Replica("...xx|x", 5), Replica(".x.xx|x", 5)],
+            version=1,
+            client_ahead_ms=STEP_MS - CONFIG.clock_skew_ms,
+            leaders=(1,),
+        ),
+        lone([1]),
     ),
     "only checkpoints": (
         Case(

@@ -1,12 +1,21 @@
-"""A commit at the last epoch gives the client a new producer id. The coordinator crashes, and forgets that id."""
+"""A commit at the last epoch gives the client a new producer id. The coordinator crashes, and forgets that id.
+
+The debits lie on a second broker. If they had no leader during the restart, the control could run into KAFKA-20734.
+"""
 
 from tests.defects.scenario import Expected, Scenario
-from tests.defects.transfers import DEBITS, LAST_USABLE_EPOCH, OK, Bank
+from tests.defects.transfers import CREDITS, DEBITS, LAST_USABLE_EPOCH, OK, Bank
+from tests.lab.lab import wait_until
 from tests.lab.proxy import Api
 
 
+def is_stable(lab, topic):
+    ends = lab.ask.fetch_ends(topic, 0)
+    return ends.read_committed == ends.read_uncommitted
+
+
 def steps(run):
-    bank = Bank(run)
+    bank = Bank(run, nodes=2)
     bank.age_id("payer", LAST_USABLE_EPOCH - 3)
     payer = bank.start_producer("payer")
     payer.transfer(3)
@@ -14,7 +23,9 @@ def steps(run):
     markers = bank.proxy.hold(Api.WRITE_TXN_MARKERS, DEBITS)
     payer.transfer()
     markers.wait()
-    bank.lab.kill()
+    wait_until(lambda: is_stable(bank.lab, CREDITS))
+    bank.lab.disconnect()
+    bank.lab.cluster.brokers[0].kill()
     bank.lab.start()
     bank.lab.wait_for_state("payer", "CompleteCommit")
     payer.begin(DEBITS)

@@ -10,6 +10,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 from kafka import KafkaAdminClient
 from kafka.errors import ElectionNotNeededError
 
+from pipeline.settings.config import Config
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import Effect
 from tests.defects.scenario import Expected, Scenario
@@ -146,6 +147,8 @@ def run_steps(run):
     deleted = send(plain, "deleted", "a")
 
     follower.stop()
+    # Only the brokers' clocks link the offset commit to the abort, so the two must be clearly apart.
+    time.sleep(2 * Config().clock_skew_ms / 1000)
     aborter.abort_transaction(60)
     committer.commit_transaction(60)
     send(plain, "blocked", "a")
