@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import sys
 import tempfile
-from importlib import import_module
 from importlib.util import find_spec
 from zipfile import ZipFile
 from zipimport import zipimporter
@@ -33,8 +32,9 @@ def main() -> int:
                 wheel.extractall(folder)
             sys.path.insert(0, folder)
         # Copies of this file run outside the package, so they need the name that a clone and a wheel share.
-        code: int = import_module(f"{package.name}.__main__").main()
-        return code
+        from kafka_transaction_audit.__main__ import main as run_command_line
+
+        return run_command_line()
 
 
 def _refuse(message: str) -> int:
