@@ -444,9 +444,8 @@ def _describe_blocks(copy: CopyTables, group: str, commits: dict[Key, Row]) -> I
     topics = {topic for topic, _ in commits}
     blocked = [(topic, partition) for topic, partition in copy.blockers if topic in topics]
     # A hanging transaction can lie behind an ordinary one.
-    unusual = {
-        (row["topic"], row["partition"]) for row in select_unusual(copy, copy.open_transactions)
-    }
+    open_rows = [row for row in copy.open_transactions if row["topic"] in topics]
+    unusual = {(row["topic"], row["partition"]) for row in select_unusual(copy, open_rows)}
     blocked.sort(key=lambda key: (key not in unusual, key not in commits, key))
     if blocked:
         key = blocked[0]
