@@ -42,8 +42,7 @@ def test_a_proof_of_a_version_holds_for_the_leader_that_gave_it(lab: Lab) -> Non
     newer = artifacts.fetch_broker(NEW)
     for topic in workload.TOPICS:
         lab.create_topic(topic, workload.PARTITIONS)
-    kinds = (workload.LibrdkafkaWorker, workload.RawWorker, workload.LibrdkafkaWorker)
-    workers = [kind(lab.cluster, number, number) for number, kind in enumerate(kinds)]
+    workers = workload.make_workers(lab.cluster, seed=0)
     for worker in workers:
         worker.start()
     _wait_for_commits(workers)
