@@ -129,7 +129,8 @@ def test_one_call_registers_the_tables_in_a_catalog(spark, output, tmp_path):
     assert catalog.register_tables(spark, str(output), "audit") == names
     for table in (bronze.GROUP_METADATA, silver.LSO):
         rows = spark.table(f"audit.{table.view_name}").drop("run_id").toArrow()
-        assert sort_rows(rows) == sort_rows(read_with_deltalake(output, table))
+        documented = read_with_deltalake(output, table).select(table.add_code_names().names)
+        assert sort_rows(rows) == sort_rows(documented)
     comments = {
         column.name: column.description
         for column in spark.catalog.listColumns("audit.bronze_sidecar")
