@@ -45,8 +45,27 @@ def build_batches(history):
             yield builders.marker(offset, COMMIT if kind == "C" else ABORT, **fields)
 
 
+def build_decision(listed):
+    """The commit of epoch 1 in the `listed` partitions, if there are any."""
+    if not listed:
+        return
+    partitions = [("orders", partition) for partition in listed]
+    steps = {38: (builders.PREPARE_COMMIT, partitions), 39: (builders.COMPLETE_COMMIT, [])}
+    for offset, (state, named) in steps.items():
+        value = builders.txn_value(
+            state,
+            producer_id=7,
+            producer_epoch=2,
+            partitions=named,
+            last_update_ms=NOW_MS,
+            version=1,
+            client_transaction_version=2,
+        )
+        yield builders.txn_entry(offset, "writer", value, timestamp_ms=NOW_MS + 1)
+
+
 @shared_fixture
-def findings(root, case):
+def findings(root, case, listed):
     disk = LogDir(root, 1)
     for partition, history in enumerate(CASES[case][:2]):
         disk.segment("orders", partition, list(build_batches(history)))
@@ -55,12 +74,13 @@ def findings(root, case):
         builders.EMPTY, producer_id=7, producer_epoch=9, last_update_ms=later_ms
     )
     entry = builders.txn_entry(40, "writer", last, timestamp_ms=later_ms)
-    disk.segment(TXN_TOPIC, 0, [entry], base_offset=0)
+    disk.segment(TXN_TOPIC, 0, [*build_decision(listed), entry], base_offset=0)
     disk.finish()
     (result,) = follow(harness.read(root), codes=["marker_audit", "hanging_transaction"])
     return result.findings
 
 
+@pytest.mark.parametrize("listed", [()])
 @pytest.mark.parametrize("case", CASES)
 def test_markers_of_one_epoch_are_compared(findings, case):
     torn = [
@@ -72,3 +92,10 @@ def test_markers_of_one_epoch_are_compared(findings, case):
     outcomes = [row.record_outcome for row in findings if row.code == "hanging_transaction"]
     assert torn + outcomes == CASES[case][2]
     assert {finding.partition for finding in findings} <= {0}
+
+
+@pytest.mark.parametrize("listed", [(0, 1), (1,)])
+@pytest.mark.parametrize("case", ["lost COMMIT", "hang of a commit"])
+def test_a_decision_that_is_left_must_list_the_partition(findings, listed):
+    is_committed = any(row.label == "torn" or row.record_outcome == "committed" for row in findings)
+    assert is_committed == (0 in listed)

@@ -20,6 +20,7 @@ QUICK_AUDITS, QUICK_VISITS = 10, 80
 """How many clusters `make test-long` gives to the audit and to `blocked`."""
 RARE_SEEDS = {
     19: "it has a case of `test_lossy_cluster.py` that the first seeds lack",
+    30: "a late write has the epoch of a commit whose decision survives, and does not list its partition",
     134: "only the CompleteCommit of a lost commit survives compaction",
     171: "a commit that wrote nothing loses its marker between a lost commit and a late write",
     348: "a repeated marker comes before a lost commit",

@@ -10,7 +10,7 @@ Two things show without any clock that records belong to one transaction:
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -51,6 +51,16 @@ class _FirstCommit(NamedTuple):
     producer_epoch: int
 
 
+class _Listing(NamedTuple):
+    """A decision that the coordinator's log still has lists this partition."""
+
+    copy: int
+    producer_id: int
+    prepare_epoch: int
+    topic: str
+    partition: int
+
+
 class _SeenOpen(NamedTuple):
     replica_id: int
     producer_id: int
@@ -81,6 +91,14 @@ _FIRST_VERSION_2_COMMITS = Query(
     WHERE {IS_VERSION_2_COMMIT} GROUP BY copy, producer_id""",
     needs=("producers",),
     inputs={"producers": "copy int, producer_id bigint"},
+    span=Span.NIGHTS,
+)
+_LISTINGS = Query(
+    _Listing,
+    """SELECT copy, producer_id, prepare_epoch, inline(partitions)
+    FROM {transaction} LEFT SEMI JOIN {decisions} USING (copy, producer_id, prepare_epoch)""",
+    needs=("decisions", "transaction"),
+    inputs={"decisions": "copy int, producer_id bigint, prepare_epoch int"},
     span=Span.NIGHTS,
 )
 _SEEN_OPEN = Query(
@@ -130,7 +148,7 @@ def _has_hang_without_decision(facts: Facts) -> bool:
 
 
 def _list_siblings(facts: Facts) -> list[Siblings]:
-    by_epoch = list(_pair_by_epoch(facts))
+    by_epoch = list(_drop_unlisted(facts, list(_pair_by_epoch(facts))))
     known = {txn for pair in by_epoch for txn in (pair.txn, pair.witness)}
     pairs = by_epoch + [pair for pair in _pair_by_visit(facts) if pair.witness not in known]
     return [
@@ -168,6 +186,17 @@ def _pair_by_epoch(facts: Facts) -> Iterator[Siblings]:
         if has_one_outcome and first_epochs.get((copy, producer_id), epoch) < epoch:
             others = (txn for txn in txns if txn not in regular)
             yield from (Siblings(txn, regular[0], is_by_epoch=True) for txn in others)
+
+
+def _drop_unlisted(facts: Facts, pairs: Sequence[Siblings]) -> Iterator[Siblings]:
+    """If the decision is still there and lacks their partition, the records were no part of that transaction."""
+    get_decision = attrgetter("copy", "producer_id", "marker_epoch")
+    rows = facts.select(_LISTINGS, decisions=sorted({get_decision(pair.witness) for pair in pairs}))
+    listings = group_rows(rows, attrgetter("copy", "producer_id", "prepare_epoch"))
+    for pair in pairs:
+        listed = {(row.topic, row.partition) for row in listings[get_decision(pair.witness)]}
+        if not listed or (pair.txn.topic, pair.txn.partition) in listed:
+            yield pair
 
 
 def _pair_by_visit(facts: Facts) -> Iterator[Siblings]:
