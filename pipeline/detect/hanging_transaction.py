@@ -184,6 +184,11 @@ _WHY = {
 DESCRIBE_TRANSACTIONS = (3, 0)
 """The first release that can list and describe transactions (KIP-664), which the check before an abort needs."""
 _WITHOUT_OWNER = ("orphan_producer", "not_in_transaction", "epoch_mismatch", "owner_not_copied")
+_COMMITTED_ELSEWHERE = (
+    "This run did not find the coordinator's decision, but another partition has a COMMIT marker of the transaction. "
+    "That marker shows the outcome here too, unless the broker accepted these records without adding their partition "
+    "to the transaction."
+)
 _get_writer = attrgetter("copy", "topic", "partition", "producer_id")
 
 
@@ -198,8 +203,8 @@ def find(facts: Facts) -> Iterator[Finding]:
     if facts.count_omitted(UNUSUAL_COMMITS, "pending"):
         pending.clear()  # The advice would name only some groups, and outdated offsets.
     visits = find_visits(facts.plan)
-    outcomes = {_get_writer(txn): basis for txn, basis in find_committed_hangs(facts).items()}
-    outcomes.update(facts.recalled_outcomes)
+    by_marker = {_get_writer(txn): basis for txn, basis in find_committed_hangs(facts).items()}
+    outcomes = {**by_marker, **facts.recalled_outcomes}
     unreplayed = [outlook for outlook in list_unreplayed(facts) if is_reported(outlook.txn)]
     for outlook in [*list_outlooks(facts, hanging), *unreplayed]:
         txn = outlook.txn
@@ -221,6 +226,8 @@ def find(facts: Facts) -> Iterator[Finding]:
             ),
             is_proven_by_release=hangs_in_given_release(facts, txn),
         )
+        if _get_writer(txn) in by_marker:
+            finding = replace(finding, explanation=f"{finding.explanation} {_COMMITTED_ELSEWHERE}")
         is_committed = recalled is Basis.LOST_COMMIT
         yield replace(finding, record_outcome="committed") if is_committed else finding
 

@@ -92,6 +92,8 @@ def test_markers_of_one_epoch_are_compared(findings, case):
     outcomes = [row.record_outcome for row in findings if row.code == "hanging_transaction"]
     assert torn + outcomes == CASES[case][2]
     assert {finding.partition for finding in findings} <= {0}
+    names_assumption = any("without adding their partition" in row.explanation for row in findings)
+    assert names_assumption == case.startswith("hang of a commit")
 
 
 @pytest.mark.parametrize("listed", [(0, 1), (1,)])

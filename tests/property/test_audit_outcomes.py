@@ -27,6 +27,7 @@ KNOWN_FAULTS = {
         (167, 769),
         "without the metadata log, a hang at the end of a quiet log can stay undecided",
     ),
+    573: "without the decision, a write to a partition that was never added looks like a lost commit of its epoch",
 }
 
 
