@@ -14,7 +14,7 @@ from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, SUSPICION, Finding
 from pipeline.replay.markers.outcome import Basis
 from schemas import gold
 
-RULE_VERSION = 3
+RULE_VERSION = 4
 """Raise it when a release corrects a rule that gave false findings, and set `corrected_in` of their classes."""
 
 
