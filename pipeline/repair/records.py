@@ -22,13 +22,20 @@ from pipeline.model.errors import AuditError
 from pipeline.model.finding import Finding
 from pipeline.model.keys import PartitionKey
 from pipeline.repair.sources import AuditedLog, ReadLog, open_cluster, open_copy
+from pipeline.replay.columns import Mask
 from pipeline.replay.leader_epochs import EpochSpan, find_divergence
+from pipeline.replay.next_marker import (
+    UNKNOWN,
+    BatchHeaders,
+    OutcomeTracker,
+)
 from pipeline.report.range_text import format_place
 from pipeline.run.nights.earlier_logs import read_stored_logs
 from pipeline.settings.config import Config
 from pipeline.silver.facts import group_rows
 from pipeline.tables.run_tables import RunTables
-from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT, Batch
+from pipeline.wire.arrays import Chunk
+from pipeline.wire.batch import CONTROL_ABORT, Batch
 from pipeline.wire.record import decode_record_headers, decode_records
 from schemas import silver
 
@@ -125,40 +132,48 @@ def _group_nearby(ranges: Sequence[AffectedRange]) -> list[list[AffectedRange]]:
     return stretches
 
 
-def _walk(
-    read_log: ReadLog, ranges: Sequence[AffectedRange]
-) -> Iterator[tuple[Batch, bytes, Sequence[AffectedRange]]]:
-    """Yields each batch from the first range to the end of the log once, with the ranges that it touches."""
+class _Piece(NamedTuple):
+    """Some batches of a log. `touched` has the ranges of each new batch that lies in any, by its index."""
+
+    chunk: Chunk
+    is_new: Mask
+    touched: dict[int, Sequence[AffectedRange]]
+    is_past_ranges: bool
+
+    def get_batch(self, index: int) -> Batch:
+        return Batch._make(column[index].item() for column in self.chunk.arrays)
+
+
+def _walk(read_log: ReadLog, ranges: Sequence[AffectedRange]) -> Iterator[_Piece]:
+    """Reads from the first range to the end of the log. Each batch is new in only one piece."""
     offset = ranges[0].first_offset
     firsts, lasts = np.array([(span.first_offset, span.last_offset) for span in ranges]).T
     for chunk in read_log(offset):
         lows = np.searchsorted(lasts, chunk.arrays.base_offset)
         highs = np.searchsorted(firsts, chunk.arrays.last_offset, side="right")
-        for index in np.flatnonzero(chunk.arrays.last_offset >= offset).tolist():
-            batch = Batch._make(column[index].item() for column in chunk.arrays)
-            offset = batch.last_offset + 1
-            yield batch, chunk.batch_bytes(index), ranges[lows[index] : highs[index]]
+        is_new = chunk.arrays.last_offset >= offset
+        offset = int(chunk.arrays.last_offset.max(initial=offset - 1)) + 1
+        indexes = np.flatnonzero(is_new & (lows < highs)).tolist()
+        touched = {index: ranges[lows[index] : highs[index]] for index in indexes}
+        yield _Piece(chunk, is_new, touched, is_past_ranges=offset > ranges[-1].last_offset)
 
 
 def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
     """Checks that the log has the ranges. If that matters, it yields the base offsets of their aborted batches."""
-    needs_outcome = share.finding.depends_on_outcome(ranges[0])
-    undecided: dict[int, list[int]] = {}
+    name = f"{ranges[0].topic}-{ranges[0].partition}"
+    tracker = OutcomeTracker()
     present: Counter[AffectedRange] = Counter()
-    for batch, _, touched in _walk(share.read_log, ranges):
-        if touched:
+    for piece in _walk(share.read_log, ranges):
+        for index, touched in piece.touched.items():
+            batch = piece.get_batch(index)
             _check_epoch(share, batch, touched[0])
-        if batch.is_control or batch.records_count > batch.last_offset - batch.base_offset:
-            for span in touched:
-                (part,) = span.cut(batch.base_offset, batch.last_offset + 1)
-                present[span] += part.offset_count
-        if batch.control_type == CONTROL_ABORT:
-            yield from undecided.pop(batch.producer_id, ())
-        elif batch.control_type == CONTROL_COMMIT:
-            undecided.pop(batch.producer_id, None)
-        elif touched and needs_outcome and batch.is_transactional and batch.records_count:
-            undecided.setdefault(batch.producer_id, []).append(batch.base_offset)
-        if batch.last_offset >= ranges[-1].last_offset and not undecided:
+            if batch.is_control or batch.records_count > batch.last_offset - batch.base_offset:
+                for span in touched:
+                    (part,) = span.cut(batch.base_offset, batch.last_offset + 1)
+                    present[span] += part.offset_count
+        if share.finding.depends_on_outcome(ranges[0]):
+            yield from _list_aborted(tracker, piece, name)
+        if piece.is_past_ranges and not len(tracker.open_batches.base_offset):
             break
     for span in ranges:
         if span.is_readable and present[span] < span.offset_count:
@@ -166,11 +181,23 @@ def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
                 f"the log lacks some of {format_place(span)}, which the audit has seen. Pass a copy that has "
                 "them, or audit again to get the records that are left."
             )
-    if undecided:
+    if len(open_offsets := tracker.open_batches.base_offset):
         raise AuditError(
-            f"the transaction at offset {min(map(min, undecided.values()))} of {ranges[0].topic}-"
-            f"{ranges[0].partition} has no marker, so its records may still be aborted. Try again when it has ended."
+            f"the transaction at offset {open_offsets[0]} of {name} has no marker, so its records may still be "
+            "aborted. Try again when it has ended."
         )
+
+
+def _list_aborted(tracker: OutcomeTracker, piece: _Piece, partition_name: str) -> list[int]:
+    is_wanted = piece.is_new & piece.chunk.arrays.is_control
+    is_wanted[list(piece.touched)] = True
+    data, outcomes, _ = tracker.add(BatchHeaders.from_arrays(piece.chunk.arrays).select(is_wanted))
+    if len(undecided := data.base_offset[outcomes == UNKNOWN]):
+        raise AuditError(
+            f"the cleaner has emptied the marker of the transaction at offset {undecided[0]} of {partition_name}, so "
+            "this log does not show whether its records were committed. Pass an earlier copy, or another replica."
+        )
+    return list(data.base_offset[outcomes == CONTROL_ABORT].tolist())
 
 
 def _check_epoch(share: LogShare, batch: Batch, span: AffectedRange) -> None:
@@ -188,17 +215,20 @@ def _decode(
 ) -> Iterator[pa.RecordBatch]:
     rows: list[dict[str, Any]] = []
     size_bytes = 0
-    for batch, data, touched in _walk(share.read_log, ranges):
-        for span in () if batch.is_control else touched:
-            _check_epoch(share, batch, span)  # The log is read a second time.
-            if share.finding.affects(span, batch.producer_id, batch.base_offset in aborted):
-                rows += _to_rows(data, span)
-                size_bytes += len(data)
-        if size_bytes > _PIECE_BYTES:
-            yield pa.RecordBatch.from_pylist(rows, _SCHEMA)
-            rows = []
-            size_bytes = 0
-        if batch.last_offset >= ranges[-1].last_offset:
+    for piece in _walk(share.read_log, ranges):
+        for index, touched in piece.touched.items():
+            batch = piece.get_batch(index)
+            for span in () if batch.is_control else touched:
+                _check_epoch(share, batch, span)  # The log is read a second time.
+                if share.finding.affects(span, batch.producer_id, batch.base_offset in aborted):
+                    data = piece.chunk.batch_bytes(index)
+                    rows += _to_rows(data, span)
+                    size_bytes += len(data)
+            if size_bytes > _PIECE_BYTES:
+                yield pa.RecordBatch.from_pylist(rows, _SCHEMA)
+                rows = []
+                size_bytes = 0
+        if piece.is_past_ranges:
             break
     yield pa.RecordBatch.from_pylist(rows, _SCHEMA)
 

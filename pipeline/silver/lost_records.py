@@ -8,6 +8,9 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
+from pipeline.replay.next_marker import (
+    format_next_marker,
+)
 from pipeline.silver.truncations import Divergence, LostRange
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 
@@ -82,9 +85,7 @@ def derive_lost_ranges(
 
 def _add_outcomes(batches: DataFrame) -> DataFrame:
     """The outcome of a batch is the next marker of its producer, unless the rows between the two are gone."""
-    later = Window.partitionBy("number", "stretch", "producer_id").orderBy(F.desc("base_offset"))
-    marker = F.when(F.col("is_control"), F.struct("base_offset", "control_type"))
-    return batches.withColumn("outcome", F.min(marker).over(later)["control_type"])
+    return batches.withColumn("outcome", F.expr(format_next_marker("number, stretch"))["type"])
 
 
 def _number_stretches(parts: DataFrame) -> DataFrame:

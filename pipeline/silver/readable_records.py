@@ -19,6 +19,9 @@ from typing import NamedTuple
 
 from pipeline.model.query import Query, Span
 from pipeline.replay.log_coverage import ALWAYS
+from pipeline.replay.next_marker import (
+    format_next_marker,
+)
 from pipeline.silver.facts import Facts
 from schemas.codes import ControlType
 
@@ -66,12 +69,9 @@ class _Counted(NamedTuple):
         return Offsets(self.replica_id, self.first_offset, self.end_offset, self.after_ms)
 
 
-_WITH_MARKER = """
-    SELECT /*+ BROADCAST(wanted) */ *,
-        last(if(is_control, struct(control_type, max_timestamp_ms AS ms, base_offset AS offset), NULL), true) OVER (
-            PARTITION BY replica_id, producer_id ORDER BY base_offset DESC ROWS UNBOUNDED PRECEDING
-        ) AS marker
-    FROM (SELECT * FROM {batch} WHERE :offsets) AS batch LEFT SEMI JOIN {offsets} AS wanted
+_WITH_MARKER = f"""
+    SELECT /*+ BROADCAST(wanted) */ *, {format_next_marker("replica_id")} AS marker
+    FROM (SELECT * FROM {{batch}} WHERE :offsets) AS batch LEFT SEMI JOIN {{offsets}} AS wanted
         ON batch.replica_id = wanted.replica_id AND last_offset >= first_offset
             AND (is_control OR base_offset < end_offset)"""
 """The wanted batches and all later markers, each with the next marker of its producer."""
@@ -91,7 +91,7 @@ _READABLE_BATCH = f"""
         (awaited_offset > base_offset OR timestamp_type = {_LOG_APPEND_TIME}) IS TRUE AS is_broker_time
     FROM {{with_wait}}
     WHERE coalesce(awaited_ms, 0) < {ALWAYS}
-        AND (is_transactional IS NOT TRUE OR marker.control_type = {ControlType.COMMIT:d})"""
+        AND (is_transactional IS NOT TRUE OR marker.type = {ControlType.COMMIT:d})"""
 """Those that are neither aborted nor behind an open transaction. In a transaction, only the markers' times count."""
 
 READABLE = Query(

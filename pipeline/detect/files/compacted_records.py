@@ -18,6 +18,9 @@ from pipeline.coverage.segments import Segment
 from pipeline.detect.files.broker_files import LogPlace, find_log_places
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
+from pipeline.replay.next_marker import (
+    format_next_marker,
+)
 from pipeline.silver.facts import Facts
 from pipeline.silver.totals import PARTITION_TOTALS
 from pipeline.wire.batch import CONTROL_ABORT
@@ -34,6 +37,7 @@ class KeptRecords(NamedTuple):
     marker_offset: int | None
 
 
+_MARKER = "if(is_control, struct(base_offset, control_type), NULL)"
 _KEPT_RECORDS = Query(
     KeptRecords,
     """SELECT replica_id, producer_id, min(base_offset) AS first_offset, max(last_offset) AS last_offset,
@@ -43,6 +47,7 @@ _KEPT_RECORDS = Query(
             AND marker_offset = aborted.last_offset AND base_offset >= aborted.first_offset
     GROUP BY replica_id, producer_id, marker_offset""",
     views={
+        # The question is what the replica serves, so emptied markers are left out.
         "transactional": """
             SELECT /*+ BROADCAST(log) */ replica_id, producer_id, base_offset, last_offset, records_count,
                 is_control, control_type, compacted_until
@@ -58,12 +63,8 @@ _KEPT_RECORDS = Query(
             FROM {transactional} WHERE base_offset >= compacted_until AND is_control
             GROUP BY replica_id, producer_id""",
         "uncommitted": f"""
-            SELECT *, marker.base_offset AS marker_offset FROM (
-                SELECT *, last(if(is_control, struct(base_offset, control_type), NULL), true) OVER (
-                    PARTITION BY replica_id, producer_id ORDER BY base_offset DESC ROWS UNBOUNDED PRECEDING
-                ) AS marker
-                FROM {{compacted}}
-            )
+            SELECT *, marker.base_offset AS marker_offset
+            FROM (SELECT *, {format_next_marker("replica_id", _MARKER)} AS marker FROM {{compacted}})
             WHERE is_control IS NOT TRUE AND (marker IS NULL OR marker.control_type = {CONTROL_ABORT:d})""",
         "aborted": """
             SELECT replica_id, producer_id, first_offset, last_offset

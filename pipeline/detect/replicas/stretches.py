@@ -12,6 +12,9 @@ from typing import NamedTuple
 
 from pipeline.detect.replicas.pairs import PAIRS, LogPair
 from pipeline.model.query import Query, Span
+from pipeline.replay.next_marker import (
+    format_next_marker,
+)
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -62,7 +65,12 @@ class ReplicaStretch(NamedTuple):
     decision: Decision | None
 
 
-_PRODUCER = "replica_id, other_id, producer_id"
+_PAIR = "replica_id, other_id"
+_PRODUCER = f"{_PAIR}, producer_id"
+_MISSED_MARKER = (
+    "if(is_control AND NOT is_own_marker, struct(base_offset AS offset, any_type AS type), NULL)"
+)
+_OTHER_MARKER = "if(NOT is_own AND control_type IS NOT NULL, base_offset, NULL)"
 _COLUMNS = ", ".join(f"stretch.{name}" for name in ReplicaStretch._fields if name != "decision")
 _STRETCHES = Query(
     ReplicaStretch,
@@ -108,11 +116,10 @@ _STRETCHES = Query(
             bool_and(has_broker_time) AS has_broker_time, max(partition_leader_epoch) AS leader_epoch, unbroken_offset
         FROM (
             SELECT *, max(own_marker) OVER (PARTITION BY {_PRODUCER} ORDER BY base_offset) AS previous,
-                min(own_marker) OVER later AS marker,
-                min(if(is_control AND NOT is_own_marker, struct(base_offset AS offset, any_type AS type), NULL))
-                    OVER later AS missed,
-                min(if(NOT is_own AND control_type IS NOT NULL, base_offset, NULL)) OVER later AS other_marker_offset
-            FROM {{merged}} WINDOW later AS (PARTITION BY {_PRODUCER} ORDER BY base_offset DESC)
+                {format_next_marker(_PAIR, "own_marker")} AS marker,
+                {format_next_marker(_PAIR, _MISSED_MARKER)} AS missed,
+                {format_next_marker(_PAIR, _OTHER_MARKER)} AS other_marker_offset
+            FROM {{merged}}
         ) WHERE is_own AND NOT is_control AND base_offset >= start_offset GROUP BY ALL""",
         "signed": f"""SELECT *,
             bool_or(is_on_other)

@@ -5,36 +5,19 @@ Such a consumer skips markers, and the batches whose producer's next marker is a
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 import numpy as np
 import pyarrow as pa
 
 from pipeline.replay.columns import LOW, Longs, Mask
-from pipeline.replay.combined import sort_rows
+from pipeline.replay.next_marker import (
+    UNKNOWN,
+    BatchHeaders,
+    OutcomeTracker,
+)
 from pipeline.storage.arrow_arrays import to_longs
 from schemas.codes import ControlType
 
-_OPEN = LOW + 1
-"""The outcome of a batch whose marker has not been read yet."""
-
-
-class _Batches(NamedTuple):
-    """Columns of `bronze.batch` in the order of the offsets. Null is `LOW`."""
-
-    base_offset: Longs
-    last_offset: Longs
-    records_count: Longs
-    producer_id: Longs
-    is_transactional: Longs
-    is_control: Longs
-    control_type: Longs
-
-    def select(self, is_kept: Mask) -> _Batches:
-        return _Batches._make(column[is_kept] for column in self)
-
-
-BATCH_COLUMNS = _Batches._fields
+BATCH_COLUMNS = BatchHeaders._fields
 
 
 class ReadableCounter:
@@ -55,35 +38,29 @@ class ReadableCounter:
             (4, len(self.offsets)), np.int64
         )
         self.uncountable_below = 0
-        self._open = _Batches._make(np.empty(0, np.int64) for _ in BATCH_COLUMNS)
+        self._outcomes = OutcomeTracker()
 
     def add(self, rows: pa.Table) -> None:
-        batches = _Batches._make(
-            np.concatenate((held, to_longs(rows[name], LOW)))
-            for name, held in zip(BATCH_COLUMNS, self._open, strict=True)
-        )
+        batches = BatchHeaders._make(to_longs(rows[name], LOW) for name in BATCH_COLUMNS)
         is_data = batches.is_control <= 0
         is_full = batches.records_count == batches.last_offset - batches.base_offset + 1
         if (ends := np.maximum(batches.last_offset, batches.base_offset)[is_data & ~is_full]).size:
             self.uncountable_below = max(self.uncountable_below, int(ends.max()) + 1)
-        is_data &= is_full
-        outcomes = _find_outcomes(batches)
-        is_readable = is_data & (outcomes == ControlType.COMMIT)
-        is_open = is_data & (outcomes == _OPEN)
-        is_undecided = is_data & ~is_readable & ~is_open & (outcomes != ControlType.ABORT)
-        self._count(self.readable, batches, is_readable)
-        self._count(self.aborted, batches, is_data & (outcomes == ControlType.ABORT))
-        self._count(self.undecided, batches, is_undecided)
-        self._open = batches.select(is_open)
+            batches = batches.select(is_full | ~is_data)
+        data, outcomes, _ = self._outcomes.add(batches)
+        self._count(self.readable, data, outcomes == ControlType.COMMIT)
+        self._count(self.aborted, data, outcomes == ControlType.ABORT)
+        self._count(self.undecided, data, outcomes == UNKNOWN)
 
     def finish(self) -> None:
-        self._count(self.undecided, self._open, np.ones(len(self._open.base_offset), np.bool_))
+        waiting = self._outcomes.open_batches
+        self._count(self.undecided, waiting, np.ones(len(waiting.base_offset), np.bool_))
 
     def locate(self, offsets: Longs) -> Longs:
         """Returns the positions of some of its offsets in the arrays."""
         return np.asarray(self.offsets.searchsorted(offsets), np.int64)
 
-    def _count(self, totals: Longs, batches: _Batches, is_counted: Mask) -> None:
+    def _count(self, totals: Longs, batches: BatchHeaders, is_counted: Mask) -> None:
         bases = batches.base_offset[is_counted]
         sizes = batches.records_count[is_counted]
         if not len(bases):
@@ -98,16 +75,3 @@ class ReadableCounter:
         totals[end:] += sums[-1]
         if totals is self.readable:
             self.ending_sizes[start:end] += np.where(inside == sizes[batch] - 1, sizes[batch], 0)
-
-
-def _find_outcomes(batches: _Batches) -> Longs:
-    """Returns the type of the marker that ends each batch, or `_OPEN`. A batch outside a transaction is committed."""
-    outcomes = np.full(len(batches.base_offset), ControlType.COMMIT, np.int64)
-    rows = np.flatnonzero((batches.is_transactional > 0) | (batches.is_control > 0))
-    rows = rows[sort_rows(batches.producer_id[rows])]
-    positions = np.where(batches.is_control[rows] > 0, np.arange(len(rows)), len(rows) - 1)
-    markers = rows[np.minimum.accumulate(positions[::-1])[::-1]]
-    is_ended = batches.is_control[markers] > 0
-    is_ended &= batches.producer_id[markers] == batches.producer_id[rows]
-    outcomes[rows] = np.where(is_ended, batches.control_type[markers], _OPEN)
-    return outcomes
