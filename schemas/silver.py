@@ -496,14 +496,14 @@ PARTITION_TXN = Table(
         Column(
             "alignment",
             "string",
-            "How the marker matches what the coordinator recorded. `pipeline.replay.markers.alignment` defines the "
+            "How the marker matches what the coordinator recorded. `pipeline.replay.markers.labels` defines the "
             "values.",
         ),
         Column(
             "judgement",
             "string",
             "How the audit classifies a transaction that is open, or that belongs to no known transactional id. "
-            "`pipeline.replay.markers.txn_judgement` defines the values.",
+            "`pipeline.replay.markers.labels` defines the values.",
             True,
         ),
         Column(

@@ -41,6 +41,7 @@ from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.transaction_state import EMPTY, PREPARE
 from pipeline.replay.coordinator_activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
 from pipeline.replay.known_defects import advise_upgrade, find_fixed_leaders, get_defect, is_fixed
+from pipeline.replay.markers.labels import MarkerStatus
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS
@@ -297,7 +298,11 @@ def _find_stuck(facts: Facts) -> Iterator[Finding]:
             for ms in (txn.prepare_ms, *(marker.marker_ms for marker in markers))
             if ms is not None
         ]
-        if life is None or not times or any(marker.status != "present" for marker in markers):
+        if (
+            life is None
+            or not times
+            or any(marker.status != MarkerStatus.PRESENT for marker in markers)
+        ):
             continue
         last_ms = max(times)
         settled = compute_settled_ms(life, STUCK_LIFE_MS)

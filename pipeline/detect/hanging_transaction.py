@@ -70,7 +70,6 @@ from pipeline.detect.hangs.advice import Hang
 from pipeline.detect.hangs.open_transactions import (
     ENDS_WITH_MARKER,
     HANGING,
-    LATE,
     UNDECIDED,
     choose_deciding_step,
     hangs_in_given_release,
@@ -85,6 +84,7 @@ from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, PROVEN, Finding
 from pipeline.model.text import format_count, format_value
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.outcome import Basis
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver import broker_versions
@@ -170,20 +170,25 @@ CLASSES = (
     SNAPSHOT_ONLY,
     OWNER_NOT_COPIED,
 )
-_WHY = {
-    "orphan_producer": "no transactional id holds its producer id",
-    "owner_not_copied": "its coordinator's log is not in the copy, or was copied too early",
-    "not_in_transaction": "its coordinator has no transaction for this partition",
-    "epoch_mismatch": "its transactional id has moved on to a later epoch",
-    "prepare_stuck": "its coordinator decided the outcome, but the marker never arrived",
-    "past_deadline": "its timeout passed long ago, but its coordinator did not abort it",
+_WHY: dict[str, str] = {
+    TxnJudgement.ORPHAN_PRODUCER: "no transactional id holds its producer id",
+    TxnJudgement.OWNER_NOT_COPIED: "its coordinator's log is not in the copy, or was copied too early",
+    TxnJudgement.NOT_IN_TRANSACTION: "its coordinator has no transaction for this partition",
+    TxnJudgement.EPOCH_MISMATCH: "its transactional id has moved on to a later epoch",
+    TxnJudgement.PREPARE_STUCK: "its coordinator decided the outcome, but the marker never arrived",
+    TxnJudgement.PAST_DEADLINE: "its timeout passed long ago, but its coordinator did not abort it",
     "last_epoch": "its producer id has no epoch left",
     "lost_commit": "a COMMIT marker of its producer is missing",
     "snapshot_only": "its batches were deleted, but the producer snapshot still holds it open",
 }
 DESCRIBE_TRANSACTIONS = (3, 0)
 """The first release that can list and describe transactions (KIP-664), which the check before an abort needs."""
-_WITHOUT_OWNER = ("orphan_producer", "not_in_transaction", "epoch_mismatch", "owner_not_copied")
+_WITHOUT_OWNER = (
+    TxnJudgement.ORPHAN_PRODUCER,
+    TxnJudgement.NOT_IN_TRANSACTION,
+    TxnJudgement.EPOCH_MISMATCH,
+    TxnJudgement.OWNER_NOT_COPIED,
+)
 _COMMITTED_ELSEWHERE = (
     "This run did not find the coordinator's decision, but another partition has a COMMIT marker of the transaction. "
     "That marker shows the outcome here too, unless the broker accepted these records without adding their partition "
@@ -234,7 +239,7 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 def is_reported(txn: PartitionTxn) -> bool:
     """Whether an open transaction gets a finding of this detector."""
-    return txn.judgement in (*_WHY, LATE) or is_at_risk(txn)
+    return txn.judgement in (*_WHY, TxnJudgement.OWNER_NOT_COPIED_LATE) or is_at_risk(txn)
 
 
 def _list_undecided(facts: Facts) -> Iterator[Doubt]:
@@ -276,7 +281,9 @@ def _choose_class(txn: PartitionTxn) -> str:
         return "last_epoch" if txn.reason_code == Reason.LAST_EPOCH else "lost_commit"
     if txn.batch_count == 0 and txn.judgement in _WITHOUT_OWNER:
         return "snapshot_only"
-    return "owner_not_copied" if txn.judgement == LATE else str(txn.judgement)
+    if txn.judgement == TxnJudgement.OWNER_NOT_COPIED_LATE:
+        return OWNER_NOT_COPIED.name
+    return str(txn.judgement)
 
 
 def describe_hanging(hang: Hang, *, is_proven_by_release: bool = False) -> Finding:

@@ -92,6 +92,7 @@ from pipeline.model.finding import (
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_value
 from pipeline.replay.known_defects import advise_upgrade, get_defect
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -169,7 +170,7 @@ class _Transaction(NamedTuple):
 _RIGHT_ELSEWHERE = Query(
     _Transaction,
     f"""SELECT * FROM {{transaction_partition}} LEFT SEMI JOIN {{wrong}} USING ({", ".join(_Transaction._fields)})
-    WHERE status = 'present' AND marker_type = outcome""",
+    WHERE status = '{MarkerStatus.PRESENT}' AND marker_type = outcome""",
     needs=("wrong",),
     inputs={
         "wrong": "copy int, coordinator_partition int, transactional_id string, transaction_offset bigint"
@@ -181,15 +182,19 @@ _get_transaction = attrgetter(*_Transaction._fields)
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each marker that is wrong or missing, and one for each partition with unjudged ones."""
-    missing = [marker for marker in facts.select(UNUSUAL_MARKERS) if marker.status == "missing"]
+    missing = [
+        marker for marker in facts.select(UNUSUAL_MARKERS) if marker.status == MarkerStatus.MISSING
+    ]
     vanished = select_vanished(facts, missing)
     for marker in missing:
         yield describe_vanished(marker) if marker in vanished else describe_missing(marker)
     txns = list(facts.select(UNUSUAL_TXNS))
-    wrong = (_get_transaction(txn) for txn in txns if txn.alignment == "wrong_outcome")
+    wrong = (
+        _get_transaction(txn) for txn in txns if txn.alignment == MarkerAlignment.WRONG_OUTCOME
+    )
     right_elsewhere = set(facts.select(_RIGHT_ELSEWHERE, wrong=wrong))
     for txn in txns:
-        label = "duplicate" if txn.alignment == "resent" else txn.alignment
+        label = "duplicate" if txn.alignment == MarkerAlignment.RESENT else txn.alignment
         if label == WRONG_OUTCOME.name and _get_transaction(txn) in right_elsewhere:
             label = "torn"
         if label in _TITLES:

@@ -41,6 +41,7 @@ from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_count, format_value, plural
 from pipeline.replay.known_defects import advise_upgrade, get_defect, is_fixed
 from pipeline.replay.log_coverage import NEVER
+from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.version_bounds import parse_version
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts
@@ -284,7 +285,7 @@ def _find_early_completions(facts: Facts) -> Iterator[Finding]:
     early = {
         (txn.copy, txn.partition, txn.marker_offset): txn
         for txn in facts.select(UNUSUAL_TXNS)
-        if txn.topic == OFFSETS_TOPIC and txn.alignment == "early_completion"
+        if txn.topic == OFFSETS_TOPIC and txn.alignment == MarkerAlignment.EARLY_COMPLETION
     }
     markers = ((*place, txn.marker_leader_epoch, txn.marker_ms) for place, txn in early.items())
     for marker in facts.select(

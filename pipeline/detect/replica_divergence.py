@@ -66,6 +66,7 @@ from pipeline.model.finding import Finding, Place
 from pipeline.model.query import Query
 from pipeline.model.text import format_offsets, format_value, plural
 from pipeline.replay.cluster_history import UNCLEAN
+from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -122,10 +123,11 @@ _ACKNOWLEDGED = Query(
     )
     SELECT /*+ BROADCAST(writer) */ writer.replica_id FROM writer JOIN {{partition_txn}} AS txn
         ON txn.replica_id = replayed_id AND txn.producer_id = writer.producer_id AND transaction_epoch = producer_epoch
-    WHERE marker_offset >= start_offset AND alignment <> 'resent'
+    WHERE marker_offset >= start_offset AND alignment <> '{MarkerAlignment.RESENT}'
     GROUP BY writer.replica_id, writer.producer_id, producer_epoch
     HAVING min_by(
-        marker_type = {CONTROL_COMMIT:d} AND first_offset IS NULL AND alignment = 'aligned', marker_offset
+        marker_type = {CONTROL_COMMIT:d} AND first_offset IS NULL AND alignment = '{MarkerAlignment.ALIGNED}',
+        marker_offset
     )""",
     needs=("starts", "partition_txn"),
     inputs={"starts": "replica_id bigint, start_offset bigint"},

@@ -32,6 +32,7 @@ from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.keys import PartitionKey
 from pipeline.model.text import format_value
 from pipeline.replay.known_defects import advise_against_late_writes
+from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.silver.facts import Facts
 from schemas.codes import ControlType
 from schemas.gold import Effect
@@ -142,7 +143,10 @@ def find(facts: Facts) -> Iterator[Finding]:
         may_be_regressed = has_omitted_events or is_regressed
         if txn.zombie and not may_be_regressed:
             yield _describe_fenced(txn, txn.zombie)
-        if txn.has_stale_coordinator and txn.alignment not in ("manual_abort", "context"):
+        if txn.has_stale_coordinator and txn.alignment not in (
+            MarkerAlignment.MANUAL_ABORT,
+            MarkerAlignment.CONTEXT,
+        ):
             yield _describe_stale(txn)
 
 

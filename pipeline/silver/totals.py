@@ -9,16 +9,18 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from pipeline.model.query import Query, format_list
+from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.silver import times
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, ControlType
 
-UNJUDGED_ALIGNMENTS = ("other_clock", "ambiguous")
+UNJUDGED_ALIGNMENTS = (MarkerAlignment.OTHER_CLOCK, MarkerAlignment.AMBIGUOUS)
 """One wrong clock can leave all markers unjudged, so these rows are counted and never fetched."""
-OLD_ALIGNMENTS = ("context", "unreadable")
+OLD_ALIGNMENTS = (MarkerAlignment.CONTEXT, MarkerAlignment.UNREADABLE)
 HAS_DATA = "is_transactional AND first_offset >= 0"
 IS_VERSION_2_COMMIT = f"marker_type = {ControlType.COMMIT:d} AND marker_epoch - 1 = max_epoch"
 MAY_LACK_OWN_MARKER = f"""marker_epoch - 1 > min_epoch OR max_epoch > min_epoch
-    OR (marker_epoch = min_epoch AND marker_type = {ControlType.ABORT:d} AND alignment IN ('context', 'not_copied'))"""
+    OR (marker_epoch = min_epoch AND marker_type = {ControlType.ABORT:d}
+        AND alignment IN ('{MarkerAlignment.CONTEXT}', '{MarkerAlignment.NOT_COPIED}'))"""
 """Under transaction version 2, a transaction has one epoch, and its marker has the next."""
 LENGTH = "if(marker_ms >= 0, try_subtract(marker_offset, first_offset), NULL)"
 """The lag that a transaction causes just before its marker. The longest one makes the peak of its partition."""
@@ -167,8 +169,8 @@ PARTITION_TOTALS = Query(
         sum(if(is_transactional AND marker_type = {ControlType.ABORT:d}, record_count, NULL)) AS aborted_records,
         any(alignment IN {format_list(UNJUDGED_ALIGNMENTS)}) AS has_unjudged_markers,
         count_if(alignment IN {format_list(OLD_ALIGNMENTS)}) AS old_markers,
-        count_if(alignment = 'in_flight') AS new_markers,
-        count_if(alignment = 'not_copied') AS markers_without_coordinator,
+        count_if(alignment = '{MarkerAlignment.IN_FLIGHT}') AS new_markers,
+        count_if(alignment = '{MarkerAlignment.NOT_COPIED}') AS markers_without_coordinator,
         max(if(has_data AND marker_type = {ControlType.ABORT:d}, marker_offset, NULL)) AS last_abort_offset,
         count_if(
             has_data AND marker_type = {ControlType.COMMIT:d} AND marker_epoch = max_epoch AND first_append_ms IS NULL

@@ -12,6 +12,7 @@ from pipeline.detect.markers.classes import TORN
 from pipeline.detect.markers.split_transactions import PREVENT_LATE_END
 from pipeline.model.text import format_span
 from pipeline.replay.application import Framework, IdentifiedApplication
+from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.markers.reasons import Reason
 from pipeline.report.words import Row
 from schemas import silver
@@ -21,15 +22,15 @@ OUTCOMES = {ControlType.ABORT: "aborted", ControlType.COMMIT: "committed"}
 _SUBJECT = "the transaction"
 _BY_COORDINATOR = frozenset({"client", "late_request", "timeout", "fence"})
 _WITHOUT_DECISION = {
-    "not_copied": f"Its partition of {TXN_TOPIC} is not in the copy.",
-    "context": "The logs are not complete that far back.",
-    "in_flight": "The copy of the coordinator's log ends before that marker.",
+    MarkerAlignment.NOT_COPIED: f"Its partition of {TXN_TOPIC} is not in the copy.",
+    MarkerAlignment.CONTEXT: "The logs are not complete that far back.",
+    MarkerAlignment.IN_FLIGHT: "The copy of the coordinator's log ends before that marker.",
 }
 _AGAINST_DECISION = {
-    "torn": "Its coordinator decided the opposite.",
-    "wrong_outcome": "Its coordinator decided the opposite.",
-    "unexpected": "No coordinator decided that.",
-    "manual_abort": "No coordinator decided that.",
+    MarkerAlignment.TORN: "Its coordinator decided the opposite.",
+    MarkerAlignment.WRONG_OUTCOME: "Its coordinator decided the opposite.",
+    MarkerAlignment.UNEXPECTED: "No coordinator decided that.",
+    MarkerAlignment.MANUAL_ABORT: "No coordinator decided that.",
 }
 _MERGED = (
     "An earlier marker was lost, so this one may have ended two transactions. The coordinator decided the opposite "
@@ -139,7 +140,7 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
     alignment = partition_txn["alignment"]
     if partition_txn["marker_type"] != ControlType.ABORT:
         return []
-    if alignment == "manual_abort":
+    if alignment == MarkerAlignment.MANUAL_ABORT:
         return [_weigh_abort(frozenset({"operator"}))]
     if partition_txn["reason_code"] == Reason.SKIPPED:
         return [_weigh_abort(frozenset({"lost_marker"}))]
@@ -152,7 +153,7 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
         return explain_decision(transaction)
     fitting: set[str] = set()
     # An ambiguous marker belongs to one of this producer's aborts. So all of them must be known.
-    if alignment == "ambiguous" and not copy.has_expired(TXN_TOPIC):
+    if alignment == MarkerAlignment.AMBIGUOUS and not copy.has_expired(TXN_TOPIC):
         for row in copy.read(
             silver.TRANSACTION,
             producer_id=[partition_txn["producer_id"]],

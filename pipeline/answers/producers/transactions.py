@@ -15,6 +15,7 @@ from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.replay.application import Framework
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.reasons import SENTENCES, Reason
 from pipeline.report.words import Row, format_utc, name_partition
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
@@ -111,7 +112,7 @@ def advise_on_open(copy: CopyTables, open_rows: Sequence[Row]) -> Iterator[Part]
 
 def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
     subject = f"the transaction at {name_partition(row)}@{row['first_offset']}"
-    if row["judgement"] == "open" and row["reason_code"] != Reason.LOST_COMMIT:
+    if row["judgement"] == TxnJudgement.OPEN and row["reason_code"] != Reason.LOST_COMMIT:
         if left_behind := copy.left_behind.get(row["transactional_id"]):
             return [step._replace(kind="end_left_behind") for step in left_behind.list_steps()]
         if is_flink(copy, row):
@@ -125,7 +126,7 @@ def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
             "is running."
         )
         return [Step(text, kind="wait")]
-    if finding is not None and row["judgement"] != "in_flight":
+    if finding is not None and row["judgement"] != TxnJudgement.IN_FLIGHT:
         text = f"Read the finding about {subject} before you act. It says whether an abort is safe:"
         return [Step(text, question=finding.finding_id[:12], kind="read_finding")]
     is_cut = any(doubt.kind is DoubtKind.FINDING_LIMIT for doubt in copy.doubts)
@@ -154,7 +155,11 @@ def index_hanging(copy: CopyTables) -> dict[tuple[str, int | None], Finding]:
 def _is_listed(partition_txn: Row) -> bool:
     """If it is not, the producer's unfinished transaction may be a different one."""
     is_suspect = partition_txn["reason_code"] in (Reason.OVERDUE, Reason.LAST_EPOCH)
-    return is_suspect or partition_txn["judgement"] in ("open", "past_deadline", "prepare_stuck")
+    return is_suspect or partition_txn["judgement"] in (
+        TxnJudgement.OPEN,
+        TxnJudgement.PAST_DEADLINE,
+        TxnJudgement.PREPARE_STUCK,
+    )
 
 
 def _find_unfinished(copy: CopyTables, partition_txn: Row) -> Row | None:
@@ -185,18 +190,18 @@ def describe_open(copy: CopyTables, partition_txn: Row) -> str:
     )
     if transaction is not None:
         sentences.append(describe_unfinished(copy, transaction))
-    if finding is not None and judgement not in ("open", "in_flight"):
+    if finding is not None and judgement not in (TxnJudgement.OPEN, TxnJudgement.IN_FLIGHT):
         hangs = "hangs" if finding.certainty == PROVEN else "may hang"
         deadline = " and has no deadline" if hangs == "hangs" and not is_listed else ""
         sentences.append(f"It {hangs}{deadline} (finding {finding.finding_id[:12]}).")
-    elif judgement == "unaccounted":
+    elif judgement == TxnJudgement.UNACCOUNTED:
         reason = partition_txn["reason"] or "no transaction of its coordinator accounts for it"
         sentences.append(f"It may hang ({reason}).")
-    elif judgement == "in_flight":
+    elif judgement == TxnJudgement.IN_FLIGHT:
         sentences.append("Its deadline is unknown.")
     elif transaction is None:
         reason = f" ({partition_txn['reason']})" if partition_txn["reason"] else ""
-        is_missing = judgement == "owner_not_copied"
+        is_missing = judgement == TxnJudgement.OWNER_NOT_COPIED
         why = f", because its partition of {TXN_TOPIC} is not in the copy" if is_missing else reason
         sentences.append(f"No deadline is known{why}.")
     if copy.partitions[partition_txn["topic"], partition_txn["partition"]]["is_damaged"]:

@@ -13,6 +13,7 @@ from pipeline.model.finding import Finding, Place, Statement
 from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
 from pipeline.replay.coordinator.transaction_state import ONGOING, PREPARE
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus, TxnJudgement
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -20,7 +21,15 @@ from schemas.gold import Effect
 
 NO_MARKER = "no_marker"
 """The kind of the open transactions in `UNUSUAL_TXNS`."""
-_PLAIN_ALIGNMENTS = ("none", "aligned", "context", "in_flight", "not_copied", "unreadable")
+_WILL_END = (TxnJudgement.OPEN, TxnJudgement.IN_FLIGHT)
+_PLAIN_ALIGNMENTS = (
+    MarkerAlignment.NONE,
+    MarkerAlignment.ALIGNED,
+    MarkerAlignment.CONTEXT,
+    MarkerAlignment.IN_FLIGHT,
+    MarkerAlignment.NOT_COPIED,
+    MarkerAlignment.UNREADABLE,
+)
 
 
 class PartitionTxn(NamedTuple):
@@ -50,7 +59,7 @@ class PartitionTxn(NamedTuple):
     coordinator_partition: int | None = None
     transaction_offset: int | None = None
     transaction_epoch: int | None = None
-    alignment: str = "none"
+    alignment: str = MarkerAlignment.NONE
     judgement: str | None = None
     outside: str | None = None
     zombie: str | None = None
@@ -161,7 +170,7 @@ UNUSUAL_TXNS = Query(
             if(alignment IN {format_list(_PLAIN_ALIGNMENTS)}, NULL, alignment),
             if(marker_coordinator_epoch < coordinator_epoch_before, 'stale_coordinator', NULL)""",
         order="coalesce(first_offset, marker_offset), producer_id, marker_offset",
-        unless="judgement IN ('open', 'in_flight') AND outside IS NULL AND zombie IS NULL",
+        unless=f"judgement IN {format_list(_WILL_END)} AND outside IS NULL AND zombie IS NULL",
     ),
 )
 """The partition transactions that are open or not plainly in order."""
@@ -193,7 +202,8 @@ class TransactionPartition(NamedTuple):
 
 UNUSUAL_MARKERS = Query(
     TransactionPartition,
-    f"SELECT * FROM {{transaction_partition}} WHERE status = 'missing' OR state IN {format_list(PREPARE)}",
+    f"""SELECT * FROM {{transaction_partition}}
+    WHERE status = '{MarkerStatus.MISSING}' OR state IN {format_list(PREPARE)}""",
     needs=("transaction_partition",),
     limit=RowLimit(
         "missing markers",

@@ -26,6 +26,7 @@ from pipeline.model.installation import LAUNCHER
 from pipeline.model.text import format_value, sanitise
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
 from pipeline.replay.known_defects import advise_upgrade, get_defect
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import UNLISTED
@@ -155,8 +156,8 @@ class Hang:
                 f"could discard a part of that transaction. {self._explain_next_marker()}",
                 stage=Stage.FACT,
             )
-        elif judgement in ("prepare_stuck", "past_deadline"):
-            yield from self._restart_coordinator(is_decided=judgement == "prepare_stuck")
+        elif judgement in (TxnJudgement.PREPARE_STUCK, TxnJudgement.PAST_DEADLINE):
+            yield from self._restart_coordinator(is_decided=judgement == TxnJudgement.PREPARE_STUCK)
         else:
             yield Step(
                 "Do not abort. The transaction may still be active, and an abort could discard a part of it.",

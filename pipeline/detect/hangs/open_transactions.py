@@ -18,8 +18,8 @@ from pipeline.model.text import format_span
 from pipeline.replay.application import Framework, IdentifiedApplication, identify_application
 from pipeline.replay.known_defects import get_defect
 from pipeline.replay.log_coverage import NO_COORDINATOR, NOT_COPIED
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.reasons import Reason
-from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.version_bounds import parse_version
 from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import OpenTransaction
@@ -27,16 +27,18 @@ from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 
 HANGING = (
-    "orphan_producer",
-    "not_in_transaction",
-    "epoch_mismatch",
-    "prepare_stuck",
-    "past_deadline",
+    TxnJudgement.ORPHAN_PRODUCER,
+    TxnJudgement.NOT_IN_TRANSACTION,
+    TxnJudgement.EPOCH_MISMATCH,
+    TxnJudgement.PREPARE_STUCK,
+    TxnJudgement.PAST_DEADLINE,
 )
 """Judgements of `hanging_transaction` that are critical and proven."""
-LATE = "owner_not_copied_late"
-"""Judgement of a transaction whose owner is not in the copy, and that is older than any timeout allows."""
-UNDECIDED = (UNACCOUNTED, "owner_not_copied", LATE)
+UNDECIDED = (
+    TxnJudgement.UNACCOUNTED,
+    TxnJudgement.OWNER_NOT_COPIED,
+    TxnJudgement.OWNER_NOT_COPIED_LATE,
+)
 """Judgements of a transaction that may hang. No run passes with one."""
 ENDS_WITH_MARKER = Ending(
     silver.PARTITION_TXN,
@@ -132,7 +134,10 @@ class Outlook(NamedTuple):
 
 def is_ongoing(txn: PartitionTxn) -> bool:
     """Whether its coordinator holds it open, so that it has a deadline."""
-    return txn.judgement in ("open", "past_deadline") or txn.reason_code in _STEPS_FOR_LISTED
+    return (
+        txn.judgement in (TxnJudgement.OPEN, TxnJudgement.PAST_DEADLINE)
+        or txn.reason_code in _STEPS_FOR_LISTED
+    )
 
 
 def advise_on_listed(txn: PartitionTxn, release: str | None = None) -> str | None:
@@ -285,7 +290,7 @@ def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
     if start_ms is None or start_ms <= 0 or not timeout_ms:
         return UNKNOWN_DEADLINE
     day, time = str(np.datetime64((start_ms + timeout_ms) // 1000, "s")).split("T")
-    has_passed = txn.judgement == "past_deadline" or txn.reason_code == Reason.OVERDUE
+    has_passed = txn.judgement == TxnJudgement.PAST_DEADLINE or txn.reason_code == Reason.OVERDUE
     verb = "was" if has_passed else "is"
     return f"The deadline of the transaction {verb} {day} {time}Z, {format_span(timeout_ms)} after it began."
 
@@ -294,7 +299,7 @@ def rate_open_transaction(
     judgement: str | None, reason_code: str | None = None
 ) -> tuple[str, tuple[Assumption, ...]]:
     """Gives the severity and the open assumptions of whatever an open transaction holds up."""
-    if judgement == LATE:
+    if judgement == TxnJudgement.OWNER_NOT_COPIED_LATE:
         return MAJOR, (Assumption.TRANSACTION_HANGS,)
     if reason_code == Reason.BROKEN_LOG:
         return INFO, (Assumption.NO_UNREAD_MARKER,)

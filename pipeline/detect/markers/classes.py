@@ -12,6 +12,7 @@ from pipeline.model.finding import (
     PROVEN,
     SUSPICION,
 )
+from pipeline.replay.markers.labels import MarkerStatus
 from schemas import silver
 
 CODE = "marker_audit"
@@ -28,7 +29,7 @@ WRONG_OUTCOME = FindingClass(
 )
 _ENDS_IF_PRESENT = Ending(
     silver.TRANSACTION_PARTITION,
-    "status = 'present'",
+    f"status = '{MarkerStatus.PRESENT}'",
     key=("topic", "partition", "transactional_id"),
     offset="prepare_offset",
 )

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from pipeline.detect.common.rows import UNUSUAL_TXNS, PartitionTxn
 from pipeline.model.query import Query, Span
+from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.markers.outcome import Basis
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.totals import (
@@ -26,7 +27,7 @@ from pipeline.silver.totals import (
 )
 from schemas.codes import ControlType
 
-_WITHOUT_FAULT = ("aligned", "context", "not_copied")
+_WITHOUT_FAULT = (MarkerAlignment.ALIGNED, MarkerAlignment.CONTEXT, MarkerAlignment.NOT_COPIED)
 """Any other marker has a finding of its own, or can still be compared with its decision."""
 _WITHOUT_DECISION = (Basis.HISTORY_CUT, Basis.HISTORY_NOT_READ, Basis.SIGNS_OF_LOST_COMMIT)
 
@@ -41,7 +42,7 @@ class Siblings(NamedTuple):
     @property
     def may_witness_be_wrong(self) -> bool:
         """Before version 2, only the decision tells the coordinator's ABORT from an operator's."""
-        is_confirmed = self.is_by_epoch or self.witness.alignment == "aligned"
+        is_confirmed = self.is_by_epoch or self.witness.alignment == MarkerAlignment.ALIGNED
         return self.witness.marker_type == ControlType.ABORT and not is_confirmed
 
 

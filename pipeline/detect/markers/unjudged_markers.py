@@ -14,6 +14,7 @@ from pipeline.model.finding import (
 )
 from pipeline.model.query import Query, format_list
 from pipeline.model.text import format_count, plural
+from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.totals import PARTITION_TOTALS, UNJUDGED_ALIGNMENTS
 
@@ -27,8 +28,8 @@ class _Obstacle(NamedTuple):
     refuted_by: str
 
 
-_OBSTACLES = {
-    "other_clock": _Obstacle(
+_OBSTACLES: dict[str, _Obstacle] = {
+    MarkerAlignment.OTHER_CLOCK: _Obstacle(
         "the brokers' clocks seem to differ",
         "Their times, and the times of the markers next to them, fit no transaction. The clocks of this "
         "partition's leader and of the transaction coordinator may differ by more than clock_skew_ms, or one of "
@@ -39,7 +40,7 @@ _OBSTACLES = {
         ),
         "measurements which show that the brokers' clocks agreed within clock_skew_ms and did not jump",
     ),
-    "ambiguous": _Obstacle(
+    MarkerAlignment.AMBIGUOUS: _Obstacle(
         "each fits two transactions",
         "Each marker fits two consecutive transactions of its producer, within the tolerance for the clocks. So "
         "neither transaction is reported as missing its marker",
@@ -72,7 +73,7 @@ _UNJUDGED_MARKERS = Query(
     FROM {{partition_txn}} LEFT JOIN (SELECT replica_id, history_start_offset FROM {{replica}}) USING (replica_id)
     WHERE alignment IN {format_list(UNJUDGED_ALIGNMENTS)}
         -- No marker in a compacted part is checked, however many transactions it fits.
-        AND (alignment = 'ambiguous' AND marker_offset < history_start_offset) IS NOT TRUE
+        AND (alignment = '{MarkerAlignment.AMBIGUOUS}' AND marker_offset < history_start_offset) IS NOT TRUE
     GROUP BY ALL""",
     needs=("partition_txn",),
 )
@@ -115,7 +116,9 @@ def describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
 
 def list_untimed(facts: Facts) -> Iterator[Doubt]:
     """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
-    untimed = (row for row in select_unjudged(facts) if row.alignment == "other_clock")
+    untimed = (
+        row for row in select_unjudged(facts) if row.alignment == MarkerAlignment.OTHER_CLOCK
+    )
     for topic, rows in sorted(group_rows(untimed, attrgetter("topic")).items()):
         count = sum(row.marker_count for row in rows)
         yield Doubt(

@@ -15,6 +15,7 @@ from pipeline.gold.proofs.batches import BatchTotals, sum_batches
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import Proof, ProvenOutcome
 from pipeline.model.finding import Finding
+from pipeline.replay.markers.labels import MarkerStatus, TxnJudgement
 from pipeline.replay.markers.outcome import Basis, RecordOutcome, combine_outcomes
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import group_rows
@@ -66,7 +67,7 @@ class OpenRecords:
         txns = [
             txn
             for txn in self._list_open(finding)
-            if txn.judgement != "context" and txn.reason_code != Reason.BROKEN_LOG
+            if txn.judgement != TxnJudgement.CONTEXT and txn.reason_code != Reason.BROKEN_LOG
         ]
         return min(txns, key=lambda txn: txn.copy != finding.copy, default=None)
 
@@ -116,7 +117,7 @@ class OpenRecords:
 
     def _awaits_commit(self, txn: PartitionTxn) -> bool:
         """Whether the coordinator has decided to commit, but has not delivered the marker."""
-        is_stuck = txn.judgement == "prepare_stuck"
+        is_stuck = txn.judgement == TxnJudgement.PREPARE_STUCK
         if not is_stuck and txn.reason_code != Reason.LISTED_LATER:
             return False
         commits = [
@@ -125,9 +126,10 @@ class OpenRecords:
             if marker.outcome == ControlType.COMMIT and _get_producer(marker) == _get_producer(txn)
         ]
         if is_stuck:
-            return any(marker.status == "prepare_stuck" for marker in commits)
+            return any(marker.status == MarkerStatus.PREPARE_STUCK for marker in commits)
         return any(
-            marker.status == "missing" and (marker.complete_ms or 0) >= (txn.before_ms or 0)
+            marker.status == MarkerStatus.MISSING
+            and (marker.complete_ms or 0) >= (txn.before_ms or 0)
             for marker in commits
         )
 

@@ -1,23 +1,7 @@
 """Matches each marker of a data partition to its coordinator transaction.
 
 Under transaction.version 2 the marker's epoch alone names its transaction (KIP-890). Earlier versions are matched by
-time (`marker_time`). The column `partition_txn.alignment` states the result:
-
-* `none`: there is no marker.
-* `aligned`: the marker of its transaction. `resent`: a further one, after a retry or a coordinator failover.
-* `wrong_outcome`, `wrong_epoch`: its type or epoch differs from the decision of its transaction.
-* `torn`: it ends a transaction the other way than the coordinator did.
-* `early_completion`: it was written after the coordinator had declared the transaction complete.
-* `manual_abort`, `unexpected`: an ABORT (an operator's) or a COMMIT without any coordinator transaction.
-
-The following markers are not judged:
-
-* `ambiguous`: two transactions fit.
-* `other_clock`: neither it nor its neighbours fit a transaction, so the clocks are too far apart.
-* `in_flight`: it is newer than the copied coordinator log.
-* `context`: it is older than the complete history of the coordinator or of the partition.
-* `not_copied`: the coordinator's partition is not in the copy.
-* `unreadable`: its record is damaged or was removed by the cleaner.
+time (`marker_time`). `MarkerAlignment` has the possible results.
 """
 
 from __future__ import annotations

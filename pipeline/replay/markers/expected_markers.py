@@ -17,6 +17,7 @@ from pipeline.replay.log_coverage import (
     PartitionCoverage,
     Tolerances,
 )
+from pipeline.replay.markers.labels import MarkerStatus
 
 
 class ExpectedMarker(NamedTuple):
@@ -100,15 +101,21 @@ class MarkerJudge(NamedTuple):
     def judge(self) -> tuple[str, str | None]:
         """Returns the status and its reason."""
         if self.expected.state == ONGOING:
-            return "ongoing", None
+            return MarkerStatus.ONGOING, None
         if self.expected.is_doubtful:
-            return "ambiguous", "a marker fits this transaction and another one"
+            return MarkerStatus.AMBIGUOUS, "a marker fits this transaction and another one"
         if self.expected.prepare_ms is None and self.expected.complete_offset is not None:
-            return "ambiguous", "its Prepare* is not in the log, so no marker can be matched to it"
+            return (
+                MarkerStatus.AMBIGUOUS,
+                "its Prepare* is not in the log, so no marker can be matched to it",
+            )
         if not self.partition.is_copied:
-            return "not_copied", "no replica of the partition is in the copy"
+            return MarkerStatus.NOT_COPIED, "no replica of the partition is in the copy"
         if not self._did_partition_exist():
-            return "context", "nothing proves that the partition was there before the transaction"
+            return (
+                MarkerStatus.CONTEXT,
+                "nothing proves that the partition was there before the transaction",
+            )
         return self._judge_prepared() if self.expected.state in PREPARE else self._judge_complete()
 
     def _did_partition_exist(self) -> bool:
@@ -131,24 +138,30 @@ class MarkerJudge(NamedTuple):
         expected = self.expected
         newest = self.newest_marked
         if expected.complete_ms is None:
-            return "in_flight", "no time to judge by"
+            return MarkerStatus.IN_FLIGHT, "no time to judge by"
         offset = expected.complete_offset
         coordinator_epoch = expected.complete_leader_epoch
         if newest is not None and offset is not None and newest.prepare_offset > offset:
-            return "missing", "Complete* was written, and the marker of a later decision came"
+            return (
+                MarkerStatus.MISSING,
+                "Complete* was written, and the marker of a later decision came",
+            )
         activity = (
             None if coordinator_epoch is None else self.coordinator.alive.get(coordinator_epoch)
         )
         if self._is_read_beyond(expected.complete_ms, activity):
-            return "missing", "Complete* was written and the partition was read beyond it"
-        return "in_flight", "the partition was not read far enough beyond Complete*"
+            return (
+                MarkerStatus.MISSING,
+                "Complete* was written and the partition was read beyond it",
+            )
+        return MarkerStatus.IN_FLIGHT, "the partition was not read far enough beyond Complete*"
 
     def _judge_prepared(self) -> tuple[str, str]:
         """A prepared transaction is stuck if a coordinator waited too long for this marker."""
         prepared_by = self.expected.prepare_leader_epoch
         prepare_ms = self.expected.prepare_ms
         if prepare_ms is None or prepared_by is None or prepared_by not in self.coordinator.alive:
-            return "in_flight", "no time to judge by"
+            return MarkerStatus.IN_FLIGHT, "no time to judge by"
         activity = self.coordinator.alive[prepared_by]
         patience_ms = self.tolerances.patience_ms
         waited_ms = compute_waited_ms(activity, prepare_ms)
@@ -160,7 +173,7 @@ class MarkerJudge(NamedTuple):
                 compute_waited_ms(activity, prepare_ms, self.newest_marked.prepare_ms) > patience_ms
             )
         if is_read and waited_ms > patience_ms:
-            return "prepare_stuck", f"its coordinator went on for {waited_ms} ms"
+            return MarkerStatus.PREPARE_STUCK, f"its coordinator went on for {waited_ms} ms"
         # The next coordinators sent the marker again when they began.
         for coordinator_epoch, successor in self.coordinator.alive.items():
             resent_ms = max(prepare_ms, successor.pulse[0])
@@ -169,10 +182,16 @@ class MarkerJudge(NamedTuple):
                 and compute_waited_ms(successor, resent_ms) > patience_ms
                 and self._is_read_beyond(resent_ms, successor)
             ):
-                return "prepare_stuck", "the next coordinator did not bring it to an end either"
+                return (
+                    MarkerStatus.PREPARE_STUCK,
+                    "the next coordinator did not bring it to an end either",
+                )
         if not is_read:
-            return "in_flight", "the partition may have been copied before its marker came"
-        return "in_flight", f"its coordinator was seen for {waited_ms} ms after Prepare*"
+            return (
+                MarkerStatus.IN_FLIGHT,
+                "the partition may have been copied before its marker came",
+            )
+        return MarkerStatus.IN_FLIGHT, f"its coordinator was seen for {waited_ms} ms after Prepare*"
 
     def _is_read_beyond(self, event_ms: int, activity: CoordinatorActivity | None) -> bool:
         """Whether the partition was read beyond an event of a coordinator.

@@ -15,6 +15,7 @@ from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
+from pipeline.replay.markers.labels import MarkerStatus
 
 _BATCH_AGE_MS = 1_000
 """A client stamps a record before it adds the partition, which begins the transaction."""
@@ -103,7 +104,7 @@ class Records(NamedTuple):
         if txn.added_ms is not None and txn.added_ms > self.ended_ms + self.skew_ms:
             return False
         is_lost = not txn.has_marker and (
-            self.is_log_whole or txn.status in ("missing", "in_flight")
+            self.is_log_whole or txn.status in (MarkerStatus.MISSING, MarkerStatus.IN_FLIGHT)
         )
         return not self.begin_after(txn) or (
             is_lost and (txn.outcome == COMMIT or txn in self.unended)
@@ -191,7 +192,8 @@ def _weigh_commits(
     lost = [
         txn
         for txn in commits
-        if txn in records.unended and not (txn.status == "context" and records.begin_after(txn))
+        if txn in records.unended
+        and not (txn.status == MarkerStatus.CONTEXT and records.begin_after(txn))
     ]
     if not has_other_writers:
         if len(named_epochs) > records.max_epoch - records.min_epoch:

@@ -33,6 +33,7 @@ from pipeline.replay.markers.intervals import (
     take_or_none,
     to_optional,
 )
+from pipeline.replay.markers.labels import MarkerStatus
 from pipeline.replay.markers.unmatched_markers import awaits_commit_marker, is_covered
 from schemas.codes import OFFSETS_TOPIC
 
@@ -111,7 +112,7 @@ class PartitionHistory:
         )
         self._read_times()
         self._match_markers(aligned_offsets)
-        self.statuses = np.full(len(expected.producer_id), np.array("present", object))
+        self.statuses = np.full(len(expected.producer_id), np.array(MarkerStatus.PRESENT, object))
         self.reasons = np.full(len(expected.producer_id), None)
         if len(self._unmarked):
             self._judge_unmarked()

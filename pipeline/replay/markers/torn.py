@@ -24,12 +24,18 @@ from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.markers.alignment import ABORT, COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 from pipeline.replay.markers.intervals import NONE, OPEN_END
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.replay.markers.partition import PartitionHistory
 from pipeline.replay.markers.reasons import Reason
 
-_SURPLUS = ("resent", "unexpected", "torn")
+_SURPLUS = (MarkerAlignment.RESENT, MarkerAlignment.UNEXPECTED, MarkerAlignment.TORN)
 """Alignments of markers that no transaction of the coordinator needs."""
-_UNNEEDED = (*_SURPLUS, "manual_abort", "in_flight", "wrong_outcome")
+_UNNEEDED = (
+    *_SURPLUS,
+    MarkerAlignment.MANUAL_ABORT,
+    MarkerAlignment.IN_FLIGHT,
+    MarkerAlignment.WRONG_OUTCOME,
+)
 """Alignments that an operator's ABORT may have got."""
 
 
@@ -53,7 +59,8 @@ def find_foreign_markers(
     producer_ids = partition.markers.producer_id
     is_surplus = np.isin(alignments, _SURPLUS)
     suspects = np.append(
-        producer_ids[is_surplus], partition.expected.producer_id[partition.statuses == "missing"]
+        producer_ids[is_surplus],
+        partition.expected.producer_id[partition.statuses == MarkerStatus.MISSING],
     )
     first_offsets = partition.txns.first_offset[partition.txn_of_marker]
     ends_records = first_offsets >= partition.coverage.history_start_offset
@@ -95,7 +102,7 @@ def _find_aborted_by_epoch(
         commit = partition.alignment.first_marker[row]
         is_committed = expected.outcome[row] == COMMIT and expected.prepare_epoch[row] == epoch + 1
         if is_committed and commit > marker and markers.type[commit] == COMMIT:
-            yield ForeignMarker(marker, row, "torn", Reason.ABORTED_BY_HAND)
+            yield ForeignMarker(marker, row, MarkerAlignment.TORN, Reason.ABORTED_BY_HAND)
 
 
 def _find_aborted_by_time(
@@ -118,7 +125,11 @@ def _find_aborted_by_time(
             continue
         commit = markers.offset.searchsorted(txns.marker_offset[txn])
         # An ABORT just before the decision is matched to it by time, and the COMMIT then looks like a repeat.
-        wanted = "resent" if alignments[marker] == "wrong_outcome" else "aligned"
+        wanted = (
+            MarkerAlignment.RESENT
+            if alignments[marker] == MarkerAlignment.WRONG_OUTCOME
+            else MarkerAlignment.ALIGNED
+        )
         if txns.marker_type[txn] != COMMIT or alignments[commit] != wanted:
             continue
         row = partition.alignment.matches[commit]
@@ -140,7 +151,7 @@ def _find_aborted_by_time(
         # A client commits only when its records are acknowledged. If the COMMIT ends none, the ABORT did.
         is_empty = txns.first_offset[txn] == NONE and not partition.is_offsets
         if expected.added_ms[row] <= (latest_ms if is_empty else earliest_ms):
-            yield ForeignMarker(marker, row, "torn", Reason.ABORTED_BY_HAND)
+            yield ForeignMarker(marker, row, MarkerAlignment.TORN, Reason.ABORTED_BY_HAND)
 
 
 def _find_late_copies(
@@ -160,9 +171,11 @@ def _find_late_copies(
         if not is_copy or not _came_within(partition, marker, following):
             continue
         if following.outcome == marker_type:
-            yield ForeignMarker(marker, rows[position], "resent", Reason.LATE_COPY)
+            yield ForeignMarker(marker, rows[position], MarkerAlignment.RESENT, Reason.LATE_COPY)
         else:
-            alignment = "unexpected" if following.outcome is None else "torn"
+            alignment = (
+                MarkerAlignment.UNEXPECTED if following.outcome is None else MarkerAlignment.TORN
+            )
             yield ForeignMarker(marker, rows[position + 1], alignment, Reason.LATE_COPY)
 
 
@@ -193,11 +206,13 @@ def _find_skipped(
     expected = partition.expected
     previous_markers = np.maximum.accumulate(partition.alignment.first_marker[rows])
     next_markers = np.searchsorted(markers, previous_markers, side="right")
-    is_candidate = (partition.statuses[rows] == "missing") & (next_markers < len(markers))
+    is_candidate = (partition.statuses[rows] == MarkerStatus.MISSING) & (
+        next_markers < len(markers)
+    )
     for position in np.flatnonzero(is_candidate):
         lost = rows[position]
         marker = markers[next_markers[position]]
-        if alignments[marker] == "manual_abort":
+        if alignments[marker] == MarkerAlignment.MANUAL_ABORT:
             is_later = partition.get_coordinator_time(marker)[0] >= expected.prepare_ms[lost]
         else:
             match = partition.alignment.matches[marker]
@@ -205,7 +220,7 @@ def _find_skipped(
             is_later = match >= 0 and offsets[match] > offsets[lost]
         transactions = map(partition.get_expected_marker, rows[position : position + 2])
         if is_later and _is_torn(partition, marker, *transactions):
-            yield ForeignMarker(marker, lost, "torn", Reason.SKIPPED)
+            yield ForeignMarker(marker, lost, MarkerAlignment.TORN, Reason.SKIPPED)
 
 
 def _is_torn(

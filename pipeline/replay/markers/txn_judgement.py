@@ -27,15 +27,25 @@ from pipeline.replay.log_coverage import (
 )
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus, TxnJudgement
 from pipeline.replay.markers.outcome import Basis, Records, decide_outcome
 from pipeline.replay.markers.reasons import SENTENCES, Reason
 from schemas.codes import STATE_NAMES, TWO_PHASE_TIMEOUT_MS
 
-UNLISTED = ("orphan_producer", "not_in_transaction", "epoch_mismatch")
+UNLISTED = (
+    TxnJudgement.ORPHAN_PRODUCER,
+    TxnJudgement.NOT_IN_TRANSACTION,
+    TxnJudgement.EPOCH_MISMATCH,
+)
 """Judgements of a hanging transaction that its coordinator does not list, and so will never end."""
-UNACCOUNTED = "unaccounted"
-"""No transaction of the coordinator explains why the records are open, but the copy does not prove that they hang."""
-_NEED_THE_END = (*UNLISTED, "prepare_stuck", "past_deadline", "owner_not_copied_late", UNACCOUNTED)
+UNACCOUNTED = TxnJudgement.UNACCOUNTED
+_NEED_THE_END = (
+    *UNLISTED,
+    TxnJudgement.PREPARE_STUCK,
+    TxnJudgement.PAST_DEADLINE,
+    TxnJudgement.OWNER_NOT_COPIED_LATE,
+    TxnJudgement.UNACCOUNTED,
+)
 """Judgements that rest on the absence of a marker up to the end of the partition's log."""
 _NOT_FAR_ENOUGH = (
     "no transaction lists it, but it may have begun after the copied coordinator log ends"
@@ -146,10 +156,14 @@ class PartitionTransaction(NamedTuple):
             result = self._judge_closed(self.marker) if self.marker else self._judge_open()
             result = self._keep_proven_accusations(result)
         if result.judgement in _NEED_THE_END and self._may_end_in_lost_part():
-            return result._replace(judgement=UNACCOUNTED).with_reason(Reason.BROKEN_LOG)
+            return result._replace(judgement=TxnJudgement.UNACCOUNTED).with_reason(
+                Reason.BROKEN_LOG
+            )
         if result.judgement in UNLISTED and self._is_listed_later():
             return result.with_reason(Reason.LISTED_LATER)
-        is_aborted_by_hand = self.marker is not None and self.marker.alignment == "manual_abort"
+        is_aborted_by_hand = (
+            self.marker is not None and self.marker.alignment == MarkerAlignment.MANUAL_ABORT
+        )
         is_stuck = result.reason_code is Reason.LAST_EPOCH and self.max_epoch == MAX_EPOCH
         if not (result.judgement in UNLISTED or is_stuck or is_aborted_by_hand):
             return self._note_lost_commit(result)
@@ -161,10 +175,13 @@ class PartitionTransaction(NamedTuple):
 
     def _note_lost_commit(self, result: Judgement) -> Judgement:
         """Open records whose COMMIT is missing are at risk, even if a later transaction may still end them."""
-        if result.judgement not in ("open", UNACCOUNTED) or result.reason_code is not None:
+        if (
+            result.judgement not in (TxnJudgement.OPEN, TxnJudgement.UNACCOUNTED)
+            or result.reason_code is not None
+        ):
             return result
         lacks_commit = any(
-            expected.status == "missing"
+            expected.status == MarkerStatus.MISSING
             and expected.outcome == COMMIT
             and self._is_unended(expected)
             for expected in self.transactions
@@ -235,12 +252,12 @@ class PartitionTransaction(NamedTuple):
         is_log_whole = self.partition.history_start_offset == 0
         if expected.has_marker or expected.is_doubtful or expected.complete_offset is None:
             return False
-        if not (is_log_whole or expected.status in ("missing", "in_flight")):
+        if not (is_log_whole or expected.status in (MarkerStatus.MISSING, MarkerStatus.IN_FLIGHT)):
             return False
         previous = self.previous
         if previous is None:
             return True
-        if previous.alignment == "aligned" and previous.transaction:
+        if previous.alignment == MarkerAlignment.ALIGNED and previous.transaction:
             return (previous.transaction.complete_offset or ALWAYS) < expected.complete_offset
         return (previous.ms or ALWAYS) + self.tolerances.clock_skew_ms < (
             expected.added_ms or NEVER
@@ -263,7 +280,10 @@ class PartitionTransaction(NamedTuple):
         if self._is_one_instant() or (self.owner and self.owner.is_past(self.max_epoch)):
             return True
         if marker := self.marker:
-            return bool(marker.transaction) or marker.alignment in ("manual_abort", "unexpected")
+            return bool(marker.transaction) or marker.alignment in (
+                MarkerAlignment.MANUAL_ABORT,
+                MarkerAlignment.UNEXPECTED,
+            )
         return self._would_show_owner() and (self.batch_count == 1 or self.coordinator.is_current)
 
     def _is_cut(self) -> bool:
@@ -274,17 +294,19 @@ class PartitionTransaction(NamedTuple):
         state = self.partition.state
         if state is not None and self.first_offset < state.offset:
             if not state.holds_open(self.first_offset):
-                return Judgement("context", _CUT)
+                return Judgement(TxnJudgement.CONTEXT, _CUT)
         elif self.first_offset < self.partition.unbroken_offset:
-            return Judgement(UNACCOUNTED).with_reason(Reason.BROKEN_LOG)
+            return Judgement(TxnJudgement.UNACCOUNTED).with_reason(Reason.BROKEN_LOG)
         result = self._judge_open()
         label = result.judgement
         reason = result.reason
-        if label == "in_flight" or (label == "open" and not self.coordinator.is_current):
+        if label == TxnJudgement.IN_FLIGHT or (
+            label == TxnJudgement.OPEN and not self.coordinator.is_current
+        ):
             # Without the markers before it, nothing shows that the listed transaction is its own.
-            return Judgement(UNACCOUNTED, f"its first batch is deleted; {reason}")
-        if label != "open" and state is not None and self.first_offset in state.disputed:
-            return Judgement(UNACCOUNTED).with_reason(Reason.DISPUTED)
+            return Judgement(TxnJudgement.UNACCOUNTED, f"its first batch is deleted; {reason}")
+        if label != TxnJudgement.OPEN and state is not None and self.first_offset in state.disputed:
+            return Judgement(TxnJudgement.UNACCOUNTED).with_reason(Reason.DISPUTED)
         return Judgement(label, reason, reason_code=result.reason_code)
 
     def _has_later_epoch(self) -> bool:
@@ -300,7 +322,10 @@ class PartitionTransaction(NamedTuple):
     def _judge_closed(self, marker: ClosingMarker) -> Judgement:
         if marker.ms is None:
             return Judgement()
-        if marker.alignment in ("manual_abort", "unexpected") and self.owner is not None:
+        if (
+            marker.alignment in (MarkerAlignment.MANUAL_ABORT, MarkerAlignment.UNEXPECTED)
+            and self.owner is not None
+        ):
             earliest_ms, latest_ms = marker.coordinator_time
             may_be_inside = any(
                 expected.is_ongoing(added_by_ms=latest_ms, undecided_at_ms=earliest_ms - 1)
@@ -343,18 +368,20 @@ class PartitionTransaction(NamedTuple):
         if self._begins_after(expected.complete_ms):
             return False
         # Once its marker is due, either it has that marker and does not own these records, or none will come for them.
-        is_doubtful = expected.status in ("ambiguous", "context")
+        is_doubtful = expected.status in (MarkerStatus.AMBIGUOUS, MarkerStatus.CONTEXT)
         return not (is_doubtful and self._is_partition_read_beyond(expected.complete_ms))
 
     def _judge_as_part_of(self, expected: ExpectedMarker) -> Judgement:
         """Judges open records by their transaction, unless that does not explain why they are still open."""
         result = self._judge_listed(expected)
-        if result.judgement == "open" and expected.producer_epoch == MAX_EPOCH:
-            return Judgement(UNACCOUNTED).with_reason(Reason.LAST_EPOCH)
-        if result.judgement == "open" and self._was_listed_overdue(expected):
-            return Judgement(UNACCOUNTED).with_reason(Reason.OVERDUE)
-        if result.judgement in ("open", "in_flight") and (doubt := self._doubt(expected)):
-            return Judgement(UNACCOUNTED, doubt)
+        if result.judgement == TxnJudgement.OPEN and expected.producer_epoch == MAX_EPOCH:
+            return Judgement(TxnJudgement.UNACCOUNTED).with_reason(Reason.LAST_EPOCH)
+        if result.judgement == TxnJudgement.OPEN and self._was_listed_overdue(expected):
+            return Judgement(TxnJudgement.UNACCOUNTED).with_reason(Reason.OVERDUE)
+        if result.judgement in (TxnJudgement.OPEN, TxnJudgement.IN_FLIGHT) and (
+            doubt := self._doubt(expected)
+        ):
+            return Judgement(TxnJudgement.UNACCOUNTED, doubt)
         return result
 
     def _was_listed_overdue(self, expected: ExpectedMarker) -> bool:
@@ -377,13 +404,19 @@ class PartitionTransaction(NamedTuple):
         seen_ms = min(self.partition.seen_ms, tolerances.as_of_ms or ALWAYS)
         if expected.state != ONGOING:
             decided_ms = expected.complete_ms or expected.prepare_ms or ALWAYS
-            is_due = expected.status == "missing" or tolerances.was_read_beyond(decided_ms, seen_ms)
+            is_due = expected.status == MarkerStatus.MISSING or tolerances.was_read_beyond(
+                decided_ms, seen_ms
+            )
             return (
                 "its transaction was decided long before, but no marker follows" if is_due else None
             )
         listed_ms = expected.listed_ms or ALWAYS
         # A marker that is newer than the copied coordinator log may have ended the listed transaction.
-        newer = self.previous if self.previous and self.previous.alignment == "in_flight" else None
+        newer = (
+            self.previous
+            if self.previous and self.previous.alignment == MarkerAlignment.IN_FLIGHT
+            else None
+        )
         if newer and (newer.ms or NEVER) > listed_ms - tolerances.clock_skew_ms:
             return _OLDER_FILE
         if self._is_one_instant() or expected.txn_timeout_ms == TWO_PHASE_TIMEOUT_MS:
@@ -396,30 +429,36 @@ class PartitionTransaction(NamedTuple):
         if expected.state == ONGOING:
             return self._judge_ongoing(expected)
         if expected.state in PREPARE:
-            label = "prepare_stuck" if expected.status == "prepare_stuck" else "in_flight"
+            label = (
+                TxnJudgement.PREPARE_STUCK
+                if expected.status == MarkerStatus.PREPARE_STUCK
+                else TxnJudgement.IN_FLIGHT
+            )
             return Judgement(
                 label, f"{expected.transactional_id} is in {STATE_NAMES[expected.state]}"
             )
         # Under version 2 the epoch names the transaction. Otherwise the producer may have begun another one since.
         is_certain = expected.transaction_version == 2 or self._would_show_owner()
-        if expected.status != "missing" or not is_certain:
+        if expected.status != MarkerStatus.MISSING or not is_certain:
             return Judgement(
-                "in_flight",
+                TxnJudgement.IN_FLIGHT,
                 f"its transaction is complete, and the status of its marker is {expected.status}",
             )
         is_fenced = self.owner and self.owner.has_fenced(self.max_epoch)
         reason = Reason.LOST_COMMIT if expected.outcome == COMMIT else Reason.LOST_ABORT
-        return Judgement("epoch_mismatch" if is_fenced else "not_in_transaction").with_reason(
-            reason
-        )
+        return Judgement(
+            TxnJudgement.EPOCH_MISMATCH if is_fenced else TxnJudgement.NOT_IN_TRANSACTION
+        ).with_reason(reason)
 
     def _judge_ongoing(self, expected: ExpectedMarker) -> Judgement:
         """It is legally open, unless a coordinator that was provably alive let the deadline pass."""
         if expected.txn_timeout_ms == TWO_PHASE_TIMEOUT_MS:
-            return Judgement("open", "it is part of a two-phase commit, which has no deadline")
+            return Judgement(
+                TxnJudgement.OPEN, "it is part of a two-phase commit, which has no deadline"
+            )
         start_ms = expected.added_ms if expected.start_ms is None else expected.start_ms
         if expected.leader_epoch is None or start_ms is None:
-            return Judgement("open", "its coordinator lists it")
+            return Judgement(TxnJudgement.OPEN, "its coordinator lists it")
         deadline_ms = start_ms + expected.txn_timeout_ms
         # The next coordinators read the transaction when they began, and have to abort it as well.
         waits_ms = (
@@ -431,11 +470,14 @@ class PartitionTransaction(NamedTuple):
         )
         overdue_ms = max(waits_ms, default=0)
         if overdue_ms <= self.tolerances.abort_scan_ms + self.tolerances.patience_ms:
-            return Judgement("open", "its coordinator lists it, and its deadline has not passed")
+            return Judgement(
+                TxnJudgement.OPEN, "its coordinator lists it, and its deadline has not passed"
+            )
         if expected.producer_epoch == MAX_EPOCH:
-            return Judgement("past_deadline").with_reason(Reason.LAST_EPOCH)
+            return Judgement(TxnJudgement.PAST_DEADLINE).with_reason(Reason.LAST_EPOCH)
         return Judgement(
-            "past_deadline", f"the coordinator was still running {overdue_ms} ms after the deadline"
+            TxnJudgement.PAST_DEADLINE,
+            f"the coordinator was still running {overdue_ms} ms after the deadline",
         )
 
     def _judge_unlisted(self, owner: OwnerState) -> Judgement:
@@ -443,7 +485,7 @@ class PartitionTransaction(NamedTuple):
             return self._judge_not_copied("its coordinator partition is not in the copy")
         is_older = owner.producer_epoch is not None and owner.producer_epoch < self.max_epoch
         if owner.is_current and is_older:
-            return Judgement(UNACCOUNTED, _OLDER_FILE)
+            return Judgement(TxnJudgement.UNACCOUNTED, _OLDER_FILE)
         # A log that is complete from offset 0 holds every transaction of a past epoch. That needs no clock.
         if not (owner.is_past(self.max_epoch) and self.coordinator.frontier_ms == NEVER):
             if not self._would_show_owner():
@@ -459,8 +501,10 @@ class PartitionTransaction(NamedTuple):
         if owner.is_replaced:
             reason += " of another producer id"
         if owner.has_fenced(self.max_epoch):
-            return Judgement("epoch_mismatch", reason, zombie="after_fence")
-        return Judgement("not_in_transaction", reason, self._classify_outside(owner.state))
+            return Judgement(TxnJudgement.EPOCH_MISMATCH, reason, zombie="after_fence")
+        return Judgement(
+            TxnJudgement.NOT_IN_TRANSACTION, reason, self._classify_outside(owner.state)
+        )
 
     def _judge_unowned(self) -> Judgement:
         if not self.coordinator.is_read:
@@ -471,19 +515,23 @@ class PartitionTransaction(NamedTuple):
             )
         if not self._would_show_owner():
             return self._judge_undecided(_NOT_FAR_ENOUGH)
-        return Judgement("orphan_producer", "every coordinator partition was read")
+        return Judgement(TxnJudgement.ORPHAN_PRODUCER, "every coordinator partition was read")
 
     def _judge_undecided(self, reason: str) -> Judgement:
         """It may have just begun, unless it is open for longer than allowed."""
         result = self._judge_not_copied(reason)
-        is_late = result.judgement == "owner_not_copied_late"
-        return result if is_late else Judgement(UNACCOUNTED, reason)
+        is_late = result.judgement == TxnJudgement.OWNER_NOT_COPIED_LATE
+        return result if is_late else Judgement(TxnJudgement.UNACCOUNTED, reason)
 
     def _judge_not_copied(self, reason: str) -> Judgement:
         seen_open_ms = max(self.last_ms or NEVER, self.tolerances.copy_started_ms or NEVER)
         age_ms = 0 if self.after_ms is None else max(seen_open_ms - self.after_ms, 0)
         limit_ms = self.tolerances.transaction_max_timeout_ms + self.tolerances.late_buffer_ms
-        label = "owner_not_copied_late" if age_ms > limit_ms else "owner_not_copied"
+        label = (
+            TxnJudgement.OWNER_NOT_COPIED_LATE
+            if age_ms > limit_ms
+            else TxnJudgement.OWNER_NOT_COPIED
+        )
         return Judgement(label, f"{reason}; it has been open for at least {age_ms} ms")
 
     def _would_show_owner(self) -> bool:

@@ -1,4 +1,4 @@
-"""Classifies a marker that matches no transaction. The classes are listed in `alignment`."""
+"""Classifies a marker that matches no transaction."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.log_coverage import NEVER, CoordinatorCoverage, Tolerances
 from pipeline.replay.markers.alignment import ABORT, COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
+from pipeline.replay.markers.labels import MarkerAlignment
 
 
 class UnmatchedMarker(NamedTuple):
@@ -35,33 +36,39 @@ class UnmatchedMarker(NamedTuple):
     coordinator: CoordinatorCoverage
     tolerances: Tolerances
 
-    def classify(self) -> str:
+    def classify(self) -> MarkerAlignment:
         """Returns the marker's alignment."""
         skew_ms = self.tolerances.clock_skew_ms
         if self.type not in (ABORT, COMMIT) or self.ms is None:
-            return "unreadable"
+            return MarkerAlignment.UNREADABLE
         if self.is_below_history:
-            return "context"
+            return MarkerAlignment.CONTEXT
         if not self.coordinator.is_read:
-            return "not_copied"
+            return MarkerAlignment.NOT_COPIED
         if not is_covered(self.ms, self.coordinator, skew_ms):
-            return "context" if self.ms < self.coordinator.frontier_ms + skew_ms else "in_flight"
+            return (
+                MarkerAlignment.CONTEXT
+                if self.ms < self.coordinator.frontier_ms + skew_ms
+                else MarkerAlignment.IN_FLIGHT
+            )
         if self._may_lack_prepare(self.ms):
-            return "context"
+            return MarkerAlignment.CONTEXT
         earliest_ms, latest_ms = self.coordinator_time
-        without_transaction = "manual_abort" if self.type == ABORT else "unexpected"
+        without_transaction = (
+            MarkerAlignment.MANUAL_ABORT if self.type == ABORT else MarkerAlignment.UNEXPECTED
+        )
         for expected in self.transactions:
             is_inside = expected.is_ongoing(added_by_ms=earliest_ms, undecided_at_ms=latest_ms)
             if is_inside and expected.producer_epoch == self.producer_epoch:
                 is_torn = self.has_data and expected.outcome not in (None, self.type)
-                return "torn" if is_torn else without_transaction
+                return MarkerAlignment.TORN if is_torn else without_transaction
         is_late = self.type == COMMIT and any(
             expected.prepare_epoch == self.producer_epoch and expected.complete_ms < self.ms
             for expected in self.transactions
             if expected.complete_ms is not None
             and awaits_commit_marker(expected, self.whole_from_ms, self.tolerances)
         )
-        return "early_completion" if is_late else without_transaction
+        return MarkerAlignment.EARLY_COMPLETION if is_late else without_transaction
 
     def _may_lack_prepare(self, marker_ms: int) -> bool:
         """Whether its Prepare* may lie before the coordinator's complete history, however late the marker came.

@@ -13,6 +13,7 @@ import pyarrow.compute as pc
 
 from pipeline.replay.columns import HIGH, LOW, Longs, Mask
 from pipeline.replay.combined import rank_values
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.replay.markers.partition import Key
 from pipeline.silver.ledger.links import (
     IS_OF_THIS_NIGHT,
@@ -55,7 +56,7 @@ WRITTEN = Search(
 UNSEEN = Search(
     silver.TRANSACTION_PARTITION,
     (*_EXPECTED, "outcome", "status", "prepare_ms", *_FLAGS),
-    where=~pc.field("status").isin(["present", "ongoing"]) & IS_OF_THIS_NIGHT,
+    where=~pc.field("status").isin([MarkerStatus.PRESENT, MarkerStatus.ONGOING]) & IS_OF_THIS_NIGHT,
 )
 """The partitions of decided transactions in which no marker was found."""
 
@@ -112,13 +113,14 @@ class OutputBuilder:
         reasons = {
             OutputReason.UNDECIDED: is_undecided & (is_open | is_whole),
             OutputReason.HISTORY_CUT: ~is_whole,
-            OutputReason.MARKER_DISPUTED: is_listed & ~has_value(txns["alignment"], "aligned"),
+            OutputReason.MARKER_DISPUTED: is_listed
+            & ~has_value(txns["alignment"], MarkerAlignment.ALIGNED),
         }
         is_exact = ~np.logical_or.reduce(list(reasons.values()))
         is_offsets = has_value(txns["topic"], OFFSETS_TOPIC)
         is_counted = has_records & ~is_offsets
         may_hide_records = ~is_exact & is_listed
-        may_hide_records &= has_records | ~has_value(txns["alignment"], "resent")
+        may_hide_records &= has_records | ~has_value(txns["alignment"], MarkerAlignment.RESENT)
         columns |= {name: txns[name] for name in _PARTITION}
         columns["is_provisional"] = txns["is_counted_again"]
         columns |= {
@@ -132,8 +134,8 @@ class OutputBuilder:
 def _convert_unseen(expected: pa.RecordBatch) -> pa.RecordBatch:
     count = len(expected)
     reasons = {
-        OutputReason.NOT_COPIED: has_value(expected["status"], "not_copied"),
-        OutputReason.HISTORY_CUT: has_value(expected["status"], "context"),
+        OutputReason.NOT_COPIED: has_value(expected["status"], MarkerStatus.NOT_COPIED),
+        OutputReason.HISTORY_CUT: has_value(expected["status"], MarkerStatus.CONTEXT),
         OutputReason.MARKER_NOT_FOUND: np.ones(count, np.bool_),
     }
     columns = {name: expected[name] for name in (*_EXPECTED, "prepare_ms")} | {

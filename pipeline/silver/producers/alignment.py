@@ -29,6 +29,7 @@ from pipeline.replay.markers.intervals import (
     take_or_none,
     to_optional,
 )
+from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.markers.partition import Key, PartitionHistory, PartitionTransactions
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.torn import find_foreign_markers
@@ -85,7 +86,7 @@ def judge(
     has_markers = txns["marker_offset"].null_count < len(txns)
     if not (len(expected) or has_markers or pc.any(txns["is_transactional"]).as_py()):
         # Most partitions of a cluster see no transaction, and matching has a fixed cost.
-        return Judged({"alignment": ["none"] * len(txns)}, {}, np.full(len(txns), -1))
+        return Judged({"alignment": [MarkerAlignment.NONE] * len(txns)}, {}, np.full(len(txns), -1))
     partition = _align(key, txns, expected, coverage, aligned_offsets)
     txn_columns, matches = _TxnJudge(partition, txns).judge(expected["transactional_id"])
     markers = partition.markers
@@ -215,11 +216,13 @@ class _TxnJudge:
         txns = self._partition.txns
         marker_of = np.full(len(self._rows), -1)
         marker_of[partition.txn_of_marker] = np.arange(len(self._matches))
-        alignments = np.append(self._alignments, "none")[marker_of]
+        alignments = np.append(self._alignments, MarkerAlignment.NONE)[marker_of]
         matches = np.append(self._matches, -1)[marker_of]
         transaction_epoch = take_or_none(partition.expected.producer_epoch, matches)
 
-        is_unusual = (txns.is_open > 0) | np.isin(alignments, ("manual_abort", "unexpected"))
+        is_unusual = (txns.is_open > 0) | np.isin(
+            alignments, (MarkerAlignment.MANUAL_ABORT, MarkerAlignment.UNEXPECTED)
+        )
         is_unusual |= (txns.min_epoch != txns.max_epoch) | (transaction_epoch > txns.max_epoch)
         if not partition.is_offsets:
             is_unusual |= txns.first_append_ms != NONE
@@ -260,7 +263,11 @@ class _TxnJudge:
         The fault is then the missing marker, which has its own finding.
         """
         owner = self._get_owner(self._partition.txn_of_marker[marker])
-        if self._alignments[marker] != "manual_abort" or owner is None or owner.is_current:
+        if (
+            self._alignments[marker] != MarkerAlignment.MANUAL_ABORT
+            or owner is None
+            or owner.is_current
+        ):
             return False
         has_expired = owner.state is None
         return not has_expired or (owner.append_ms or 0) <= self._partition.markers.ms[marker]
@@ -279,10 +286,10 @@ class _TxnJudge:
         is_first = np.zeros(len(alignments), np.bool_)
         is_first[alignment.first_marker[alignment.first_marker >= 0]] = True
         has_other_clock = alignment.is_untimed & self._partition.is_evidence
-        alignments[is_first] = "aligned"
-        alignments[alignment.is_ambiguous] = "ambiguous"
-        alignments[has_other_clock] = "other_clock"
-        alignments[is_matched & ~is_first] = "resent"
+        alignments[is_first] = MarkerAlignment.ALIGNED
+        alignments[alignment.is_ambiguous] = MarkerAlignment.AMBIGUOUS
+        alignments[has_other_clock] = MarkerAlignment.OTHER_CLOCK
+        alignments[is_matched & ~is_first] = MarkerAlignment.RESENT
         self._compare_with_decisions(np.flatnonzero(is_first))
         for marker in np.flatnonzero(~is_matched & ~alignment.is_ambiguous & ~has_other_clock):
             alignments[marker] = self._classify_unmatched(int(marker))
@@ -298,8 +305,8 @@ class _TxnJudge:
         outcome = expected.outcome[rows]
         is_wrong_outcome = (marker_type != outcome) & (marker_type != NONE) & (outcome != NONE)
         is_wrong_epoch = markers.producer_epoch[first_markers] != expected.prepare_epoch[rows]
-        self._alignments[first_markers[is_wrong_epoch]] = "wrong_epoch"
-        self._alignments[first_markers[is_wrong_outcome]] = "wrong_outcome"
+        self._alignments[first_markers[is_wrong_epoch]] = MarkerAlignment.WRONG_EPOCH
+        self._alignments[first_markers[is_wrong_outcome]] = MarkerAlignment.WRONG_OUTCOME
 
         is_late = partition.is_late(first_markers) & ~alignment.is_untimed[first_markers]
         is_late &= ~is_wrong_outcome & ~is_wrong_epoch
@@ -310,7 +317,9 @@ class _TxnJudge:
         is_repair &= partition.txns.first_offset[partition.txn_of_marker[first_markers]] != NONE
         late_ms = markers.ms[first_markers] - expected.end_ms[rows]
         is_by_hand = is_repair & (late_ms > partition.tolerances.patience_ms)
-        self._alignments[first_markers[is_by_hand & ~is_crowded(is_late)]] = "manual_abort"
+        self._alignments[first_markers[is_by_hand & ~is_crowded(is_late)]] = (
+            MarkerAlignment.MANUAL_ABORT
+        )
         is_late &= ~is_repair
         if not is_late.any():
             return
@@ -322,14 +331,14 @@ class _TxnJudge:
         for group in group_row_numbers(*brokers):
             is_late[group] &= ~is_crowded(is_late[group])
         has_rival = is_late & alignment.has_rival(rows)
-        self._alignments[first_markers[has_rival]] = "ambiguous"
+        self._alignments[first_markers[has_rival]] = MarkerAlignment.AMBIGUOUS
         is_late &= ~has_rival
         # After a stop nothing follows that could prove it. For running brokers, a later copy will.
         is_sure = bool(partition.coverage.stamps) | is_late_by_order(
             alignment, first_markers, is_late
         )
-        self._alignments[first_markers[is_late & is_sure]] = "early_completion"
-        self._alignments[first_markers[is_late & ~is_sure]] = "other_clock"
+        self._alignments[first_markers[is_late & is_sure]] = MarkerAlignment.EARLY_COMPLETION
+        self._alignments[first_markers[is_late & ~is_sure]] = MarkerAlignment.OTHER_CLOCK
 
     def _classify_unmatched(self, marker: int) -> str:
         partition = self._partition
@@ -356,8 +365,14 @@ class _TxnJudge:
             coordinator=partition.get_coordinator(markers.coordinator_partition[marker]),
             tolerances=partition.tolerances,
         ).classify()
-        is_fault = label in ("torn", "unexpected", "early_completion")
-        return "in_flight" if is_fault and not partition.is_provable[marker] else label
+        is_fault = label in (
+            MarkerAlignment.TORN,
+            MarkerAlignment.UNEXPECTED,
+            MarkerAlignment.EARLY_COMPLETION,
+        )
+        return (
+            MarkerAlignment.IN_FLIGHT if is_fault and not partition.is_provable[marker] else label
+        )
 
     def describe_txn(self, txn: int, marker: int) -> PartitionTransaction:
         """Returns the facts around a partition transaction. `marker` is -1 if it is open."""
@@ -409,9 +424,9 @@ class _TxnJudge:
         partition = self._partition
         row = self._matches[marker]
         alignment = self._alignments[marker]
-        if alignment == "manual_abort" and not partition.is_provable[marker]:
+        if alignment == MarkerAlignment.MANUAL_ABORT and not partition.is_provable[marker]:
             # The clocks can show a manual abort, but not that no transaction had begun.
-            alignment = "in_flight"
+            alignment = MarkerAlignment.IN_FLIGHT
         return ClosingMarker(
             alignment,
             to_optional(partition.markers.ms[marker]),

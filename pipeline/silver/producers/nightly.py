@@ -42,6 +42,7 @@ from pipeline.coverage.night import FullRead, Night, NightLog
 from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.log_coverage import Coverage
 from pipeline.replay.markers.intervals import NONE
+from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.silver.producers import expected_markers, verdicts
 from pipeline.silver.producers.alignment import Judged, judge
 from pipeline.silver.producers.partition_txns import convert_partition_txns, list_partition_txns
@@ -211,7 +212,7 @@ class NightlyPartitionReplay(PartitionReplay):
             self._saved.append(SavedRows("verdicts", rows))
 
     def _save_aligned(self, marker_offsets: Longs, judged: Judged, of_txns: KeptRows) -> None:
-        is_aligned = np.isin(judged.txn_columns["alignment"], ["aligned"])
+        is_aligned = np.isin(judged.txn_columns["alignment"], [MarkerAlignment.ALIGNED])
         offsets = marker_offsets[of_txns.is_kept & is_aligned]
         self._saved.append(SavedRows("aligned", pa.table({"marker_offset": offsets})))
 

@@ -36,6 +36,7 @@ from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.alignment import ABORT
 from pipeline.replay.markers.intervals import NONE, OPEN_END
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.replay.markers.partition import NEAR, PartitionHistory
 from pipeline.silver.producers.alignment import Judged
 from pipeline.storage.arrow_arrays import to_longs
@@ -44,7 +45,7 @@ _OWN_NEIGHBOURS = 2
 """The rules about markers that end the wrong records look at so many transactions of the same producer."""
 _VOTERS = 16
 """Before version 2, markers are matched by time. So many aligned pairs on each side show the clocks of a group."""
-_PROVEN_BY_MARKER = ("wrong_outcome", "wrong_epoch")
+_PROVEN_BY_MARKER = (MarkerAlignment.WRONG_OUTCOME, MarkerAlignment.WRONG_EPOCH)
 """These faults need no other batch of the partition, so a full audit finds them in a compacted part too."""
 _JUDGEMENTS = ("judgement", "outside", "zombie", "reason_code")
 
@@ -278,7 +279,7 @@ def _number_groups(judged: Judged, partition: PartitionHistory) -> _Groups:
     first_markers = partition.alignment.first_marker
     is_paired = first_markers >= 0
     paired_txns = partition.txn_of_marker[first_markers[is_paired]]
-    is_good = alignments[paired_txns] == "aligned"
+    is_good = alignments[paired_txns] == MarkerAlignment.ALIGNED
     is_paired[np.flatnonzero(is_paired)] = is_good
     is_aligned = np.zeros(len(alignments), np.bool_)
     is_aligned[paired_txns[is_good]] = True
@@ -301,7 +302,8 @@ def _number_groups(judged: Judged, partition: PartitionHistory) -> _Groups:
     return _Groups(
         of_txns,
         of_expected,
-        is_member=(alignments != "context") & (alignments != "not_copied"),
+        is_member=(alignments != MarkerAlignment.CONTEXT)
+        & (alignments != MarkerAlignment.NOT_COPIED),
         links=links[:, links[0] != links[1]],
         size=2 * (int(is_aligned.sum()) + len(producer_ids)),
     )
@@ -312,7 +314,7 @@ def _find_unusual_txns(
 ) -> Mask:
     """Flags the partition transactions that are not aligned, that a rule has judged, or whose coordinator was stale."""
     alignments = judged.txn_columns["alignment"]
-    is_unusual = (alignments != "aligned") & (alignments != "none")
+    is_unusual = (alignments != MarkerAlignment.ALIGNED) & (alignments != MarkerAlignment.NONE)
     is_unusual &= ~_find_harmless(judged, partition, night)
     is_unusual &= ~_find_unmatchable(judged, partition, night)
     for name in set(_JUDGEMENTS) & judged.txn_columns.keys():
@@ -325,8 +327,8 @@ def _find_unusual_txns(
 def _find_harmless(judged: Judged, partition: PartitionHistory, night: Night) -> Mask:
     """Flags the old markers that are not aligned, but that no later run will find faulty."""
     alignments = judged.txn_columns["alignment"]
-    is_empty_repeat = (alignments == "resent") & (partition.txns.first_offset == NONE)
-    stays_ambiguous = (alignments == "ambiguous") & ~_find_awaiting_voters(partition)
+    is_empty_repeat = (alignments == MarkerAlignment.RESENT) & (partition.txns.first_offset == NONE)
+    stays_ambiguous = (alignments == MarkerAlignment.AMBIGUOUS) & ~_find_awaiting_voters(partition)
     return np.asarray((is_empty_repeat | stays_ambiguous) & find_old_markers(partition, night))
 
 
@@ -334,8 +336,8 @@ def _find_unmatchable(judged: Judged, partition: PartitionHistory, night: Night)
     """Flags the markers whose transaction no run can ever read."""
     txns = partition.txns
     recent_ms = night.horizon_ms - partition.tolerances.patience_ms
-    is_before_history = judged.txn_columns["alignment"] == "context"
-    is_not_copied = judged.txn_columns["alignment"] == "not_copied"
+    is_before_history = judged.txn_columns["alignment"] == MarkerAlignment.CONTEXT
+    is_not_copied = judged.txn_columns["alignment"] == MarkerAlignment.NOT_COPIED
     is_unmatchable = np.zeros(len(txns.producer_id), np.bool_)
     for number in np.unique(txns.coordinator_partition[is_before_history | is_not_copied]).tolist():
         is_own = txns.coordinator_partition == number
@@ -385,7 +387,9 @@ def _find_overtaken(
     has_sure_successor = (
         np.append(expected.producer_id[sure], NONE)[following] == expected.producer_id
     )
-    is_only_uncertain = (partition.statuses == "present") | (partition.statuses == "ambiguous")
+    is_only_uncertain = (partition.statuses == MarkerStatus.PRESENT) | (
+        partition.statuses == MarkerStatus.AMBIGUOUS
+    )
     is_old_and_unusual = is_unusual & (txns.marker_offset != NONE) & (txns.marker_ms < recent_ms)
     may_be_excuse = np.isin(expected.producer_id, txns.producer_id[is_old_and_unusual])
     return np.asarray(has_sure_successor & is_only_uncertain & ~may_be_excuse)

@@ -14,6 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.replay.columns import Longs, Mask
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.replay.markers.partition import PartitionHistory
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import Judgement
@@ -40,7 +41,11 @@ def list_verdicts(txns: pa.Table, columns: Mapping[str, Any], is_settled: Mask) 
     return pa.table(
         rows.filter(
             ~has_value(
-                rows["alignment"], "in_flight", "context", "not_copied", *UNJUDGED_ALIGNMENTS
+                rows["alignment"],
+                MarkerAlignment.IN_FLIGHT,
+                MarkerAlignment.CONTEXT,
+                MarkerAlignment.NOT_COPIED,
+                *UNJUDGED_ALIGNMENTS,
             )
         )
     )
@@ -61,7 +66,7 @@ def restore_verdicts(txns: pa.Table, columns: Mapping[str, Any], saved: pa.Table
 
 def list_missing(expected: pa.Table, partition: PartitionHistory) -> pa.Table:
     """Returns the transactions whose marker is missing, for the next run."""
-    is_missing = partition.statuses == "missing"
+    is_missing = partition.statuses == MarkerStatus.MISSING
     reasons = pa.array(partition.reasons[is_missing], pa.string())
     return pa.table({"id": identify_transactions(expected)[is_missing], "reason": reasons})
 
@@ -70,8 +75,10 @@ def restore_missing(expected: pa.Table, partition: PartitionHistory, saved: pa.T
     """Lets the markers of `list_missing` stay missing if they only look ambiguous now."""
     reasons = dict(zip(*saved.to_pydict().values()))
     ids = identify_transactions(expected)
-    for row in np.flatnonzero((partition.statuses == "ambiguous") & np.isin(ids, list(reasons))):
-        partition.statuses[row] = "missing"
+    for row in np.flatnonzero(
+        (partition.statuses == MarkerStatus.AMBIGUOUS) & np.isin(ids, list(reasons))
+    ):
+        partition.statuses[row] = MarkerStatus.MISSING
         partition.reasons[row] = reasons[ids[row]]
 
 
