@@ -37,7 +37,7 @@ from pipeline.model.finding import MAJOR, MINOR, PROVEN, Finding, Place
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_span, format_value
-from pipeline.replay.columns import NONE
+from pipeline.replay.columns import UNSET
 from pipeline.replay.coordinator.transaction_state import EMPTY, PREPARE
 from pipeline.replay.coordinator_activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
 from pipeline.replay.known_defects import advise_upgrade, find_fixed_leaders, get_defect, is_fixed
@@ -221,7 +221,7 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
             step.copy,
             TXN_TOPIC,
             partition,
-            NONE if step.leader_epoch is None else step.leader_epoch,
+            UNSET if step.leader_epoch is None else step.leader_epoch,
         )
         version = get_version(step.copy, step.append_ms)
         if label == DOUBLE_EPOCH_BUMP.name and (

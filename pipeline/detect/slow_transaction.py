@@ -42,7 +42,7 @@ from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_count, format_span
 from pipeline.replay.application import Framework, IdentifiedApplication
-from pipeline.replay.columns import NONE
+from pipeline.replay.columns import UNSET
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.replay.coordinator_activity import compute_waited_ms
 from pipeline.replay.known_defects import get_defect
@@ -328,7 +328,7 @@ def _may_hold_slow(totals: TransactionTotals, limits: Health) -> bool:
 def _measure_waits(facts: Facts) -> Iterator[tuple[int, int, int, int]]:
     """Yields how long each open transaction has certainly been open."""
     for txn in facts.select(ONGOING_TRANSACTIONS):
-        leader_epoch = NONE if txn.ongoing_leader_epoch is None else txn.ongoing_leader_epoch
+        leader_epoch = UNSET if txn.ongoing_leader_epoch is None else txn.ongoing_leader_epoch
         life = facts.coordinator_lives.get((txn.copy, txn.coordinator_partition, leader_epoch))
         if life is not None and txn.ongoing_ms is not None:
             yield (

@@ -11,7 +11,7 @@ import pyarrow as pa
 from pipeline.ingest.entry import build_entry_batch, get_row_kind
 from pipeline.ingest.tasks import Task
 from pipeline.inputs.inventory import Plan
-from pipeline.replay.columns import NONE
+from pipeline.replay.columns import UNSET
 from pipeline.replay.combined import sort_rows
 from pipeline.storage.arrow_arrays import to_batch, to_longs
 from schemas.bronze import BATCH, BATCH_SUMMARY
@@ -51,10 +51,10 @@ def add_summary(
 def _summarise(task: Task, batches: pa.Table, snapshots: Sequence[int]) -> pa.RecordBatch:
     """Leaves out each batch that the producer's next batch of the same kind can stand for."""
     is_control = to_longs(batches["is_control"], 0)
-    kinds = to_longs(batches["control_type"], NONE) * 8 + is_control * 4
+    kinds = to_longs(batches["control_type"], UNSET) * 8 + is_control * 4
     kinds += to_longs(batches["is_transactional"], 0) * 2
-    kinds += to_longs(batches["coordinator_epoch"], NONE) >= 0
-    producers = to_longs(batches["producer_id"], NONE)
+    kinds += to_longs(batches["coordinator_epoch"], UNSET) >= 0
+    producers = to_longs(batches["producer_id"], UNSET)
     order = sort_rows(kinds)
     order = order[sort_rows(producers[order])]
     offsets, times, counts = (

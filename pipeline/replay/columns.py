@@ -8,8 +8,8 @@ import numpy as np
 
 Longs = np.ndarray[Any, np.dtype[np.int64]]
 Mask = np.ndarray[Any, np.dtype[np.bool_]]
-NONE = -1
-"""Stands for null."""
+UNSET = -1
+"""Stands for null, as in Kafka's own fields."""
 
 LOW = np.iinfo(np.int64).min
 """Stands for null where the highest counts."""

@@ -80,3 +80,14 @@ def test_another_cluster_or_topic_is_refused(copy):
         open_copy(copy, "elsewhere", [AuditedLog("orders", 0)])
     with pytest.raises(UsageError, match="orders-0"):
         open_copy(copy, UNKNOWN_CLUSTER, [AuditedLog("orders", 0, "deleted")])
+
+
+@pytest.mark.parametrize("later_outcome", [COMMIT, ABORT])
+def test_an_emptied_marker_does_not_leave_the_outcome_to_a_later_one(tmp_path, later_outcome):
+    emptied = batch(
+        2, 0, producer_id=1, producer_epoch=0, transactional=True, control=True, last_offset_delta=0
+    )
+    log = LogDir(tmp_path)
+    log.segment("orders", 0, [write(0, 1), emptied, marker(3, later_outcome)])
+    with pytest.raises(AuditError, match="offset 0 of orders-0"):
+        read([str(log.finish())], (0, 1))

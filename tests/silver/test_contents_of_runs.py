@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from pipeline.replay.columns import NONE
+from pipeline.replay.columns import UNSET
 from pipeline.silver.producers.content_repeats import CommittedTransactions
 
 
@@ -18,6 +18,6 @@ def test_a_marker_without_records_commits_none(offset: int, expected: bool) -> N
     committed = CommittedTransactions(
         producer_id=np.array([7, 7, 7]),
         marker_offset=np.array([6, 12, 14]),
-        first_offset=np.array([4, NONE, 13]),
+        first_offset=np.array([4, UNSET, 13]),
     )
     assert committed.holds(7, offset) is expected

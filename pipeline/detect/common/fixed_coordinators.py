@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pipeline.replay.columns import NONE
+from pipeline.replay.columns import UNSET
 from pipeline.replay.known_defects import find_fixed_leaders, get_defect
 from pipeline.replay.log_coverage import NEVER
 from pipeline.silver import broker_versions
@@ -18,7 +18,7 @@ WITHOUT_FIX = f"""
         ON span.copy = record.copy AND record.append_ms >= from_ms AND record.append_ms < until_ms
     LEFT ANTI JOIN {{fixed_leaders}} AS leader
         ON leader.copy = record.copy AND leader.partition = offsets_partition
-        AND leader.leader_epoch = coalesce(record.leader_epoch, {NONE})
+        AND leader.leader_epoch = coalesce(record.leader_epoch, {UNSET})
         AND (record.leader_epoch IS NOT NULL OR record_offset >= from_offset)"""
 """Drops each `record` whose broker is proven to have the fix.
 

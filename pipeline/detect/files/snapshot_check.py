@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from pipeline.detect.files.broker_files import LogPlace
 from pipeline.model.query import Query
-from pipeline.replay.columns import NONE
+from pipeline.replay.columns import UNSET
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT, MAX_SEQUENCE, NO_SEQUENCE
 
@@ -58,7 +58,7 @@ class SnapshotCheck(NamedTuple):
         """Says how the log contradicts the entry, if all that it describes lies in the complete part."""
         described = {self.entry.last_offset}
         described.update(batch.base_offset for batch in (self.data, self.marker) if batch)
-        if min(described - {NONE}, default=NONE) < self.history_start_offset:
+        if min(described - {UNSET}, default=UNSET) < self.history_start_offset:
             return None
         return self._compare_batches() or self._compare_transaction()
 
@@ -69,8 +69,8 @@ class SnapshotCheck(NamedTuple):
         marker = self.marker
         is_ended = marker and (not data or marker.base_offset > data.last_offset)
         newest = marker if is_ended else data
-        producer_epoch = newest.producer_epoch if newest else NONE
-        last_offsets = {NONE}
+        producer_epoch = newest.producer_epoch if newest else UNSET
+        last_offsets = {UNSET}
         sequence = NO_SEQUENCE
         delta = 0
         # A marker of a higher epoch makes the broker forget the producer's batches.
@@ -87,7 +87,7 @@ class SnapshotCheck(NamedTuple):
             (
                 "coordinator epoch",
                 entry.coordinator_epoch,
-                {NONE, (marker or entry).coordinator_epoch},
+                {UNSET, (marker or entry).coordinator_epoch},
             ),
             ("last offset", entry.last_offset, last_offsets),
         ]
@@ -96,7 +96,7 @@ class SnapshotCheck(NamedTuple):
             checks += [
                 ("last sequence", entry.last_sequence, {sequence}),
                 ("offset delta", entry.offset_delta, {0, delta}),
-                ("timestamp", entry.timestamp_ms, {NONE, *times}),
+                ("timestamp", entry.timestamp_ms, {UNSET, *times}),
             ]
         for words, value, allowed in checks:
             if value not in allowed:
@@ -114,7 +114,7 @@ class SnapshotCheck(NamedTuple):
 
 
 _LAST_BATCH = ", ".join(
-    f"coalesce(max_by({name}, base_offset), {NONE}) AS {name}" for name in _Batch._fields
+    f"coalesce(max_by({name}, base_offset), {UNSET}) AS {name}" for name in _Batch._fields
 )
 _WRONG_ENTRIES = Query(
     SnapshotCheck,
@@ -175,7 +175,7 @@ def find_wrong_entries(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator
         is_inside = place and starts[file.replica_id] < file.base_offset <= place.log_end_offset
         if is_inside and facts.replica_by_id[file.replica_id].is_replayed:
             ends[file.replica_id].add(file.base_offset)
-    bounds = {replica_id: [NONE, *sorted(offsets)] for replica_id, offsets in ends.items()}
+    bounds = {replica_id: [UNSET, *sorted(offsets)] for replica_id, offsets in ends.items()}
     snapshots = (
         (replica_id, end, starts[replica_id])
         for replica_id, offsets in bounds.items()
@@ -197,5 +197,5 @@ def find_wrong_entries(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator
 
 
 def _format_difference(words: str, *values: int | None) -> str:
-    in_snapshot, in_log = ("none" if value in (None, NONE) else value for value in values)
+    in_snapshot, in_log = ("none" if value in (None, UNSET) else value for value in values)
     return f"its {words} is {in_snapshot} in the snapshot, but {in_log} in the log"

@@ -19,7 +19,7 @@ from pyspark.sql import functions as F
 
 from pipeline.ingest.shares import count_cores, pickle_share, send_to_shares, unpickle_share
 from pipeline.ingest.tasks import balance_tasks
-from pipeline.replay.columns import NONE
+from pipeline.replay.columns import UNSET
 from pipeline.replay.producer import repeats
 from pipeline.replay.producer.repeats import WrittenRecord
 from pipeline.silver.record_reader import batch_rows, list_record_tasks, read_chunks
@@ -96,7 +96,7 @@ def hash_files(key: bytes, batches: Iterator[pa.RecordBatch]) -> Iterator[pa.Rec
         first = 0
         for end in pc.indices_nonzero(rows["packed"].is_valid()).to_pylist():
             committed = CommittedTransactions(
-                *(to_longs(rows[name][first:end], NONE) for name in CommittedTransactions._fields)
+                *(to_longs(rows[name][first:end], UNSET) for name in CommittedTransactions._fields)
             )
             for task, start in unpickle_share(rows["packed"][end].as_py()):
                 records = repeats.add_step_records(

@@ -45,6 +45,8 @@ _OWN_NEIGHBOURS = 2
 """The rules about markers that end the wrong records look at so many transactions of the same producer."""
 _VOTERS = 16
 """Before version 2, markers are matched by time. So many aligned pairs on each side show the clocks of a group."""
+_GROUPS_PER_PAIR = 2
+"""An aligned pair is one group, and the loose rows after it are another."""
 _PROVEN_BY_MARKER = (MarkerAlignment.WRONG_OUTCOME, MarkerAlignment.WRONG_EPOCH)
 """These faults need no other batch of the partition, so a full audit finds them in a compacted part too."""
 _JUDGEMENTS = ("judgement", "outside", "zombie", "reason_code")
@@ -173,11 +175,14 @@ class _Unsettled(NamedTuple):
 
 
 class _Groups(NamedTuple):
-    """The group of each row. The numbers follow the order of each producer. Aligned pairs have the odd ones.
+    """The group of each row. The numbers follow the order of each producer.
 
-    If the first producer has an aligned marker, two others and another aligned one, their groups are 1, 2, 2 and 3.
+    An aligned marker and its transaction are a *pair*. The rows before, between or after the pairs of a producer are a
+    *loose* group, which has a number even if it is empty. So if the first producer has an aligned marker, two others
+    and another aligned one, their groups are 1, 2, 2 and 3.
 
     Attributes:
+        is_pair: For each group, whether it is a pair.
         is_member: False for a marker whose transaction no run has read. It needs no other row, and none needs it.
         links: Two rows of group numbers. A marker in the first group is matched to a transaction in the second.
     """
@@ -186,7 +191,11 @@ class _Groups(NamedTuple):
     of_expected: Longs
     is_member: Mask
     links: Longs
-    size: int
+    is_pair: Mask
+
+    @property
+    def size(self) -> int:
+        return len(self.is_pair)
 
     def select(self, of_txns: Mask, of_expected: Mask) -> Mask:
         """Flags the groups of some partition transactions and of some expected markers."""
@@ -197,17 +206,13 @@ class _Groups(NamedTuple):
 
     def complete(self, is_selected: Mask) -> Mask:
         """Adds the groups to which some groups are linked, and the aligned pairs around their other rows."""
-        is_loose = self.select(~_is_pair(self.of_txns), ~_is_pair(self.of_expected))
+        is_loose = self.select(~self.is_pair[self.of_txns], ~self.is_pair[self.of_expected])
         while True:
             more = is_selected | _spread(np.flatnonzero(is_selected & is_loose), 1, self.size)
             more[self.links[:, is_selected[self.links].any(axis=0)]] = True
             if (more == is_selected).all():
                 return is_selected
             is_selected = more
-
-
-def _is_pair(group_numbers: Longs) -> Mask:
-    return np.asarray(group_numbers % 2 == 1)
 
 
 def _locate_txns(txns: pa.Table, night: Night, log: NightLog) -> _Places:
@@ -266,7 +271,7 @@ def _find_kept_groups(
     is_unsettled = groups.select(unsettled.is_unusual, unsettled.is_lacking)
     is_version_2 = (partition.expected.transaction_version == 2).all()
     pair_count = _OWN_NEIGHBOURS if is_version_2 else _VOTERS
-    is_neighbour = _spread(np.flatnonzero(is_unsettled), 2 * pair_count, groups.size)
+    is_neighbour = _spread(np.flatnonzero(is_unsettled), _GROUPS_PER_PAIR * pair_count, groups.size)
     has_kept_row = groups.select(is_txn_kept, unsettled.is_delivered_again)
     return groups.complete(is_neighbour | has_kept_row)
 
@@ -286,9 +291,9 @@ def _number_groups(judged: Judged, partition: PartitionHistory) -> _Groups:
     producer_ids = np.union1d(partition.txns.producer_id, expected.producer_id)
 
     def number(own_ids: Longs, is_pair: Mask) -> Longs:
-        # Each pair and each new producer begins the next even group. The pair itself has the number before that.
-        even_numbers = 2 * (np.cumsum(is_pair) + producer_ids.searchsorted(own_ids))
-        return np.asarray(even_numbers - is_pair)
+        # Each pair and each new producer begins the next loose group. The pair itself comes just before that.
+        loose_numbers = _GROUPS_PER_PAIR * (np.cumsum(is_pair) + producer_ids.searchsorted(own_ids))
+        return np.asarray(loose_numbers - is_pair)
 
     of_txns = number(partition.txns.producer_id, is_aligned)
     order = np.lexsort((expected.transaction_offset, expected.producer_id))
@@ -298,6 +303,8 @@ def _number_groups(judged: Judged, partition: PartitionHistory) -> _Groups:
     txns = np.append(np.arange(len(of_txns)), partition.txn_of_marker)
     rows = np.append(judged.matches, partition.alignment.matches)
     links = np.stack((of_txns[txns[rows >= 0]], of_expected[rows[rows >= 0]]))
+    is_pair = np.zeros(_GROUPS_PER_PAIR * (int(is_aligned.sum()) + len(producer_ids)), np.bool_)
+    is_pair[of_txns[is_aligned]] = True
     # The alignment `context` means that the marker is older than the history of its coordinator.
     return _Groups(
         of_txns,
@@ -305,7 +312,7 @@ def _number_groups(judged: Judged, partition: PartitionHistory) -> _Groups:
         is_member=(alignments != MarkerAlignment.CONTEXT)
         & (alignments != MarkerAlignment.NOT_COPIED),
         links=links[:, links[0] != links[1]],
-        size=2 * (int(is_aligned.sum()) + len(producer_ids)),
+        is_pair=is_pair,
     )
 
 
@@ -380,7 +387,9 @@ def _find_overtaken(
     txns = partition.txns
     expected = partition.expected
     is_sure = (
-        partition.is_surely_marked & _is_pair(groups.of_expected) & (expected.end_ms < recent_ms)
+        partition.is_surely_marked
+        & groups.is_pair[groups.of_expected]
+        & (expected.end_ms < recent_ms)
     )
     sure = np.flatnonzero(is_sure)[np.argsort(groups.of_expected[is_sure])]
     following = groups.of_expected[sure].searchsorted(groups.of_expected, "right")
