@@ -274,7 +274,12 @@ class Assumption(Enum):
     IS_NEW_CHANGE = Terms(
         "These changes do not repeat changes that have left Kafka.",
         "a change that Debezium sent again, and that the pipeline rightly ignored",
-        "Declare the table's `version`, or compare some of its rows with the source database.",
+        "Compare some of the rows with the source database. If the table has an undeclared `version`, declare it.",
+    )
+    HIGHEST_VERSION_WAS_NEWEST = Terms(
+        "These records, which an earlier release chose by their version, were the newest changes of their keys.",
+        "a later change with a lower position in the database's log, as after a snapshot or in a new binlog file",
+        "Compare the table with the source database. If they are equal, accept the finding.",
     )
     NO_DEAD_LETTER = Terms(
         "These records are not among the dead letters that could not be matched.",
