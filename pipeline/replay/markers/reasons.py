@@ -19,6 +19,7 @@ class Reason(StrEnum):
     KAFKA-20090).
     """
     OVERDUE = "overdue"
+    OLD_WITHOUT_OWNER = "old_without_owner"
     LISTED_LATER = "listed_later"
     DISPUTED = "disputed"
     BROKEN_LOG = "broken_log"
@@ -33,6 +34,8 @@ SENTENCES = {
     Reason.LAST_EPOCH: f"it was begun at the last producer epoch, {MAX_EPOCH}, at which brokers with KAFKA-20090 "
     "cannot end it",
     Reason.OVERDUE: "its coordinator still listed it long after its deadline, unless a clock is wrong",
+    Reason.OLD_WITHOUT_OWNER: "it has been open for longer than transaction_max_timeout_ms, and this user sees no "
+    "transactional id for it",
     Reason.LISTED_LATER: "a later transaction of its owner lists the partition",
     Reason.DISPUTED: "only some replicas of the partition still hold it open",
     Reason.BROKEN_LOG: "a later part of the partition, which may hold its marker, is damaged or missing",
