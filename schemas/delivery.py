@@ -16,6 +16,7 @@ class DeliveryObstacle(StrEnum):
     NO_TABLE = "no_table"
     NO_MATCH = "no_match"
     AMBIGUOUS = "ambiguous"
+    NOT_DUE = "not_due"
 
 
 class MissingCause(StrEnum):
