@@ -435,6 +435,13 @@ MIRROR: Options = (
         "mirror.",
     ),
     _make_filter("--group", "group", "Check only the consumer groups that match these patterns."),
+    _make_filter(
+        "--since",
+        "since_ms",
+        "Read two running clusters only from this time on, and further back where a partition or a group needs "
+        "that. Compacted topics and copies, also those of --payloads, are always read in full.",
+        type=Time(),
+    ),
     _make_switch(
         "--payloads",
         "cluster__payloads",

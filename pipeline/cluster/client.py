@@ -35,6 +35,7 @@ from pipeline.cluster.messages import (
     Configs,
     EpochOffset,
     Fetched,
+    ListedGroup,
     LoginFailed,
     Metadata,
     PartitionInfo,
@@ -64,7 +65,7 @@ _VERSIONS = {
     admin.DescribeLogDirsRequest: (1, 4),
     admin.DescribeAclsRequest: (1, 3),
     admin.DescribeProducersRequest: (0, 0),
-    admin.ListGroupsRequest: (1, 3),
+    admin.ListGroupsRequest: (1, 4),
     admin.ListTransactionsRequest: (0, 0),
     admin.DescribeTransactionsRequest: (0, 0),
     SaslHandshakeRequest: (1, 1),
@@ -331,10 +332,12 @@ class Client:
             for row in answer.transaction_states
         }
 
-    def list_groups(self, broker: int) -> list[str] | Refusal:
+    def list_groups(self, broker: int) -> dict[str, ListedGroup] | Refusal:
         """Returns the groups of a broker's coordinators: all with Describe on the cluster, else those with Describe."""
         answer = self._find_channel(broker).ask(admin.ListGroupsRequest)
-        return _read_error(answer) or [row.group_id for row in answer.groups]
+        return _read_error(answer) or {
+            row.group_id: ListedGroup(row.protocol_type, row.group_state) for row in answer.groups
+        }
 
     def fetch_group_offsets(
         self, broker: int, groups: Mapping[str, Iterable[TopicPartition] | None]

@@ -64,6 +64,13 @@ class Refusal(NamedTuple):
         return self.name.endswith("AUTHORIZATION_FAILED")
 
 
+class ListedGroup(NamedTuple):
+    """`state` is empty before version 4 of ListGroups."""
+
+    protocol_type: str
+    state: str
+
+
 class Configs(NamedTuple):
     """The settings that are in effect for a topic or a broker.
 

@@ -30,7 +30,12 @@ def list_visible_groups(client: Client, brokers: Collection[int]) -> set[str]:
     """Returns the groups that the user may describe, on the brokers that answer."""
     with ThreadPoolExecutor(_THREADS) as pool:
         answers = Requests(client, pool).ask_brokers(brokers, client.list_groups)
-    return {group for groups in answers.values() if isinstance(groups, list) for group in groups}
+    return {
+        group
+        for groups in answers.values()
+        if not isinstance(groups, Refusal | VisitObstacle)
+        for group in groups
+    }
 
 
 def ask_positions(

@@ -114,7 +114,7 @@ def test_groups_are_visible_with_describe_on_the_cluster(lab):
     )
     retry(lambda: check(lab.raw.ask(commit).topics[0].partitions[0].error_code))
     with _connect(lab.create_user(CLUSTER)) as client:
-        assert client.list_groups(1) == ["billing"]
+        assert list(client.list_groups(1)) == ["billing"]
 
 
 def test_settings_need_describe_configs(lab):

@@ -152,7 +152,7 @@ class _Coordinator:
         if isinstance(groups, Refusal):
             self._note(groups)
             return []
-        return groups
+        return list(groups)
 
     def _note(self, refusal: Refusal) -> None:
         self._result.causes.add(explain_refusal(refusal, _PERMISSION).cause)

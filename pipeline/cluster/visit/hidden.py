@@ -202,5 +202,7 @@ def _is_offsets_topic_hidden(requests: Requests, listing: Metadata) -> bool:
     Unlike a search for a coordinator, listing the groups does not create the topic.
     """
     answers = requests.ask_brokers(listing.brokers, requests.client.list_groups)
-    has_groups = any(isinstance(groups, list) and groups for groups in answers.values())
+    has_groups = any(
+        not isinstance(groups, Refusal | VisitObstacle) and groups for groups in answers.values()
+    )
     return has_groups and not requests.client.read_metadata([OFFSETS_TOPIC]).partitions

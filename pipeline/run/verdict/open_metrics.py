@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pipeline.answers.copy_tables import CopyTables, open_copies
@@ -23,7 +23,7 @@ FILE_NAME = "metrics.prom"
 _Samples = Mapping[tuple[str, ...], int | None]
 
 
-class _Gauge(NamedTuple):
+class Gauge(NamedTuple):
     """A value, or one for each combination of the values of `labels`. None is unknown, and gives no sample."""
 
     name: str
@@ -34,13 +34,18 @@ class _Gauge(NamedTuple):
 
 def format_metrics(tables: RunTables, summary: Summary, findings: Sequence[Finding] = ()) -> str:
     """Returns the text of the file, from the run's summary, its judged findings and its tables."""
+    gauges = _list_gauges(tables, summary, findings)
+    return format_gauges(gauges, {"cluster_id": str(summary["cluster_id"])})
+
+
+def format_gauges(gauges: Iterable[Gauge], shared_labels: Mapping[str, str]) -> str:
     lines = []
-    for gauge in _list_gauges(tables, summary, findings):
+    for gauge in gauges:
         name = f"kafka_transaction_audit_{gauge.name}"
         lines += [f"# HELP {name} {gauge.meaning}", f"# TYPE {name} gauge"]
         values = gauge.value.items() if isinstance(gauge.value, Mapping) else [((), gauge.value)]
         samples = {
-            _format_labels(("cluster_id", *gauge.labels), (str(summary["cluster_id"]), *key)): value
+            _format_labels((*shared_labels, *gauge.labels), (*shared_labels.values(), *key)): value
             for key, value in values
             if value is not None
         }
@@ -55,17 +60,17 @@ def _format_labels(names: Sequence[str], values: Sequence[str]) -> str:
 
 def _list_gauges(
     tables: RunTables, summary: Summary, findings: Sequence[Finding]
-) -> Iterator[_Gauge]:
+) -> Iterator[Gauge]:
     verdicts: _Samples = {
         (verdict.value,): int(verdict == summary["verdict"]) for verdict in Verdict
     }
-    yield _Gauge(
+    yield Gauge(
         "verdict", "1 for the verdict of the run, 0 for the others.", verdicts, ("verdict",)
     )
     now_ms = summary["timing"].get("now_ms")
     end_ms = find_copy_time_ms(summary["coverage"])
-    yield _Gauge("run_timestamp_seconds", "When the audit ran.", _measure_seconds(0, now_ms))
-    yield _Gauge(
+    yield Gauge("run_timestamp_seconds", "When the audit ran.", _measure_seconds(0, now_ms))
+    yield Gauge(
         "copy_age_seconds",
         "From the fetch, or else from the newest broker time in the copy, to the audit.",
         _measure_seconds(end_ms, now_ms),
@@ -75,10 +80,8 @@ def _list_gauges(
     counts: _Samples = {
         (name,): summary["counts"]["by_severity"].get(name, 0) for name in SEVERITIES
     }
-    yield _Gauge(
-        "findings", "New and open findings that are not suppressed.", counts, ("severity",)
-    )
-    yield _Gauge(
+    yield Gauge("findings", "New and open findings that are not suppressed.", counts, ("severity",))
+    yield Gauge(
         "unproven_findings",
         "Findings about applications, above info, that are not proven and do not fail the run.",
         summary["gate"].get("unproven"),
@@ -95,26 +98,26 @@ def _list_gauges(
         return  # What is unknown has no sample. The command names the lost table.
 
 
-def _list_application_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gauge]:
+def _list_application_gauges(views: Sequence[ApplicationView]) -> Iterator[Gauge]:
     findings = Counter(
         (view.group_id, finding.severity, finding.certainty)
         for view in views
         for finding in view.findings
         if finding.status in CURRENT
     )
-    yield _Gauge(
+    yield Gauge(
         "application_state",
         "1 for the state of an application: proven, unproven, blocked, unchecked or no_finding. 0 for the others.",
         {(view.group_id, state): int(view.state is state) for view in views for state in State},
         ("group_id", "state"),
     )
-    yield _Gauge(
+    yield Gauge(
         "application_findings",
         "New and open findings of an application that are not suppressed.",
         dict(findings.items()),
         ("group_id", "severity", "certainty"),
     )
-    yield _Gauge(
+    yield Gauge(
         "application_unchecked",
         "Reasons why an application was not checked completely.",
         {(view.group_id,): len(view.unchecked) for view in views},
@@ -124,26 +127,26 @@ def _list_application_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gaug
     yield from _list_store_gauges(views)
 
 
-def _list_flow_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gauge]:
+def _list_flow_gauges(views: Sequence[ApplicationView]) -> Iterator[Gauge]:
     flows = {
         (view.group_id, "input" if flow.is_input else "output", flow.topic): flow
         for view in views
         for flow in (*view.inputs, *view.outputs)
         if not flow.is_only_declared
     }
-    yield _Gauge(
+    yield Gauge(
         "application_records",
         "Committed records in the copy that it wrote, or consumed after its first commits.",
         {key: flow.record_count for key, flow in flows.items()},
         ("group_id", "role", "topic"),
     )
-    yield _Gauge(
+    yield Gauge(
         "application_records_exact",
         "1 if application_records is all that it wrote or consumed in the copy, 0 if the true number may differ.",
         {key: int(flow.is_certain and not flow.initial_count) for key, flow in flows.items()},
         ("group_id", "role", "topic"),
     )
-    yield _Gauge(
+    yield Gauge(
         "application_lag_records",
         "Readable records after its committed offsets. Markers and aborted records do not count.",
         {(view.group_id, flow.topic): flow.lag_count for view in views for flow in view.inputs},
@@ -151,15 +154,15 @@ def _list_flow_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gauge]:
     )
 
 
-def _list_store_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gauge]:
+def _list_store_gauges(views: Sequence[ApplicationView]) -> Iterator[Gauge]:
     stores = {(view.group_id, store.name): store for view in views for store in view.stores}
-    yield _Gauge(
+    yield Gauge(
         "application_restore_bytes",
         "Bytes of the changelog that all tasks together read to restore a store from nothing.",
         {key: store.restore_bytes for key, store in stores.items()},
         ("group_id", "store"),
     )
-    yield _Gauge(
+    yield Gauge(
         "application_local_stores",
         "Stores of tasks in the state directories, by the result of their check.",
         {
@@ -171,13 +174,13 @@ def _list_store_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gauge]:
     )
 
 
-def _list_delivery_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gauge]:
+def _list_delivery_gauges(views: Sequence[ApplicationView]) -> Iterator[Gauge]:
     pipelines = {
         (view.group_id, delivery.output): delivery.latest
         for view in views
         for delivery in view.deliveries
     }
-    yield _Gauge(
+    yield Gauge(
         "application_delivery_records",
         "Records of a pipeline by their outcome. A pipeline that was only partly checked has no sample of 0.",
         {
@@ -188,7 +191,7 @@ def _list_delivery_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gauge]:
         },
         ("group_id", "output", "outcome"),
     )
-    yield _Gauge(
+    yield Gauge(
         "application_delivery_checked",
         "1 if every partition of a pipeline was compared with its output, otherwise 0.",
         {key: int(totals.is_complete) for key, totals in pipelines.items()},
@@ -196,14 +199,14 @@ def _list_delivery_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gauge]:
     )
 
 
-def _list_blocking_gauges(newest: CopyTables) -> Iterator[_Gauge]:
+def _list_blocking_gauges(newest: CopyTables) -> Iterator[Gauge]:
     if newest.blockers or any(topic not in INTERNAL_TOPICS for topic, _ in newest.partitions):
-        yield _Gauge(
+        yield Gauge(
             "blocked_partitions",
             "Partitions with an open transaction at the end of the copy.",
             len(newest.blockers),
         )
-        yield _Gauge(
+        yield Gauge(
             "oldest_open_transaction_seconds",
             "How long the oldest transaction was open at the end of the copy, at least.",
             _measure_oldest_transaction(newest),
