@@ -57,8 +57,9 @@ _STEPS_FOR_LISTED: dict[str | None, str] = {
     "and none has jumped, look for errors in the log of the transaction's coordinator",
     Reason.LAST_EPOCH: "check the release of the brokers. It hangs if they have "
     + get_defect(20090).cite(),
+    Reason.OLD_WITHOUT_OWNER: "ask an administrator to run `blocked` for the whole cluster",
 }
-"""For a transaction that may hang although its coordinator lists it."""
+"""For a transaction that may hang although its coordinator lists it, or may list it unseen by the user."""
 FETCH_AGAIN = "fetch again after this problem is solved"
 SECOND_COPY = "take a second copy at least a minute later, and audit it with the same --output"
 ASK_CLUSTER = "ask the running cluster with the command `blocked`"
@@ -253,7 +254,8 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
     coordinator = coverage.everything.get(copy, NO_COORDINATOR)
     if txn.coordinator_partition is not None:
         coordinator = coverage.coordinators.get((copy, txn.coordinator_partition), coordinator)
-    if (seen := find_visited(facts, txn)) and seen.doubt:
+    seen = find_visited(facts, txn)
+    if seen and seen.doubt and txn.reason_code != Reason.OLD_WITHOUT_OWNER:
         return f"{FETCH_AGAIN}: {seen.doubt}"
     if step := advise_on_listed(txn, facts.config.kafka_version):
         return step
