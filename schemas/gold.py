@@ -56,6 +56,7 @@ class Effect(StrEnum):
     UNEXPECTED = "unexpected"
     BLOCKED = "blocked"
     AT_RISK = "at_risk"
+    UNCERTAIN = "uncertain"
 
 
 EVIDENCE_TYPE = "array<struct<broker:int,file:string,position:long,offset:long,what:string>>"

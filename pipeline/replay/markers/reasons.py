@@ -25,6 +25,8 @@ class Reason(StrEnum):
     BROKEN_LOG = "broken_log"
     LATE_COPY = "late_copy"
     SKIPPED = "skipped"
+    MAY_BE_SKIPPED = "may_be_skipped"
+    LATER_EPOCH = "later_epoch"
     ABORTED_BY_HAND = "aborted_by_hand"
 
 
@@ -41,5 +43,7 @@ SENTENCES = {
     Reason.BROKEN_LOG: "a later part of the partition, which may hold its marker, is damaged or missing",
     Reason.LATE_COPY: "the marker before it was sent again and came late",
     Reason.SKIPPED: "its own marker never came, and the next one of its producer ended its records",
+    Reason.MAY_BE_SKIPPED: "an earlier transaction with the opposite outcome may have written some of its records",
+    Reason.LATER_EPOCH: "its marker belongs to a transaction of a later producer epoch",
     Reason.ABORTED_BY_HAND: "the coordinator did not send this ABORT, and committed the transaction afterwards",
 }
