@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import CONSISTENT_WITH
+from pipeline.model.finding import CONSISTENT_WITH, PROVEN
 
 _HEAD = """\
 # Assumptions
@@ -28,7 +28,9 @@ def render_page() -> str:
     for assumption in Assumption:
         terms = assumption.value
         name = f"`{assumption.stored_name}`"
-        if terms.certainty != CONSISTENT_WITH:
+        if terms.certainty == PROVEN:
+            name += " (only about the outcome, so the hang stays proven)"
+        elif terms.certainty != CONSISTENT_WITH:
             name += f" (at most a {terms.certainty})"
         lines.append(f"| {name} | {terms.statement} | {terms.false_for} | {terms.how_to_settle} |")
     return "\n".join([*lines, ""])

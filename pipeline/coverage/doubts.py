@@ -49,6 +49,7 @@ class DoubtKind(StrEnum):
     UNPROVEN_SKIP = "unproven_skip"
     UNPROVEN_STALL = "unproven_stall"
     UNPROVEN_COUNT = "unproven_count"
+    UNPROVEN_FAULT = "unproven_fault"
     UNFINISHED_AUDIT = "unfinished_audit"
     NOT_READ_AGAIN = "not_read_again"
     STORE_NOT_CHECKED = "store_not_checked"
@@ -72,6 +73,7 @@ _PLURALS = {
     DoubtKind.MISSING_TXN_INDEX: "missing transaction indexes",
     DoubtKind.REPLICAS_MAY_DIFFER: "replicas that may have missed a marker",
     DoubtKind.MAY_BE_TRUNCATED: "logs that may have been truncated",
+    DoubtKind.UNPROVEN_FAULT: "partitions with a sign of a fault",
     DoubtKind.UNREAD_FILE: "problems with input files",
     DoubtKind.NEEDS_DUMP: "problems with dump texts",
     DoubtKind.ABSENT_PARTITION: "missing partitions of incomplete transactions",
@@ -163,6 +165,7 @@ def select_input_doubts(doubts: Iterable[Doubt]) -> list[Doubt]:
     of_gate = (
         DoubtKind.LOST_PROOF,
         DoubtKind.UNPROVEN_COUNT,
+        DoubtKind.UNPROVEN_FAULT,
         DoubtKind.UNPROVEN_SKIP,
         DoubtKind.UNPROVEN_STALL,
         DoubtKind.UNMET_REQUIREMENT,

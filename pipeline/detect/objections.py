@@ -1,7 +1,7 @@
 """Decides which unproven findings keep a run from passing.
 
-An unproven finding fails no run by default. But if it speaks against what the user has declared, the run must not pass
-either. The class of such a finding has `prevents_pass`.
+An unproven finding fails no run by default. But if it speaks against what the user has declared, or rests on rows
+that a healthy log does not have, the run must not pass either. The class of such a finding has `prevents_pass`.
 """
 
 from __future__ import annotations
@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.detect import get_class
 from pipeline.detect.common.detector import Objection
-from pipeline.model.finding import CONSISTENT_WITH, MAJOR, PROVEN, Finding
+from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, MAJOR, PROVEN, Finding
 from pipeline.model.text import sanitise
 from pipeline.settings.applications import DeclaredApplication, read_stored_application
 from pipeline.silver.facts import group_rows
@@ -35,13 +35,17 @@ _DOUBTS = {
         DoubtKind.UNPROVEN_STALL,
         "records of {topic} seem to have waited for {group} for longer than its max_pause. See finding {id}",
     ),
+    Objection.UNHEALTHY_LOG: (
+        DoubtKind.UNPROVEN_FAULT,
+        "{topic}-{partition} has a sign of lost or repeated records. See finding {id}",
+    ),
 }
 
 
 def list_objections(
     findings: Iterable[Finding], declarations: Sequence[Mapping[str, Any]]
 ) -> list[Doubt]:
-    """Returns one doubt for each group and objection, which names the first such finding.
+    """Returns one doubt for each objection and group or partition, which names the first such finding.
 
     `declarations` are those that the audit had, as its summary stores them.
     """
@@ -52,20 +56,34 @@ def list_objections(
     for finding in findings:
         objection = get_class(finding).prevents_pass
         group = finding.group_id
-        if objection is None or finding.status not in gold.CURRENT or (group, objection) in doubts:
+        subject = group or finding.partition_name
+        if (
+            objection is None
+            or finding.status not in gold.CURRENT
+            or (subject, objection) in doubts
+        ):
             continue
         declared = map(read_stored_application, by_group[group] if group else ())
         if _holds(objection, finding, declared):
-            kind, text = _DOUBTS[objection]
-            message = text.format(group=group, topic=finding.topic, id=finding.finding_id[:12])
-            doubts[group, objection] = Doubt(kind, message, group_id=group)
+            doubts[subject, objection] = _describe(objection, finding)
     return list(doubts.values())
+
+
+def _describe(objection: Objection, finding: Finding) -> Doubt:
+    kind, text = _DOUBTS[objection]
+    group, topic, partition = finding.group_id, finding.topic, finding.partition
+    message = text.format(group=group, topic=topic, partition=partition, id=finding.finding_id[:12])
+    if group is None and topic and partition is not None:
+        return make_doubt(kind, message, topic, partition)
+    return Doubt(kind, message, group_id=group)
 
 
 def _holds(objection: Objection, finding: Finding, declared: Iterable[DeclaredApplication]) -> bool:
     """An objection does not hold if the group's declaration has a more exact check for the same question."""
     is_likely = finding.certainty == CONSISTENT_WITH
     match objection:
+        case Objection.UNHEALTHY_LOG:
+            return bool(finding.assumes) and finding.severity in (CRITICAL, MAJOR)
         case Objection.OTHER_COUNT:
             return True  # Only a declaration gives such a finding.
         case Objection.PASSED_RECORDS:

@@ -25,7 +25,8 @@ class Terms(NamedTuple):
         statement: What is assumed, as a sentence.
         false_for: The ordinary behaviour that breaks it. It continues "would be disproved by".
         how_to_settle: What the reader can do, as sentences.
-        certainty: The highest certainty of a finding while the assumption is open.
+        certainty: The highest certainty of a finding while the assumption is open. It is `proven` only if the
+            assumption is not about the fault itself, but about the outcome of its records.
         is_temporary: A later or more complete copy may settle or refute it. So the finding does not last like a proof,
             and each run decides anew about it.
     """
@@ -64,6 +65,44 @@ class Assumption(Enum):
         "records that all belonged to transactions that were never committed",
         "Look in the application's log for the records that it committed.",
         is_temporary=True,
+    )
+    TRANSACTION_WROTE_HERE = Terms(
+        "The transaction without a marker wrote some of the records that the next marker ended.",
+        "a transaction that wrote nothing to the partition, or whose records were deleted with their marker",
+        "Look in the application's log for what that transaction wrote.",
+    )
+    MARKERS_ARE_OF_OTHERS = Terms(
+        "The producer's markers belong to its other transactions.",
+        "a neighbouring transaction that lacks its marker instead, or clocks that differ by more than clock_skew_ms",
+        "Compare the application's log of that time with what a read_committed consumer gets.",
+    )
+    COPY_FOLLOWED_MARKER = Terms(
+        "The replica was in sync, and was copied after the marker was due.",
+        "a coordinator whose clock is behind the time of the copy, or a lagging follower",
+        "Audit the running cluster, or a second copy of all brokers, into the same output.",
+        is_temporary=True,
+    )
+    PARTITION_WAS_ADDED = Terms(
+        "The records belong to the transaction that has their epoch in another partition.",
+        "records that a broker accepted without adding their partition to the transaction",
+        "Look in the application's log for what that transaction wrote.",
+    )
+    OUTCOME_AS_ELSEWHERE = Terms(
+        "The hanging records belong to the commit that has their epoch in another partition.",
+        "records that a broker accepted without adding their partition. They would still hang, but not be committed",
+        "Look in the application's log for the records that it committed.",
+        certainty=_PROVEN,
+    )
+    TRANSACTION_COMMITS = Terms(
+        "The open transaction will be committed.",
+        "a transaction that is aborted",
+        "Audit again when the transaction has ended.",
+        is_temporary=True,
+    )
+    GAP_HELD_COMMIT = Terms(
+        "Some of the missing sequence numbers belonged to a committed transaction.",
+        "a refused batch of the transaction that was then aborted",
+        "Compare what the application committed before that abort with what a read_committed consumer gets.",
     )
     NO_CLOCK_JUMP = Terms(
         "The coordinator's clock did not jump during the transaction.",

@@ -82,12 +82,13 @@ class CausedBy(NamedTuple):
 
 
 class Objection(Enum):
-    """How an unproven finding can speak against a declaration. `pipeline.detect.objections` says when it does."""
+    """How an unproven finding can keep a run from passing. `pipeline.detect.objections` says when it does."""
 
     OTHER_COUNT = auto()
     PASSED_RECORDS = auto()
     DELETED_INPUT = auto()
     LONG_PAUSE = auto()
+    UNHEALTHY_LOG = auto()
 
 
 class FindingClass(NamedTuple):
@@ -108,7 +109,7 @@ class FindingClass(NamedTuple):
         also_in_id: Further fields that tell its findings apart, besides those of its detector.
         corrected_in: The `RULE_VERSION` that corrected false findings of this class. Proofs of lower versions end.
         corrected_for_fetches_in: The same, for a rule that was wrong only about fetched copies.
-        prevents_pass: How its findings can speak against a declaration without proving a fault. Until such a finding
+        prevents_pass: How its findings can speak against a pass without proving a fault. Until such a finding
             is suppressed or has ended, the verdict is at best unknown.
         can_follow_lost_tail: An unclean leader election can cause it.
         has_coordinator_offset: Its `first_offset` is an offset of `__transaction_state`, not of its partition.
@@ -154,8 +155,8 @@ class Detector(NamedTuple):
         lifetime: How long its findings last, unless their class says otherwise.
         is_repaired: For a detector that adds up the damage of all runs itself, which can therefore shrink. It says
             whether this run has checked the records of an earlier finding again.
-        is_corrected: For such a detector, whether a finding of an earlier `RULE_VERSION` that this run has not found
-            was false. Unlike `corrected_in`, it leaves the true findings of the class alone.
+        is_corrected: Whether a finding of an earlier `RULE_VERSION` that this run has not found was false.
+            Unlike `corrected_in`, it leaves the true findings of the class alone.
         also_in_id: Further fields that tell its findings apart.
         not_in_id: Fields that may change from run to run while the fault stays the same.
         get_declaration: Returns the settings that say what counts as a fault, so that a finding ends when they change.
