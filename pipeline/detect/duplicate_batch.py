@@ -9,7 +9,7 @@ Both batches must be in the complete part of the log, and the sequences must not
 finding calls the other records (5 and 6) new only if the log holds every batch of that epoch from the first one on.
 
 Normal: The audit reports none of these cases:
-* One of the two batches was aborted before an audit read them. In an open transaction, a duplicate is reported.
+* One of the two batches was aborted. While its transaction is open, a duplicate is reported as unproven.
 * Sequences restart in a new epoch, or wrap around at 2147483647.
 * Sequences restart in the same epoch. Brokers up to 2.3 forget a producer when DeleteRecords or retention removes its
   batches (KAFKA-7190). A batch at sequence 0 counts as such a restart if its checksum differs from that of the first
@@ -23,52 +23,61 @@ Refuted by: Only a damaged batch header, because both batches are in the log.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
+from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.detect.common.detector import Detector, FindingClass, Need
+from pipeline.detect.common.detector import Detector, FindingClass, Need, Objection
 from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
-from pipeline.model.advice import Advice, Step
+from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.query import Query, Span
-from pipeline.model.text import format_offsets, is_one_offset, plural
+from pipeline.model.text import format_offsets, format_span, is_one_offset, plural
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas.gold import Effect
 
 CODE = "duplicate_batch"
 EXACT = FindingClass(
-    CODE, "exact", (CRITICAL,), PROVEN, "Two batches have the same sequence numbers."
+    CODE,
+    "exact",
+    (CRITICAL,),
+    PROVEN,
+    "Two batches have the same sequence numbers.",
+    prevents_pass=Objection.UNHEALTHY_LOG,
 )
 OVERLAP = FindingClass(
-    CODE, "overlap", (CRITICAL,), PROVEN, "Two batches share some of their sequence numbers."
+    CODE,
+    "overlap",
+    (CRITICAL,),
+    PROVEN,
+    "Two batches share some of their sequence numbers.",
+    prevents_pass=Objection.UNHEALTHY_LOG,
 )
 CLASSES = (EXACT, OVERLAP)
 EARLIER_NAMED = 10
 """The evidence of a finding names at most this many earlier batches."""
-_PREVENT = Advice(
-    Step(
-        "Look for a retry in the producer's log at that time. A broker accepts a retry as a new batch if it has "
-        "lost the producer's state, for example because the producer id expired."
-    ),
-    Step(
-        "To prevent that, keep producer.id.expiration.ms longer than the delivery.timeout.ms of every producer."
-    ),
-)
+_EXPIRATION = "producer.id.expiration.ms"
+_DEFAULT_EXPIRATION_MS = 86_400_000
 
 Ranges = list[tuple[int, int]]
 """First and last offsets, in order."""
 
 
-class _AbortedBatch(NamedTuple):
+class _UncommittedBatch(NamedTuple):
+    """It is aborted unless it is open."""
+
     replica_id: int
     offset: int
+    is_open: bool
 
 
-_ABORTED_BATCHES = Query(
-    _AbortedBatch,
-    f"""SELECT /*+ BROADCAST(batch) */ replica_id, `offset`
+_UNCOMMITTED_BATCHES = Query(
+    _UncommittedBatch,
+    f"""SELECT /*+ BROADCAST(batch) */ replica_id, `offset`, is_open
     FROM {{partition_txn}} JOIN {{batches}} AS batch USING (replica_id, producer_id)
-    WHERE marker_type = {CONTROL_ABORT:d} AND `offset` BETWEEN first_offset AND marker_offset""",
+    WHERE (is_open OR marker_type = {CONTROL_ABORT:d}) AND `offset` BETWEEN first_offset AND last_offset""",
     needs=("batches",),
     inputs={"batches": "replica_id bigint, producer_id bigint, offset bigint"},
     span=Span.NIGHTS,
@@ -77,6 +86,23 @@ _ABORTED_BATCHES = Query(
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each later batch. An aborted batch does not count: no consumer has to read it."""
+    events, uncommitted = _list_repeats(facts)
+    aborted = {(row.replica_id, row.offset) for row in uncommitted if not row.is_open}
+    for event in _leave_out_aborted(events, aborted):
+        finding = _describe_exact(event) if event.kind == "exact" else _describe_overlap(event)
+        is_open = _UncommittedBatch(event.replica_id, event.offset, is_open=True) in uncommitted
+        yield replace(
+            finding,
+            assumes=Assumption.TRANSACTION_COMMITS.unless(not is_open),
+            advice=Advice(
+                "The following holds only if the open transaction is committed." if is_open else "",
+                finding.advice,
+                _advise_prevention(facts, event),
+            ),
+        )
+
+
+def _list_repeats(facts: Facts) -> tuple[list[SequenceEvent], set[_UncommittedBatch]]:
     events = [
         event for event in facts.select(SEQUENCE_EVENTS) if event.kind in ("exact", "overlap")
     ]
@@ -90,19 +116,78 @@ def find(facts: Facts) -> Iterator[Finding]:
             *(part.other_offset for part in event.repeated),
         )
     }
-    aborted = set(facts.select(_ABORTED_BATCHES, batches=batches))
-    for event in events:
-        if event.is_transactional:
-            repeated = [
-                part
-                for part in event.repeated
-                if (event.replica_id, part.other_offset) not in aborted
-            ]
-            if (event.replica_id, event.offset) in aborted or not repeated:
-                continue
-            kind = "overlap" if (event.replica_id, event.other_offset) in aborted else event.kind
-            event = event._replace(repeated=repeated, kind=kind)
-        yield _describe_exact(event) if event.kind == "exact" else _describe_overlap(event)
+    return events, set(facts.select(_UNCOMMITTED_BATCHES, batches=batches))
+
+
+def _leave_out_aborted(
+    events: list[SequenceEvent], aborted: set[tuple[int, int]]
+) -> Iterator[SequenceEvent]:
+    """A row names only the first copy of a batch. If that was aborted, the first copy that was not takes its place."""
+    readable_copies: dict[tuple[int, int], int] = {}
+    for event in sorted(events, key=attrgetter("offset")):
+        assert event.other_offset is not None
+        log = event.replica_id
+        if (log, event.offset) in aborted:
+            continue
+        original = readable_copies.get((log, event.other_offset), event.other_offset)
+        if event.kind == "exact" and (log, original) not in aborted:
+            yield event._replace(other_offset=original)
+            continue
+        parts = [
+            part._replace(
+                other_offset=readable_copies.get((log, part.other_offset), part.other_offset)
+            )
+            for part in event.repeated
+        ]
+        if repeated := [part for part in parts if (log, part.other_offset) not in aborted]:
+            yield event._replace(repeated=repeated, kind="overlap")
+        if event.kind == "exact":
+            readable_copies[log, original] = event.offset
+
+
+def _is_corrected(facts: Facts, finding: Finding) -> bool:
+    """Earlier releases called a duplicate proven while its transaction could still be aborted."""
+    events, uncommitted = _list_repeats(facts)
+    return any(
+        _UncommittedBatch(event.replica_id, event.offset, is_open=False) in uncommitted
+        for event in events
+        if (event.name, event.offset) == (finding.partition_name, finding.first_offset)
+    )
+
+
+def _advise_prevention(facts: Facts, event: SequenceEvent) -> Advice:
+    """A broker dates a producer by its last batch (Kafka: `ProducerStateManager.isProducerExpired`).
+
+    The log does not say when a batch with a client's timestamp arrived, so the advice leaves that to the reader.
+    """
+    log = facts.replica_by_id[event.replica_id]
+    notes = facts.plan.log_dir_by_path[log.log_dir].fetch
+    setting = notes.broker_settings.get(_EXPIRATION, "") if notes else ""
+    expiration_ms = int(setting) if setting.isdecimal() else _DEFAULT_EXPIRATION_MS
+    limit = (
+        f"{format_span(expiration_ms)} {'on this broker' if setting.isdecimal() else 'by default'}"
+    )
+    age_ms = (facts.config.copy_started_ms or 0) - (event.timestamp_ms or 0)
+    is_old = event.timestamp_ms is not None and age_ms > expiration_ms
+    age = (
+        f" The timestamp of this batch was {format_span(age_ms)} old when the copy began."
+        if is_old
+        else ""
+    )
+    return Advice(
+        Step(
+            "Look for a retry in the producer's log. A broker accepts a retry as a new batch if it has forgotten the "
+            f"producer. It does that when the timestamps of its last batch are older than {_EXPIRATION}, which is "
+            f"{limit}.{age}"
+        ),
+        Case(
+            "If the producer sends old timestamps, as in a backfill, it can be forgotten at any moment. Give the "
+            f"records current timestamps, or set {_EXPIRATION} above their age."
+        ),
+        Case(
+            f"Otherwise, keep {_EXPIRATION} longer than the delivery.timeout.ms of every producer."
+        ),
+    )
 
 
 def _describe_write(event: SequenceEvent) -> str:
@@ -128,7 +213,6 @@ def _describe_exact(event: SequenceEvent) -> Finding:
             Step(
                 f"When you process the partition again, skip {format_offsets([(event.offset, event.last_offset)])}."
             ),
-            _PREVENT,
         ),
         places=[
             event.cite(event.other_offset, "first time"),
@@ -175,7 +259,7 @@ def _describe_overlap(event: SequenceEvent) -> Finding:
         ranges=ranges,
         title=title,
         explanation=explanation,
-        advice=Advice(Step(f"{advice}."), _PREVENT),
+        advice=Advice(Step(f"{advice}.")),
         places=[*first_times, event.cite(event.offset, "second time")],
     )
 
@@ -197,5 +281,6 @@ DETECTOR = Detector(
     (Need.BATCHES,),
     find,
     classes=CLASSES,
+    is_corrected=_is_corrected,
     refuted_by="only a damaged batch header, because both batches are in the log",
 )

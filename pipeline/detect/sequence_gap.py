@@ -13,7 +13,8 @@ The finding also says what else the log shows at that place, because it may be t
 the producer's first batch in the partition, or a snapshot that no longer lists the producer.
 
 Normal: Sequences wrap around at 2147483647, and a new epoch begins at 0. If compaction, retention or DeleteRecords
-removed batches, the producer's next batch may have any sequence number.
+removed batches, the producer's next batch may have any sequence number. A gap before an aborted batch is harmless if
+no committed transaction can lie in it. If that is not known, or the batch is still open, the loss is unproven.
 
 Refuted by: A batch with the missing numbers, in a segment that is not in the copy.
 """
@@ -24,7 +25,8 @@ from collections.abc import Iterator
 from enum import StrEnum
 from typing import NamedTuple
 
-from pipeline.detect.common.detector import Detector, FindingClass, Need
+from pipeline.detect.common.aborted_gaps import GapContent, classify_gaps
+from pipeline.detect.common.detector import Detector, FindingClass, Need, Objection
 from pipeline.detect.common.producer_spans import read_spans
 from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.model.advice import Advice, Step
@@ -45,7 +47,8 @@ LOST = FindingClass(
     advice=Advice(
         "Records may have been lost. Only the producer can tell.",
         Step(
-            "Look for delivery errors in the producer's log at that time, and send any missing records again."
+            "Look for delivery errors in the producer's log at that time, and send any missing records again. Leave "
+            "out those of transactions that were not committed."
         ),
         Step(
             "If the leader changed at that time, set unclean.leader.election.enable=false, min.insync.replicas=2 "
@@ -56,6 +59,7 @@ LOST = FindingClass(
             "3.4, the setting is transactional.id.expiration.ms."
         ),
     ),
+    prevents_pass=Objection.UNHEALTHY_LOG,
     can_follow_lost_tail=True,
 )
 RESET = FindingClass(
@@ -94,6 +98,11 @@ CAUSES = {
     "producer's state",
 }
 
+_ASSUMED = {
+    GapContent.COMMITTED: [],
+    GapContent.UNKNOWN: [Assumption.GAP_HELD_COMMIT],
+    GapContent.OPEN: [Assumption.TRANSACTION_COMMITS],
+}
 _KINDS = ("gap", "first", "reset", "bump_not_zero")
 """The kinds of `silver.sequence_event` that are reported here. The others are duplicates and zombie writes."""
 
@@ -123,8 +132,7 @@ _EXPIRIES = Query(
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each batch after a gap."""
-    events = [event for event in facts.select(SEQUENCE_EVENTS) if event.kind in _KINDS]
-    events = _recognise_gaps(facts, events)
+    events, contents = _list_events(facts)
     gaps = (
         (event.replica_id, event.producer_id, event.previous_offset, event.offset)
         for event in events
@@ -132,7 +140,25 @@ def find(facts: Facts) -> Iterator[Finding]:
     )
     expiries = set(facts.select(_EXPIRIES, gaps=gaps))
     for event in events:
-        yield _describe(event, _choose_cause(event, (event.replica_id, event.offset) in expiries))
+        place = event.replica_id, event.offset
+        content = contents.get(place, GapContent.COMMITTED)
+        if content is not GapContent.ABORTED:
+            yield _describe(event, _choose_cause(event, place in expiries), content)
+
+
+def _list_events(facts: Facts) -> tuple[list[SequenceEvent], dict[tuple[int, int], GapContent]]:
+    events = [event for event in facts.select(SEQUENCE_EVENTS) if event.kind in _KINDS]
+    events = _recognise_gaps(facts, events)
+    return events, classify_gaps(facts, [event for event in events if event.kind == "gap"])
+
+
+def _is_corrected(facts: Facts, finding: Finding) -> bool:
+    events, contents = _list_events(facts)
+    return any(
+        contents.get((event.replica_id, event.offset)) is GapContent.ABORTED
+        for event in events
+        if (event.name, event.offset) == (finding.partition_name, finding.first_offset)
+    )
 
 
 def _recognise_gaps(facts: Facts, events: list[SequenceEvent]) -> list[SequenceEvent]:
@@ -161,7 +187,7 @@ def _choose_cause(event: SequenceEvent, has_expired: bool) -> GapCause:
     )
 
 
-def _describe(event: SequenceEvent, cause: GapCause) -> Finding:
+def _describe(event: SequenceEvent, cause: GapCause, content: GapContent) -> Finding:
     kind = event.kind
     producer = f"producer {event.producer_id}"
     title = f"The sequence numbers of {producer} restart in {event.name}"
@@ -181,7 +207,7 @@ def _describe(event: SequenceEvent, cause: GapCause) -> Finding:
     return event.describe(
         label=LOST.name if kind in ("gap", "first") else RESET.name,
         severity=MAJOR if kind == "gap" else INFO,
-        assumes=[Assumption.SEQUENCES_BEGAN_IN_LOG] if kind == "first" else [],
+        assumes=[Assumption.SEQUENCES_BEGAN_IN_LOG] if kind == "first" else _ASSUMED[content],
         title=title,
         explanation=f"Producer {event.producer_id} epoch {event.producer_epoch} wrote sequence "
         f"{event.first_sequence} at offset {event.offset}. {before}. {CAUSES[cause]}. Only the client can tell "
@@ -200,5 +226,6 @@ DETECTOR = Detector(
     (Need.BATCHES,),
     find,
     classes=CLASSES,
+    is_corrected=_is_corrected,
     refuted_by="a batch with the missing numbers in a segment that is not in the copy",
 )

@@ -167,8 +167,10 @@ SEQUENCE_VIEWS = {
             partition_leader_epoch AS leader_epoch, is_transactional, max_timestamp_ms AS timestamp_ms
         FROM {{with_repeat}}
         -- The next step of a later life is plain, although it lies below what an earlier life reached.
+        -- So is one after a wrap that the cleaner has removed.
         WHERE repeat_number = 1 AND (
-            step = 'back' AND overlap_offset IS NULL AND life > 0 AND base_sequence = (previous_end + 1) % {_WRAP}
+            step = 'back' AND overlap_offset IS NULL AND base_sequence = (previous_end + 1) % {_WRAP}
+                AND (life > 0 OR (history_start_offset <> 0 AND has_first_batch IS NOT TRUE))
         ) IS NOT TRUE""",
 }
 """From `{batches}` of producers to irregular steps, with one row for each item of `REPEATED` and at least one."""
