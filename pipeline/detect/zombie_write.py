@@ -10,12 +10,12 @@ Rule: The audit uses only the order of the records in the logs, and never a clie
 * `after_fence`: Data of an old epoch belongs to no transaction. The coordinator's history must show this without a gap.
   In addition, one of these must be true: no marker separates the data from data of a later epoch; the marker of a later
   epoch's transaction ended the data; or the transactional id has moved on and has no transaction of the old epoch left.
-* `stale_coordinator`: A marker has a lower coordinator epoch than an earlier marker.
+* `stale_coordinator`: A marker has a lower coordinator epoch than an earlier marker, and cannot be an operator's.
 
 Normal: An ABORT marker with the next epoch directly after the data is how the coordinator fences a producer. A new
 producer id starts at epoch 0. CreateTime may have any value. If a transaction never got its marker in a partition, data
 of a later epoch may follow it there, and `marker_audit` reports that. If the coordinator's records of that time were
-compacted or not copied, the marker may have been lost, so `after_fence` is not reported.
+compacted or not copied, the marker may have been lost, so [`mixed_epochs`](mixed_epochs.md) reports the data.
 
 Refuted by: A marker between the two epochs that is missing from the copy.
 """
@@ -143,11 +143,27 @@ def find(facts: Facts) -> Iterator[Finding]:
         may_be_regressed = has_omitted_events or is_regressed
         if txn.zombie and not may_be_regressed:
             yield _describe_fenced(txn, txn.zombie)
-        if txn.has_stale_coordinator and txn.alignment not in (
-            MarkerAlignment.MANUAL_ABORT,
-            MarkerAlignment.CONTEXT,
-        ):
+        if txn.has_stale_coordinator and not _may_be_by_operator(txn):
             yield _describe_stale(txn)
+
+
+def _may_be_by_operator(txn: PartitionTxn) -> bool:
+    """If the leader has forgotten a producer, kafka-transactions.sh aborts its hang with coordinator epoch 0.
+
+    That marker can look just like a decided ABORT that was lost, or like a repeat of one.
+    """
+    if txn.marker_type == ControlType.COMMIT:
+        return False
+    has_decision = txn.alignment in (MarkerAlignment.ALIGNED, MarkerAlignment.RESENT)
+    return not has_decision or (txn.marker_coordinator_epoch == 0 and txn.first_offset is not None)
+
+
+def _is_corrected(facts: Facts, finding: Finding) -> bool:
+    place = finding.partition_name, finding.first_offset
+    return finding.is_of(STALE_COORDINATOR) and any(
+        (txn.name, txn.marker_offset) == place and _may_be_by_operator(txn)
+        for txn in facts.select(UNUSUAL_TXNS)
+    )
 
 
 def _describe_regressed(event: SequenceEvent) -> Finding:
@@ -226,6 +242,7 @@ DETECTOR = Detector(
     (Need.BATCHES,),
     find,
     classes=CLASSES,
+    is_corrected=_is_corrected,
     cause_rank=1,
     caused_by=INSIDE_HANGING_TRANSACTION,
     get_cause_key=_get_cause_key,
