@@ -544,9 +544,9 @@ PARTITION_TXN = Table(
             "reason_code",
             "string",
             "The reason as a fixed value, where findings or advice depend on it; else null. For an open transaction: "
-            "lost_commit, lost_abort, last_epoch, overdue, listed_later, disputed or broken_log. "
+            "lost_commit, lost_abort, last_epoch, overdue, listed_later, old_without_owner, disputed or broken_log. "
             "For one that the marker of "
-            "another transaction ended: late_copy, skipped or aborted_by_hand.",
+            "another transaction ended: late_copy, skipped, may_be_skipped, later_epoch or aborted_by_hand.",
             True,
         ),
         Column(
@@ -652,6 +652,13 @@ TRANSACTION_PARTITION = Table(
         IS_PROVISIONAL,
         IS_CARRIED,
         _IS_COUNTED_AGAIN,
+        Column(
+            "missing_sign",
+            "string",
+            "What suggests that the marker is missing, if that is not proven: marker_count, early_records or "
+            "copy_time.",
+            True,
+        ),
     ),
     (
         "copy",

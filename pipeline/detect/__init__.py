@@ -13,6 +13,7 @@ _MODULES = (
     "zombie_write",
     "write_outside_transaction",
     "marker_audit",
+    "mixed_epochs",
     "coordinator_state",
     "committed_offset",
     "served_offset",

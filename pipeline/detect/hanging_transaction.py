@@ -42,7 +42,7 @@ complete copy, so it does not show such a loss by itself.
 The advice depends on [whether the records were committed](../reference/hangs.md#whether-the-records-were-committed),
 which the column `record_outcome` says. An abort would hide committed records. If the cleaner has removed the
 decision, a COMMIT marker of the same transaction in another partition stands in for it, under the conditions of
-[`marker_audit/torn`](marker_audit.md).
+[`marker_audit/torn`](marker_audit.md). The hang stays proven, but its outcome then has an open assumption.
 
 An outcome [stays proven](../concepts/proofs.md#the-outcome-of-hanging-records) in later runs with the same output.
 
@@ -85,7 +85,7 @@ from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, PROVEN, Finding
 from pipeline.model.text import format_count, format_value
 from pipeline.replay.markers.labels import TxnJudgement
-from pipeline.replay.markers.outcome import Basis
+from pipeline.replay.markers.outcome import RecordOutcome
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
@@ -189,11 +189,6 @@ _WITHOUT_OWNER = (
     TxnJudgement.EPOCH_MISMATCH,
     TxnJudgement.OWNER_NOT_COPIED,
 )
-_COMMITTED_ELSEWHERE = (
-    "This run did not find the coordinator's decision, but another partition has a COMMIT marker of the transaction. "
-    "That marker shows the outcome here too, unless the broker accepted these records without adding their partition "
-    "to the transaction."
-)
 _get_writer = attrgetter("copy", "topic", "partition", "producer_id")
 
 
@@ -231,9 +226,9 @@ def find(facts: Facts) -> Iterator[Finding]:
             ),
             is_proven_by_release=hangs_in_given_release(facts, txn),
         )
-        if _get_writer(txn) in by_marker:
-            finding = replace(finding, explanation=f"{finding.explanation} {_COMMITTED_ELSEWHERE}")
-        is_committed = recalled is Basis.LOST_COMMIT
+        if recalled and recalled.is_assumed:
+            finding = replace(finding, assumes=(*finding.assumes, Assumption.OUTCOME_AS_ELSEWHERE))
+        is_committed = recalled is not None and recalled.outcome is RecordOutcome.COMMITTED
         yield replace(finding, record_outcome="committed") if is_committed else finding
 
 

@@ -6,7 +6,8 @@ Promise: Every partition of a transaction gets a marker with the outcome that th
 Rule: The coordinator first records its decision (PrepareCommit or PrepareAbort). Then it sends the markers, and finally
 it records that the transaction is complete (CompleteCommit or CompleteAbort). The audit compares each decision with its
 first marker in each partition.
-* `missing`: The transaction is complete, but one of its partitions has no marker.
+* `missing`: The transaction is complete, but one of its partitions has no marker. If clocks cannot pair markers with
+  transactions, the audit compares their number, order and outcomes. A sign without a proof keeps the run from passing.
 * `vanished`: The partition has no record of that transaction either, so whatever it committed there is lost. An
   unclean leader election can cause this. A producer can also add a partition and never write to it, so check that
   before you send records again. The log must be whole and not compacted from the producer's previous marker on, or
@@ -21,8 +22,8 @@ first marker in each partition.
 * `torn`: One transaction was partly committed and partly aborted. For example, it has a COMMIT marker in `orders-0` and
   an ABORT marker in `payments-0`. It can also happen in one partition, when a marker ends the records of another
   transaction that has the opposite outcome. That marker was sent again after the next transaction had begun to write,
-  or the marker of the previous transaction never arrived. In that case, it is enough that an
-  [earlier run has proven](../concepts/proofs.md#how-a-hang-ends) the outcome of the records. An operator's abort of
+  or the marker of the previous transaction never arrived. In that case, an epoch, a broker's time or an
+  [earlier run](../concepts/proofs.md#how-a-hang-ends) must prove that it wrote the records. An operator's abort of
   an active transaction also tears it, if the producer then commits. Under transaction.version 2, the epochs prove that
   even if the abort came within `clock_skew_ms` of the transaction's start. If the cleaner has removed the decision, the
   audit compares the markers of a transaction with each other. That needs transaction.version 2, or an incremental
@@ -51,7 +52,7 @@ Refuted by: A record of `__transaction_state`, or a marker, in a file that is no
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator
+from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
@@ -62,7 +63,7 @@ from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
     PartitionTxn,
 )
-from pipeline.detect.hangs.open_transactions import SKIPPED_PARTITION, is_same_partition
+from pipeline.detect.hangs.open_transactions import is_same_partition
 from pipeline.detect.markers.classes import (
     CLASSES,
     CODE,
@@ -74,7 +75,9 @@ from pipeline.detect.markers.classes import (
     WRONG_OUTCOME,
 )
 from pipeline.detect.markers.missing_markers import describe_missing, describe_vanished
+from pipeline.detect.markers.remedies import REMEDIES
 from pipeline.detect.markers.sibling_markers import Siblings, list_torn_siblings
+from pipeline.detect.markers.skipped_markers import advise_separating, find_torn_by_next_marker
 from pipeline.detect.markers.split_transactions import find_split_transactions
 from pipeline.detect.markers.unjudged_markers import (
     describe_unjudged,
@@ -94,6 +97,7 @@ from pipeline.model.text import format_value
 from pipeline.replay.known_defects import advise_upgrade, get_defect
 from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.replay.markers.reasons import Reason
+from pipeline.replay.markers.torn import AFTER_LOST_MARKER
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -126,38 +130,13 @@ _REPAIR_TORN = Step(
     "If the application's log shows that this partition has the wrong outcome, repair only its records, as "
     "docs/guides/repair.md describes."
 )
+_CHECK_MEMBERSHIP = Step(
+    "Check in the application's log that the transaction wrote these records. If it did not, do not send them again."
+)
 _LATE = (
     "Under transaction.version 2, brokers with the fix of KAFKA-19446 refuse a marker that arrives so late. "
     + advise_upgrade(get_defect(19446))
 )
-
-
-class _Remedy(NamedTuple):
-    """What became of records that the wrong marker ended, and what to do in each situation."""
-
-    fate: str
-    while_open: str
-    after_end: str
-    for_offsets: str
-
-
-_REMEDIES = {
-    True: _Remedy(
-        fate="are committed permanently",
-        while_open="Let the application commit the rest of the transaction.",
-        after_end="Correct what consumers did with these records. No marker can hide them any more.",
-        for_offsets="Check the committed offsets of this application's groups. They may skip records that were "
-        "never processed.",
-    ),
-    False: _Remedy(
-        fate="are permanently hidden from read_committed consumers",
-        while_open="Let the application abort the rest of the transaction, and then send all its records again.",
-        after_end="Send these records again. A read_uncommitted consumer can still read them.",
-        for_offsets="Check the committed offsets of this application's groups. They continue from older offsets "
-        "and process records again.",
-    ),
-}
-"""By whether the wrong marker is a COMMIT."""
 
 
 class _Transaction(NamedTuple):
@@ -182,10 +161,10 @@ _get_transaction = attrgetter(*_Transaction._fields)
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each marker that is wrong or missing, and one for each partition with unjudged ones."""
-    missing = [
-        marker for marker in facts.select(UNUSUAL_MARKERS) if marker.status == MarkerStatus.MISSING
-    ]
-    vanished = select_vanished(facts, missing)
+    missing = [marker for marker in facts.select(UNUSUAL_MARKERS) if marker.may_be_missing]
+    vanished = select_vanished(
+        facts, [marker for marker in missing if marker.status == MarkerStatus.MISSING]
+    )
     for marker in missing:
         yield describe_vanished(marker) if marker in vanished else describe_missing(marker)
     txns = list(facts.select(UNUSUAL_TXNS))
@@ -197,15 +176,18 @@ def find(facts: Facts) -> Iterator[Finding]:
         label = "duplicate" if txn.alignment == MarkerAlignment.RESENT else txn.alignment
         if label == WRONG_OUTCOME.name and _get_transaction(txn) in right_elsewhere:
             label = "torn"
-        if label in _TITLES:
+        if label in _TITLES and txn.reason_code != Reason.SKIPPED:
             yield _describe_marker(txn, label)
+    yield from find_torn_by_next_marker(
+        facts, [txn for txn in txns if txn.reason_code in AFTER_LOST_MARKER], missing
+    )
     yield from map(_describe_siblings, list_torn_siblings(facts))
     yield from find_split_transactions(facts)
     yield from map(describe_unjudged, select_unjudged(facts))
 
 
 def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
-    is_foreign = txn.reason_code in (Reason.LATE_COPY, Reason.SKIPPED, Reason.ABORTED_BY_HAND)
+    is_foreign = txn.reason_code in (Reason.LATE_COPY, Reason.ABORTED_BY_HAND)
     advice = _choose_foreign_advice(txn, label) if is_foreign else _COMPARE
     if label == TORN.name and not is_foreign and txn.topic != OFFSETS_TOPIC:
         advice = Advice(advice, _REPAIR_TORN)
@@ -235,45 +217,23 @@ def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
 
 
 def _name_ended_records(txn: PartitionTxn, label: str) -> list[AffectedRange]:
-    """After a skipped marker, the next one also ends the records of its own transaction, and rightly."""
     if label not in (TORN.name, WRONG_OUTCOME.name, UNEXPECTED.name):
         return []
     effect = Effect.LOST
     if txn.marker_type == CONTROL_COMMIT:
         effect = Effect.UNEXPECTED if label == UNEXPECTED.name else Effect.ABORTED
-    is_partial = txn.reason_code == Reason.SKIPPED and txn.batch_count != 1
-    return txn.name_records(effect, is_partial=is_partial)
+    return txn.name_records(effect)
 
 
 def _choose_foreign_advice(txn: PartitionTxn, label: str) -> Advice:
     """Says what became of the records that the marker of another transaction ended, and what is left to do."""
-    remedy = _REMEDIES[txn.marker_type == CONTROL_COMMIT]
+    remedy = REMEDIES[txn.marker_type == CONTROL_COMMIT]
     action = remedy.while_open if label == UNEXPECTED.name else remedy.after_end
     step = Step(remedy.for_offsets if txn.topic == OFFSETS_TOPIC else action)
     first = format_value(txn.first_offset)
     last = format_value(txn.last_offset)
-    if txn.reason_code != Reason.SKIPPED:
-        ending = _LATE if txn.reason_code == Reason.LATE_COPY else _COMPARE
-        return Advice(f"The records at offsets {first}..{last} {remedy.fate}.", step, ending)
-    return Advice(
-        f"The records of that transaction, from offset {first} on, {remedy.fate}.",
-        _advise_separating(txn),
-        step,
-        SKIPPED_PARTITION,
-    )
-
-
-def _advise_separating(txn: PartitionTxn) -> Advice:
-    """After a lost marker, repairing all that the next marker ended would damage the next transaction."""
-    if txn.batch_count == 1 or txn.topic == OFFSETS_TOPIC:
-        return Advice()
-    return Advice(
-        Step(
-            f"Find out from the application's log which records at offsets {txn.first_offset}..{txn.last_offset} of "
-            f"{txn.name} belong to the torn transaction. The later ones may belong to the producer's next transaction, "
-            "and have the right outcome. Leave those out of the next step."
-        )
-    )
+    ending = _LATE if txn.reason_code == Reason.LATE_COPY else _COMPARE
+    return Advice(f"The records at offsets {first}..{last} {remedy.fate}.", step, ending)
 
 
 def _describe_siblings(pair: Siblings) -> Finding:
@@ -282,14 +242,13 @@ def _describe_siblings(pair: Siblings) -> Finding:
     is_commit = txn.marker_type == CONTROL_COMMIT
     committed, aborted = (txn, witness) if is_commit else (witness, txn)
     effect = Effect.ABORTED if is_commit else Effect.LOST
-    # The transactions of any epochs in between have lost their markers too, and may have either outcome.
-    if pair.is_by_epoch and (txn.max_epoch or 0) - (txn.min_epoch or 0) <= 1:
+    if pair.is_by_epoch:
         ranges = txn.name_records(effect, epoch=txn.min_epoch)
         separation = Advice()
         place = f"of epoch {txn.min_epoch} in {txn.name}, which this finding lists,"
     else:
         ranges = txn.name_records(effect, is_partial=True)
-        separation = _advise_separating(txn)
+        separation = advise_separating(txn)
         place = _name_place(txn)
     if pair.may_witness_be_wrong:
         ranges += witness.name_records(Effect.LOST, is_partial=True)
@@ -308,6 +267,7 @@ def _describe_siblings(pair: Siblings) -> Finding:
     )
     return txn.describe_marker(
         label=TORN.name,
+        assumes=Assumption.PARTITION_WAS_ADDED.unless(pair.is_listed),
         title=f"{_TITLES[TORN.name]} ({txn.name} offset {txn.marker_offset})",
         explanation=f"The batches of producer {txn.producer_id} at offset {committed.first_offset} of "
         f"{committed.name} and at offset {aborted.first_offset} of {aborted.name} belong to one transaction, because "
@@ -315,6 +275,7 @@ def _describe_siblings(pair: Siblings) -> Finding:
         f"offset {aborted.marker_offset} ended the second.",
         advice=Advice(
             Step("Check whether someone has already repaired this. If so, skip the other steps."),
+            "" if pair.is_listed else _CHECK_MEMBERSHIP,
             separation,
             repair,
             "The logs do not show the cause. After a marker is lost, for example in an unclean leader election, the "
@@ -335,12 +296,14 @@ def _name_place(txn: PartitionTxn) -> str:
 
 
 def _advise_repair(txn: PartitionTxn, place: str) -> str:
-    remedy = _REMEDIES[txn.marker_type == CONTROL_COMMIT]
-    action = remedy.for_offsets if txn.topic == OFFSETS_TOPIC else remedy.after_end
+    remedy = REMEDIES[txn.marker_type == CONTROL_COMMIT]
+    action = remedy.choose_repair(txn)
     return f"its records {place} have the wrong outcome. {action}"
 
 
-def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) -> Finding:
+def describe_wrong_end(
+    txn: PartitionTxn, *, is_partial: bool, assumes: Sequence[Assumption]
+) -> Finding:
     """Makes the finding about a marker that ended a hang against the outcome that an earlier run has proven.
 
     Args:
@@ -348,18 +311,18 @@ def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) 
         is_partial: The outcome is known only for some of the records.
     """
     is_commit = txn.marker_type == CONTROL_COMMIT
-    remedy = _REMEDIES[is_commit]
+    remedy = REMEDIES[is_commit]
     records = f"records of producer {txn.producer_id} at offsets {txn.first_offset}..{format_value(txn.last_offset)}"
     outcome = (
         "were not committed"
         if is_commit
-        else "were committed"
-        if is_proven
         else "were probably committed"
+        if assumes
+        else "were committed"
     )
     finding = txn.describe_marker(
         label=TORN.name,
-        assumes=Assumption.COMMIT_INCLUDED_RECORDS.unless(is_proven),
+        assumes=assumes,
         title=f"{'A COMMIT marker exposed' if is_commit else 'An ABORT marker hid'} records that {outcome} "
         f"({txn.name} offset {txn.marker_offset})",
         explanation=f"An earlier run showed that {'some or all' if is_partial else 'the'} {records} of {txn.name} "
@@ -371,9 +334,9 @@ def describe_wrong_end(txn: PartitionTxn, *, is_partial: bool, is_proven: bool) 
             Step(
                 "Find out from the application's log which of them it committed. Leave out the others."
             )
-            if is_partial
+            if is_partial or assumes
             else "",
-            Step(remedy.for_offsets if txn.topic == OFFSETS_TOPIC else remedy.after_end),
+            Step(remedy.choose_repair(txn)),
         ),
         refuted_by="an earlier marker of this producer that is not in the copy",
         places=[

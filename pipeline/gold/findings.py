@@ -16,6 +16,7 @@ from pipeline.detect import (
     get_class,
     get_detector,
     lso_pinned,
+    mixed_epochs,
     replica_divergence,
     visibility,
 )
@@ -106,7 +107,7 @@ def detect(
     detectors = [detector for detector in DETECTORS if unmet_needs.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
     findings = [finding for of_detector in by_detector for finding in of_detector]
-    findings = name_offset_race(facts, findings)
+    findings = name_offset_race(facts, mixed_epochs.drop_explained(facts, findings))
     findings = visibility.name_as_cause(replica_divergence.share_advice(findings))
     return complete_findings(facts, findings, previous)
 

@@ -18,7 +18,12 @@ from pipeline.gold import findings as finding_rows
 from pipeline.gold.affected_ranges import update_ranges
 from pipeline.gold.proofs import renewal, repairs
 from pipeline.gold.proofs.advice import recall_advice
-from pipeline.gold.proofs.endings import find_endings, find_settled_markers, pair_with_hangs
+from pipeline.gold.proofs.endings import (
+    find_endings,
+    find_settled_epochs,
+    find_settled_markers,
+    pair_with_hangs,
+)
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.outcomes import OpenRecords
 from pipeline.gold.proofs.proof import RULE_VERSION, Proof
@@ -154,7 +159,11 @@ class _Comparison:
     def end_missing_markers(self) -> None:
         """A lost marker never arrives, so each full read finds it again. It still ends with the hang that it caused."""
         earlier = [*filter(self._is_valid, self._memory.proofs), *self._ended]
-        for proof, reason in find_settled_markers(list(self._current.values()), earlier):
+        current = list(self._current.values())
+        for proof, reason in (
+            *find_settled_markers(current, earlier),
+            *find_settled_epochs(current, earlier),
+        ):
             if (
                 self._current.pop(proof.finding_id, None)
                 and proof.finding_id in self._memory.previous_statuses

@@ -33,8 +33,23 @@ _COMMAND = re.compile(
     rf"kafka-[a-z-]+\.sh (?:{ANY_CLUSTER}|--bootstrap-server {_SHELL_WORD}(?: --command-config {_SHELL_WORD})?)"
     r"(?: [A-Za-z0-9._:/=@-]+)+(?=$|[;.)]|:? [A-Za-z(])"
 )
+_COMMITTED_ELSEWHERE = "another partition has a COMMIT marker of the transaction."
+_TORN_BY_EPOCH = "and each transaction of this producer has its own epoch."
+_TORN_BY_NEXT_MARKER = (
+    "its own marker never came, and the next one of its producer ended its records"
+)
 SEGMENT_CACHE = "bronze/_readings"
 """Up to 1.3.0, full audits cached decoded segments in this folder of the output. A run removes it."""
+
+
+def rests_on_other_partition(explanation: str) -> bool:
+    """Whether a hang or a torn transaction of 1.5.0 took its outcome from a marker of the same epoch elsewhere."""
+    return _COMMITTED_ELSEWHERE in explanation or _TORN_BY_EPOCH in explanation
+
+
+def is_torn_by_next_marker(explanation: str) -> bool:
+    """Whether a release up to 1.5.0 called a transaction torn because it had lost its marker."""
+    return _TORN_BY_NEXT_MARKER in explanation
 
 
 def lacks_statistics(properties: Mapping[str, str]) -> bool:

@@ -11,7 +11,8 @@ from schemas.gold import Effect
 
 MAX_RANGES = 10
 EFFECTS = {effect: spell_out(effect) for effect in Effect} | {
-    Effect.ABORTED: "aborted but delivered"
+    Effect.ABORTED: "aborted but delivered",
+    Effect.UNCERTAIN: "may have the wrong outcome",
 }
 _READABILITY = {
     True: "still in the log",

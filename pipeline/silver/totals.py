@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from pipeline.model.query import Query, format_list
 from pipeline.replay.markers.labels import MarkerAlignment
+from pipeline.replay.markers.reasons import Reason
 from pipeline.silver import times
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, ControlType
 
@@ -22,6 +23,10 @@ MAY_LACK_OWN_MARKER = f"""marker_epoch - 1 > min_epoch OR max_epoch > min_epoch
     OR (marker_epoch = min_epoch AND marker_type = {ControlType.ABORT:d}
         AND alignment IN ('{MarkerAlignment.CONTEXT}', '{MarkerAlignment.NOT_COPIED}'))"""
 """Under transaction version 2, a transaction has one epoch, and its marker has the next."""
+HAS_LATER_MARKER = f"""reason_code = '{Reason.LATER_EPOCH}'
+    OR (marker_type = {ControlType.COMMIT:d} AND marker_epoch - 1 > max_epoch)"""
+"""A commit raises the epoch by at most one. Some brokers have raised it further for an abort."""
+HAS_MIXED_EPOCHS = f"min_epoch < max_epoch OR {HAS_LATER_MARKER}"
 LENGTH = "if(marker_ms >= 0, try_subtract(marker_offset, first_offset), NULL)"
 """The lag that a transaction causes just before its marker. The longest one makes the peak of its partition."""
 
@@ -153,6 +158,7 @@ class PartitionTotals(NamedTuple):
     undated_commits: int
     has_version_2_commit: bool
     may_lack_own_marker: bool
+    has_mixed_epochs: bool
 
     @property
     def name(self) -> str:
@@ -177,6 +183,7 @@ PARTITION_TOTALS = Query(
         ) AS undated_commits,
         count_if(has_data AND {IS_VERSION_2_COMMIT}) > 0 AS has_version_2_commit,
         count_if(has_data AND ({MAY_LACK_OWN_MARKER})) > 0 AS may_lack_own_marker,
+        count_if(has_data AND ({HAS_MIXED_EPOCHS})) > 0 AS has_mixed_epochs,
         count_if(has_data) AS transactions, min(if(has_data AND is_open, first_offset, NULL)) AS lso,
         max(if(has_data, {LENGTH}, NULL)) AS longest, min(if(has_data, marker_offset, NULL)) AS first_marker_offset,
         max(if(has_data, marker_offset, NULL)) AS last_marker_offset

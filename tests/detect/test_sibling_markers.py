@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from pipeline.model.assumptions import Assumption
 from schemas.codes import TXN_TOPIC
 from tests.support import builders, harness
 from tests.support.builders import ABORT, COMMIT, NOW_MS
@@ -16,7 +17,7 @@ pytestmark = [pytest.mark.spark, pytest.mark.slow]
 CASES = {
     "lost COMMIT": ("d0 C1 d1 d1 d2 A3", "d1 C2", [("lost", 2, 3, True)]),
     "lost ABORT": ("d0 C1 d1 d2 C3", "d1 A2", [("aborted", 2, 2, True)]),
-    "two lost markers": ("d0 C1 d1 d2 d3 A4", "d1 C2", [("lost", 2, 4, False)]),
+    "two lost markers": ("d0 C1 d1 d2 d3 A4", "d1 C2", [("lost", 2, 2, True)]),
     "aborted by hand": ("d0 C1 d1 A1 C2", "d1 C2", [("lost", 2, 2, True)]),
     "aborted by hand, and continued": ("d0 C1 d1 A1 d1 C2", "d0 C1", [("lost", 2, 2, True)]),
     "hang of a commit": ("d0 C1 d1 d1", "d1 C2", ["committed"]),
@@ -64,10 +65,9 @@ def build_decision(listed):
         yield builders.txn_entry(offset, "writer", value, timestamp_ms=NOW_MS + 1)
 
 
-@shared_fixture
-def findings(root, case, listed):
+def read_histories(root, histories, listed=()):
     disk = LogDir(root, 1)
-    for partition, history in enumerate(CASES[case][:2]):
+    for partition, history in enumerate(histories):
         disk.segment("orders", partition, list(build_batches(history)))
     later_ms = NOW_MS + 3_600_000
     last = builders.txn_value(
@@ -76,7 +76,14 @@ def findings(root, case, listed):
     entry = builders.txn_entry(40, "writer", last, timestamp_ms=later_ms)
     disk.segment(TXN_TOPIC, 0, [*build_decision(listed), entry], base_offset=0)
     disk.finish()
-    (result,) = follow(harness.read(root), codes=["marker_audit", "hanging_transaction"])
+    return harness.read(root)
+
+
+@shared_fixture
+def findings(root, case, listed):
+    (result,) = follow(
+        read_histories(root, CASES[case][:2], listed), codes=["marker_audit", "hanging_transaction"]
+    )
     return result.findings
 
 
@@ -92,8 +99,9 @@ def test_markers_of_one_epoch_are_compared(findings, case):
     outcomes = [row.record_outcome for row in findings if row.code == "hanging_transaction"]
     assert torn + outcomes == CASES[case][2]
     assert {finding.partition for finding in findings} <= {0}
-    names_assumption = any("without adding their partition" in row.explanation for row in findings)
-    assert names_assumption == case.startswith("hang of a commit")
+    assumed = {assumption for finding in findings for assumption in finding.assumes}
+    assert (Assumption.OUTCOME_AS_ELSEWHERE in assumed) == case.startswith("hang of a commit")
+    assert (Assumption.PARTITION_WAS_ADDED in assumed) == ("lost" in case)
 
 
 @pytest.mark.parametrize("listed", [(0, 1), (1,)])
@@ -101,3 +109,28 @@ def test_markers_of_one_epoch_are_compared(findings, case):
 def test_a_decision_that_is_left_must_list_the_partition(findings, listed):
     is_committed = any(row.label == "torn" or row.record_outcome == "committed" for row in findings)
     assert is_committed == (0 in listed)
+
+
+@shared_fixture
+def nights_without_witness(root, ending):
+    """Only the first night has the other partition's marker."""
+    nights = (["d0 C1 d1", "d1 C2"], ["d0 C1 d1"], *[[f"d0 C1 d1 {ending}"]] * 2)
+    audits = [read_histories(root / str(number), logs) for number, logs in enumerate(nights)]
+    results = follow(*audits, codes=["marker_audit", "hanging_transaction", "mixed_epochs"])
+    return [
+        {row.label: list(row.assumes) for row in result.findings if not row.end_reason}
+        for result in results
+    ]
+
+
+@pytest.mark.parametrize(
+    ("ending", "expected"),
+    [
+        ("d2 C3", {}),
+        ("d2 A3", {"torn": [Assumption.PARTITION_WAS_ADDED], "shared_marker": []}),
+        ("d2 d3 C4", {"shared_marker": []}),
+    ],
+)
+def test_each_night_carries_the_assumption(nights_without_witness, expected):
+    hang = {"epoch_mismatch": [Assumption.OUTCOME_AS_ELSEWHERE]}
+    assert nights_without_witness == [hang, hang, expected, expected]

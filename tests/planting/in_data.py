@@ -176,3 +176,14 @@ def after_fence(logs):
     return txns[0].expect(
         "zombie_write/after_fence", "write_outside_transaction", "content_duplicate"
     )
+
+
+def shared_marker(logs):
+    """The same, but the coordinators' logs are not in the copy."""
+    place = after_fence(logs).must
+    for partition in Coordinator(logs).rows:
+        shutil.rmtree(logs.folder(TOPIC, partition))
+    return Planted(
+        place | {"code": "mixed_epochs", "class": "shared_marker"},
+        may=[{"code": "content_duplicate"}],
+    )

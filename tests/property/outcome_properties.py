@@ -26,11 +26,18 @@ RARE_SEEDS = {
     348: "a repeated marker comes before a lost commit",
     473: "a DENY rule hides a topic that the compacted coordinator logs no longer name",
     518: "commits with and without a marker alternate with aborts",
+    573: "without the decision, a write to a partition that was never added looks like a lost commit of its epoch",
 }
 """Histories that the first seeds lack. A change to the generator gives these seeds other histories."""
 _ABORT, _SAVE = " abort --topic", "kafka-console-consumer.sh"
 _BLAMING_RECORDS = ("zombie_write", "write_outside_transaction")
-_BLAMING_PARTITIONS = (*_BLAMING_RECORDS, "hanging_transaction", "marker_audit", "lso_pinned")
+_BLAMING_PARTITIONS = (
+    *_BLAMING_RECORDS,
+    "hanging_transaction",
+    "marker_audit",
+    "mixed_epochs",
+    "lso_pinned",
+)
 _LOSING_HISTORY = {"compacted coordinators", "compacted data", "retention", "stale replicas"}
 
 
@@ -175,7 +182,9 @@ class Look:
         outcome, writes = finding["record_outcome"], self._list_seen(row)
         if outcome == NOT_COMMITTED and any(write.is_committed for write in writes):
             yield "committed records are called not committed"
-        if outcome == COMMITTED and not all(write.is_committed for write in writes):
+        assumes_added = "outcome_as_elsewhere" in (finding["open_assumptions"] or ())
+        claimed = [write for write in writes if write.attempt or not assumes_added]
+        if outcome == COMMITTED and not all(write.is_committed for write in claimed):
             yield "uncommitted records are called committed"
         commands = [step["command"] or "" for step in finding["advice_steps"]]
         aborts = [number for number, command in enumerate(commands) if _ABORT in command]

@@ -5,7 +5,6 @@ AUDIT_OUTCOMES sets how many clusters are generated, and AUDIT_OUTCOME_SEED the 
 
 import pytest
 
-from pipeline.gate.policy import is_failing
 from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
 from tests.property.aged_cluster import AgedCluster
@@ -13,7 +12,7 @@ from tests.property.outcome_properties import QUICK_AUDITS, Look, Violation, Way
 from tests.property.simulated_client import SimulatedClient
 from tests.support import harness
 from tests.support.counts import choose_count
-from tests.support.doubts import list_doubts
+from tests.support.doubts import list_doubts, list_unpassed_topics
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
@@ -27,13 +26,12 @@ KNOWN_FAULTS = {
         (167, 769),
         "without the metadata log, a hang at the end of a quiet log can stay undecided",
     ),
-    573: "without the decision, a write to a partition that was never added looks like a lost commit of its epoch",
 }
 
 
 def check_audit(cluster, way, audit):
-    has_failed = any(is_failing(Finding.from_row(row), audit.config.gate) for row in audit.findings)
-    has_passed = not list_doubts(audit) and not has_failed
+    findings = list(map(Finding.from_row, audit.findings))
+    has_passed = not list_doubts(audit) and not list_unpassed_topics(audit, findings)
     return list(Look(cluster, way, audit.findings, has_passed=has_passed).check())
 
 

@@ -2,6 +2,9 @@
 
 from pipeline.coverage.doubts import list_messages
 from pipeline.detect import extents
+from pipeline.detect.objections import list_objections
+from pipeline.gate.policy import is_failing
+from pipeline.model.finding import Finding
 from pipeline.silver.facts import Facts
 
 
@@ -12,3 +15,10 @@ def list_doubts(facts: Facts) -> list[str]:
 def extract_facts(message: str) -> list[str]:
     """Returns the words of a message that hold a digit: its partitions, files, offsets and counts."""
     return [word.strip(".,:;()") for word in message.split() if any(map(str.isdigit, word))]
+
+
+def list_unpassed_topics(facts: Facts, findings: list[Finding]) -> set[str]:
+    """Returns the topics that have a failing finding or a doubt. The findings need their statuses."""
+    doubts = [*extents.list_doubts(facts), *list_objections(findings, ())]
+    failing = {finding.topic for finding in findings if is_failing(finding, facts.config.gate)}
+    return failing | {topic for doubt in doubts for topic, _ in doubt.partitions}

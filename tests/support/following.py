@@ -24,3 +24,10 @@ def follow(*audits, memory=None, codes=None):
         memory = Memory(list(map(Proof.from_row, rows)), statuses)
         results.append(result)
     return results
+
+
+PRODUCER_RULES = (
+    "hanging_transaction", "duplicate_batch", "zombie_write", "write_outside_transaction", "marker_audit",
+    "mixed_epochs", "sequence_gap", "manual_abort",
+)  # fmt: skip
+"""The detectors about markers, epochs and sequences."""

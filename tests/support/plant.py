@@ -38,7 +38,7 @@ _OLD = (
     in_data.orphan_producer, in_data.pinned, in_data.not_in_transaction, in_data.owner_not_copied,
     in_data.epoch_mismatch, in_data.prepare_stuck, in_data.past_deadline, in_data.snapshot_only,
     in_data.last_epoch, in_data.lost_commit, in_markers.split,
-    in_data.exact_duplicate, in_data.overlapping_duplicate, in_data.after_fence,
+    in_data.exact_duplicate, in_data.overlapping_duplicate, in_data.after_fence, in_data.shared_marker,
     in_markers.stale_coordinator, in_markers.partition_not_added, in_markers.swallowed, in_markers.after_completion,
     in_markers.missing, in_markers.unexpected, in_markers.manual_abort, in_markers.duplicate,
     in_markers.torn, in_markers.wrong_outcome, in_markers.other_clock, in_markers.ambiguous,
@@ -79,7 +79,7 @@ PLANTS: dict[str, Plant] = {
 }
 QUICK_PLANTS = {
     "hanging_transaction": "orphan_producer", "duplicate_batch": "exact_duplicate", "zombie_write": "after_fence",
-    "write_outside_transaction": "partition_not_added", "marker_audit": "torn",
+    "write_outside_transaction": "partition_not_added", "marker_audit": "torn", "mixed_epochs": "shared_marker",
     "coordinator_state": "illegal_transition", "committed_offset": "regressed", "offset_race": "bypass",
     "sequence_gap": "lost_batch", "visibility": "aborted_exposed", "lso_pinned": "pinned",
     "slow_transaction": "timed_out", "fencing_storm": "storm", "content_duplicate": "resent",

@@ -32,6 +32,9 @@ _AGAINST_DECISION = {
     MarkerAlignment.UNEXPECTED: "No coordinator decided that.",
     MarkerAlignment.MANUAL_ABORT: "No coordinator decided that.",
 }
+_MAYBE_MERGED = (
+    "That marker may belong to a later transaction than the first records, and not to their own."
+)
 _MERGED = (
     "An earlier marker was lost, so this one may have ended two transactions. The coordinator decided the opposite "
     "for the first of them, but the later records may have the right outcome."
@@ -148,6 +151,8 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
         return [_weigh_abort(frozenset({"operator", "stray_marker"}))]
     if _has_torn_finding(copy, partition_txn):
         return [_weigh_abort(frozenset({"operator", "stray_marker", "lost_marker"}))]
+    if _may_end_two_transactions(partition_txn):
+        return [_weigh_abort(_BY_COORDINATOR | {"operator", "lost_marker"})]
     transaction = copy.find_transaction(partition_txn)
     if transaction is not None and transaction["outcome"] == ControlType.ABORT:
         return explain_decision(transaction)
@@ -163,11 +168,18 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
     return [_weigh_abort(frozenset(fitting) or _BY_COORDINATOR | {"operator"})]
 
 
+def _may_end_two_transactions(partition_txn: Row) -> bool:
+    has_reason = partition_txn["reason_code"] in (Reason.MAY_BE_SKIPPED, Reason.LATER_EPOCH)
+    return has_reason or partition_txn["min_epoch"] != partition_txn["max_epoch"]
+
+
 def _has_torn_finding(copy: CopyTables, partition_txn: Row) -> bool:
     """A finding can know more than the row, from an earlier run or from the transaction's other markers."""
     marker = partition_txn["topic"], partition_txn["partition"], partition_txn["marker_offset"]
     return any(
-        finding.is_of(TORN) and (finding.topic, finding.partition, finding.first_offset) == marker
+        finding.is_of(TORN)
+        and (finding.topic, finding.partition, finding.first_offset) == marker
+        and not finding.assumes
         for finding in copy.findings
     )
 
@@ -181,6 +193,8 @@ def describe_end(partition_txn: Row) -> str:
         return f"ended{when} The input does not show whether that marker is a COMMIT or an ABORT."
     if partition_txn["reason_code"] == Reason.SKIPPED:
         return f"{OUTCOMES[marker_type]}{when} {_MERGED}"
+    if _may_end_two_transactions(partition_txn) and alignment not in _AGAINST_DECISION:
+        return f"{OUTCOMES[marker_type]}{when} {_MAYBE_MERGED}"
     remarks = _AGAINST_DECISION | (_WITHOUT_DECISION if marker_type == ControlType.ABORT else {})
     return f"{OUTCOMES[marker_type]}{when} {remarks.get(alignment, '')}".rstrip()
 

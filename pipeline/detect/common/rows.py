@@ -15,6 +15,7 @@ from pipeline.model.row_limit import RowLimit
 from pipeline.replay.coordinator.transaction_state import ONGOING, PREPARE
 from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus, TxnJudgement
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
+from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import Effect
@@ -162,13 +163,14 @@ UNUSUAL_TXNS = Query(
     f"""SELECT * FROM {{partition_txn}}
     WHERE is_open OR judgement IS NOT NULL OR outside IS NOT NULL OR zombie IS NOT NULL
         OR alignment NOT IN {format_list(_PLAIN_ALIGNMENTS + UNJUDGED_ALIGNMENTS)}
-        OR marker_coordinator_epoch < coordinator_epoch_before""",
+        OR marker_coordinator_epoch < coordinator_epoch_before OR reason_code = '{Reason.MAY_BE_SKIPPED}'""",
     needs=("partition_txn",),
     limit=RowLimit(
         "unusual transactions and markers",
         kinds=f"""if(is_open, '{NO_MARKER}', NULL), judgement, outside, zombie,
             if(alignment IN {format_list(_PLAIN_ALIGNMENTS)}, NULL, alignment),
-            if(marker_coordinator_epoch < coordinator_epoch_before, 'stale_coordinator', NULL)""",
+            if(marker_coordinator_epoch < coordinator_epoch_before, 'stale_coordinator', NULL),
+            if(reason_code = '{Reason.MAY_BE_SKIPPED}', reason_code, NULL)""",
         order="coalesce(first_offset, marker_offset), producer_id, marker_offset",
         unless=f"judgement IN {format_list(_WILL_END)} AND outside IS NULL AND zombie IS NULL",
     ),
@@ -195,6 +197,12 @@ class TransactionPartition(NamedTuple):
     prepare_leader_epoch: int | None
     marker_ms: int | None
     status: str
+    producer_epoch: int | None = None
+    missing_sign: str | None = None
+
+    @property
+    def may_be_missing(self) -> bool:
+        return self.status == MarkerStatus.MISSING or self.missing_sign is not None
 
     def cite_decision(self, what: str) -> Place:
         return Place(TXN_TOPIC, self.coordinator_partition, self.prepare_offset, what)
@@ -203,7 +211,7 @@ class TransactionPartition(NamedTuple):
 UNUSUAL_MARKERS = Query(
     TransactionPartition,
     f"""SELECT * FROM {{transaction_partition}}
-    WHERE status = '{MarkerStatus.MISSING}' OR state IN {format_list(PREPARE)}""",
+    WHERE status = '{MarkerStatus.MISSING}' OR missing_sign IS NOT NULL OR state IN {format_list(PREPARE)}""",
     needs=("transaction_partition",),
     limit=RowLimit(
         "missing markers",
@@ -212,7 +220,7 @@ UNUSUAL_MARKERS = Query(
         unless=f"state IN {format_list(PREPARE)}",
     ),
 )
-"""The markers that are missing, or whose transaction is decided but not complete."""
+"""The markers that are or may be missing, or whose transaction is decided but not complete."""
 
 
 class OngoingTransaction(NamedTuple):

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.clean_stops import get_end_offset, group_into_logs
 from pipeline.coverage.segments import Segment
+from pipeline.detect.common.unbroken_spans import UNBROKEN_SPANS, UnbrokenSpan
 from pipeline.detect.files.broker_files import LogPlace, find_log_places
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
@@ -80,24 +81,6 @@ _KEPT_RECORDS = Query(
 )
 
 
-class _UnbrokenSpan(NamedTuple):
-    replica_id: int
-    low: int
-    high: int
-
-
-_UNBROKEN_SPANS = Query(
-    _UnbrokenSpan,
-    """SELECT /*+ BROADCAST(span) */ replica_id, low, high
-    FROM {batch} JOIN {spans} AS span USING (replica_id)
-    WHERE :spans AND base_offset BETWEEN low AND high AND (is_control IS NOT TRUE OR records_count > 0)
-    GROUP BY replica_id, low, high HAVING sum(last_offset - base_offset + 1) = high - low + 1""",
-    needs=("spans",),
-    inputs={"spans": "replica_id bigint, low bigint, high bigint"},
-)
-"""The spans from which no batch was removed, so that they cannot have lost a marker."""
-
-
 class _OpenProducer(NamedTuple):
     replica_id: int
     producer_id: int
@@ -137,14 +120,14 @@ def find_remnants(facts: Facts, unusable: set[int]) -> Iterator[Remnant]:
         if (end := _find_compacted_end(facts, segments[replica_id]))
     ]
     spans = {
-        row: _UnbrokenSpan(
+        row: UnbrokenSpan(
             row.replica_id,
             row.first_offset,
             row.marker_offset or places[row.replica_id].log_end_offset - 1,
         )
         for row in facts.select(_KEPT_RECORDS, logs=logs)
     }
-    unbroken = set(facts.select(_UNBROKEN_SPANS, spans=sorted(spans.values())))
+    unbroken = set(facts.select(UNBROKEN_SPANS, spans=sorted(spans.values())))
     ended = _select_ended(facts, [row for row in spans if row.marker_offset is None])
     indexed = {file.replica_id for file in facts.plan.files if file.kind in ("index", "txnindex")}
     for row, span in spans.items():
@@ -209,7 +192,7 @@ def _select_ended(facts: Facts, rows: Sequence[KeptRecords]) -> set[KeptRecords]
     return ended
 
 
-def _is_proven(place: LogPlace, segments: Sequence[Segment], span: _UnbrokenSpan) -> bool:
+def _is_proven(place: LogPlace, segments: Sequence[Segment], span: UnbrokenSpan) -> bool:
     touched = [
         segment
         for segment in segments

@@ -13,7 +13,7 @@ from enum import IntEnum, auto
 
 from pipeline.cluster.login.sasl import MSK_IAM
 from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
-from pipeline.detect.hangs.open_transactions import SKIPPED_PARTITION, Outlook
+from pipeline.detect.hangs.open_transactions import WHY_MARKERS_GET_LOST, Outlook
 from pipeline.model.advice import (
     CONSOLE_CONSUMER,
     REMOVE_GROUP_ID,
@@ -46,6 +46,8 @@ _MOST_MESSAGES = 2**31 - 1
 _WHY_UNKNOWN = {
     Basis.PARTLY_LOST_COMMIT: "A commit lost its marker in {partition}, but some of the {records} may not belong "
     "to that commit.",
+    Basis.PARTLY_COMMITTED_ELSEWHERE: "The epoch of the first {records} has a COMMIT marker in another partition, but "
+    "some or all of them may not belong to that commit.",
     Basis.SIGNS_OF_LOST_COMMIT: "A COMMIT marker may have been lost: {owner} committed a transaction "
     "to which the last batch could belong.",
     Basis.MARKERS_UNKNOWN: "The producer has committed to {partition} before, and the logs do not show that each of "
@@ -223,7 +225,7 @@ class Hang:
         if basis.outcome is RecordOutcome.NOT_COMMITTED:
             yield from self._resolve_uncommitted()
         elif basis.outcome is RecordOutcome.COMMITTED:
-            yield from self._resolve_committed()
+            yield from self._resolve_committed(basis)
         else:
             yield from self._resolve_unknown(basis)
 
@@ -247,12 +249,15 @@ class Hang:
             )
         yield from self._check_and_abort("If the check allows it, abort the transaction")
 
-    def _resolve_committed(self) -> Iterator[Step]:
+    def _resolve_committed(self, basis: Basis) -> Iterator[Step]:
         yield Step(
-            f"The {self._records} were committed, and only the COMMIT marker was lost.",
+            f"The {self._records} were probably committed, because their epoch has a COMMIT marker in another "
+            "partition. Confirm that in the application's log before you commit them or send them again."
+            if basis.is_assumed
+            else f"The {self._records} were committed, and only the COMMIT marker was lost.",
             stage=Stage.FACT,
         )
-        yield Step(SKIPPED_PARTITION, stage=Stage.PREVENTION)
+        yield Step(WHY_MARKERS_GET_LOST, stage=Stage.PREVENTION)
         yield from self._save()
         if self._txn.can_commit:
             yield Step(f"Do not abort. {self._explain_wrong_abort()}", stage=Stage.COST)

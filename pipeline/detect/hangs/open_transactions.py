@@ -47,10 +47,11 @@ ENDS_WITH_MARKER = Ending(
     offset="marker_offset",
     is_later=True,
 )
-SKIPPED_PARTITION = (
-    f"The logs do not show why the marker was lost. One possible cause is {get_defect(20734).cite()}: "
-    "a coordinator skips a partition that has no leader at that moment. To prevent that, "
-    "keep replicas in sync on several brokers."
+WHY_MARKERS_GET_LOST = (
+    "The logs do not prove why the marker was lost. An unclean leader election can remove it, and then records can be "
+    "gone too. So look for such an election in the controller's log, and for truncated logs in an audit. A coordinator "
+    f"can also skip a partition that has no leader, which is {get_defect(20734).cite()}. To prevent both, keep "
+    "replicas in sync on several brokers."
 )
 _STEPS_FOR_LISTED: dict[str | None, str] = {
     Reason.OVERDUE: "compare the clock of the machine that read the cluster with the brokers' clocks. If they agree "

@@ -7,17 +7,19 @@ from dataclasses import replace
 from pipeline.detect.common.rows import (
     TransactionPartition,
 )
+from pipeline.detect.hangs.open_transactions import WHY_MARKERS_GET_LOST
 from pipeline.detect.markers.classes import (
     MISSING,
     VANISHED,
 )
 from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import (
     MINOR,
     Finding,
 )
 from pipeline.model.text import format_utc, format_value
-from pipeline.replay.known_defects import get_defect
+from pipeline.replay.markers.labels import MissingSign
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
@@ -25,31 +27,51 @@ _CHECK_FOR_LOSS = Step(
     "Check with the application's log whether the partition has all records that the transaction wrote to it. Some may "
     "have been lost together with the marker. Records that retention or compaction has removed do not count."
 )
+_SIGNS: dict[str, tuple[Assumption, str]] = {
+    MissingSign.MARKER_COUNT: (
+        Assumption.MARKERS_ARE_OF_OTHERS,
+        "the markers of that time in {name} are too few for the producer's transactions, or in another order",
+    ),
+    MissingSign.EARLY_RECORDS: (
+        Assumption.TRANSACTION_WROTE_HERE,
+        "{name} has no marker for it, although the producer's first records there seem to be its own",
+    ),
+    MissingSign.COPY_TIME: (
+        Assumption.COPY_FOLLOWED_MARKER,
+        "the copy of {name} has no marker for it",
+    ),
+}
+"""What each sign leaves open, and what the partition shows."""
 
 
 def describe_missing(marker: TransactionPartition) -> Finding:
     name = f"{marker.topic}-{marker.partition}"
     decided = "COMMIT" if marker.outcome == CONTROL_COMMIT else "ABORT"
+    assumption, shown = _SIGNS.get(marker.missing_sign or "", (None, "{name} has no marker for it"))
     return Finding(
+        assumes=[assumption] if assumption else [],
         copy=marker.copy,
         label=MISSING.name,
-        title=f"The {decided} marker of a completed transaction is missing in {name}",
+        title=f"The {decided} marker of a completed transaction {'may be' if assumption else 'is'} missing in {name}",
         explanation=f"The coordinator of transactional id {marker.transactional_id} decided {decided} at offset "
         f"{format_value(marker.prepare_offset)} of {TXN_TOPIC}-{marker.coordinator_partition}, and then recorded "
-        f"the transaction as complete. But {name} has no marker for it.",
+        f"the transaction as complete. But {shown.format(name=name)}.",
         advice=Advice(
+            Step(assumption.value.how_to_settle) if assumption else "",
             Step(f"Check whether the records of the transaction in {name} are still open."),
             Case(
                 "If they are, follow the steps of the hanging_transaction or lso_pinned finding for that partition."
             ),
             Case("If a later marker has ended them with the same outcome, they need no repair."),
-            Case("If it had the opposite outcome, follow the steps of the torn finding."),
+            Case(
+                "If it had the opposite outcome, follow the steps of the torn finding. If there is none, repair the "
+                "records of this transaction as docs/guides/repair.md describes."
+            ),
             _CHECK_FOR_LOSS
             if marker.outcome == CONTROL_COMMIT and marker.topic != OFFSETS_TOPIC
             else "",
-            "The logs do not show why the marker is missing. The coordinator may have skipped the partition while "
-            f"it had no leader, which is {get_defect(20734).cite()}. An unclean leader election can also "
-            "remove a marker, and so can the log cleaner if the topic is compacted.",
+            WHY_MARKERS_GET_LOST,
+            "In a compacted topic, the log cleaner can remove a marker too.",
         ),
         refuted_by="the marker, in a segment that is not in the copy",
         places=[marker.cite_decision("decision")],

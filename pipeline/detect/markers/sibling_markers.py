@@ -33,11 +33,16 @@ _WITHOUT_DECISION = (Basis.HISTORY_CUT, Basis.HISTORY_NOT_READ, Basis.SIGNS_OF_L
 
 
 class Siblings(NamedTuple):
-    """The first records of `txn` belong to the transaction that the marker of `witness` has ended."""
+    """The first records of `txn` belong to the transaction that the marker of `witness` has ended.
+
+    Attributes:
+        is_listed: That transaction is known to have included the partition of `txn`. Otherwise that is assumed.
+    """
 
     txn: PartitionTxn
     witness: PartitionTxn
     is_by_epoch: bool
+    is_listed: bool = True
 
     @property
     def may_witness_be_wrong(self) -> bool:
@@ -60,6 +65,12 @@ class _Listing(NamedTuple):
     prepare_epoch: int
     topic: str
     partition: int
+
+
+class _Commit(NamedTuple):
+    replica_id: int
+    producer_id: int
+    marker_epoch: int
 
 
 class _SeenOpen(NamedTuple):
@@ -102,6 +113,14 @@ _LISTINGS = Query(
     inputs={"decisions": "copy int, producer_id bigint, prepare_epoch int"},
     span=Span.NIGHTS,
 )
+_COMMITS_OF_EPOCHS = Query(
+    _Commit,
+    f"""SELECT DISTINCT replica_id, producer_id, marker_epoch
+    FROM {{partition_txn}} LEFT SEMI JOIN {{markers}} USING (replica_id, producer_id, marker_epoch)
+    WHERE marker_type = {ControlType.COMMIT:d}""",
+    needs=("markers",),
+    inputs={"markers": "replica_id bigint, producer_id bigint, marker_epoch int"},
+)
 _SEEN_OPEN = Query(
     _SeenOpen,
     "SELECT * FROM {partition_txn} WHERE listed_start_ms IS NOT NULL",
@@ -132,11 +151,16 @@ def find_committed_hangs(facts: Facts) -> dict[PartitionTxn, Basis]:
     if not _has_hang_without_decision(facts):
         return {}
     bases = {}
-    for txn, witness, is_by_epoch in _list_siblings(facts):
+    for txn, witness, is_by_epoch, is_listed in _list_siblings(facts):
         if _is_hang_without_decision(txn) and witness.marker_type == ControlType.COMMIT:
             # Before version 2, nothing tells a further batch of the commit from a late write.
             is_whole = txn.min_epoch == txn.max_epoch if is_by_epoch else txn.batch_count == 1
-            bases[txn] = Basis.LOST_COMMIT if is_whole else Basis.PARTLY_LOST_COMMIT
+            if is_listed:
+                bases[txn] = Basis.LOST_COMMIT if is_whole else Basis.PARTLY_LOST_COMMIT
+            else:
+                bases[txn] = (
+                    Basis.COMMITTED_ELSEWHERE if is_whole else Basis.PARTLY_COMMITTED_ELSEWHERE
+                )
     return bases
 
 
@@ -149,9 +173,11 @@ def _has_hang_without_decision(facts: Facts) -> bool:
 
 
 def _list_siblings(facts: Facts) -> list[Siblings]:
-    by_epoch = list(_drop_unlisted(facts, list(_pair_by_epoch(facts))))
+    by_visit = list(_pair_by_visit(facts))
+    visited = {txn for pair in by_visit for txn in (pair.txn, pair.witness)}
+    by_epoch = list(_check_listings(facts, list(_pair_by_epoch(facts)), visited))
     known = {txn for pair in by_epoch for txn in (pair.txn, pair.witness)}
-    pairs = by_epoch + [pair for pair in _pair_by_visit(facts) if pair.witness not in known]
+    pairs = by_epoch + [pair for pair in by_visit if pair.witness not in known]
     return [
         pair
         for pair in pairs
@@ -189,15 +215,27 @@ def _pair_by_epoch(facts: Facts) -> Iterator[Siblings]:
             yield from (Siblings(txn, regular[0], is_by_epoch=True) for txn in others)
 
 
-def _drop_unlisted(facts: Facts, pairs: Sequence[Siblings]) -> Iterator[Siblings]:
-    """If the decision is still there and lacks their partition, the records were no part of that transaction."""
+def _check_listings(
+    facts: Facts, pairs: Sequence[Siblings], visited: set[PartitionTxn]
+) -> Iterator[Siblings]:
+    """If the decision is still there and lacks their partition, the records were no part of that transaction.
+
+    Without the decision, a visit or a marker of that transaction can show that it included the partition.
+    """
     get_decision = attrgetter("copy", "producer_id", "marker_epoch")
     rows = facts.select(_LISTINGS, decisions=sorted({get_decision(pair.witness) for pair in pairs}))
     listings = group_rows(rows, attrgetter("copy", "producer_id", "prepare_epoch"))
+    wanted = {
+        pair: (pair.txn.replica_id, pair.txn.producer_id, pair.witness.marker_epoch)
+        for pair in pairs
+    }
+    marked = set(facts.select(_COMMITS_OF_EPOCHS, markers=set(wanted.values())))
     for pair in pairs:
         listed = {(row.topic, row.partition) for row in listings[get_decision(pair.witness)]}
         if not listed or (pair.txn.topic, pair.txn.partition) in listed:
-            yield pair
+            yield pair._replace(
+                is_listed=bool(listed) or pair.txn in visited or wanted[pair] in marked
+            )
 
 
 def _pair_by_visit(facts: Facts) -> Iterator[Siblings]:

@@ -43,10 +43,10 @@ _OBSTACLES: dict[str, _Obstacle] = {
     MarkerAlignment.AMBIGUOUS: _Obstacle(
         "each fits two transactions",
         "Each marker fits two consecutive transactions of its producer, within the tolerance for the clocks. So "
-        "neither transaction is reported as missing its marker",
+        "the audit has checked only their number, order and outcomes",
         Advice(
-            "There is nothing to do. If the brokers' clocks agree closely, a smaller clock_skew_ms lets the audit "
-            "check more of these markers."
+            "If these markers are too few, the partition also has a finding about a missing marker. If the brokers' "
+            "clocks agree closely, a smaller clock_skew_ms lets the audit check more of them one by one."
         ),
         "an audit in which each marker fits only one transaction, with a smaller clock_skew_ms that still covers "
         "the real difference between the brokers' clocks",

@@ -12,8 +12,10 @@ from pipeline.detect.common.detector import Ending
 from pipeline.detect.common.rows import PartitionTxn
 from pipeline.detect.hangs.open_transactions import ENDS_WITH_MARKER
 from pipeline.detect.markers.classes import TORN, WRONG_OUTCOME
+from pipeline.detect.mixed_epochs import SHARED_MARKER
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import Proof
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query, Span
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
@@ -113,6 +115,34 @@ def find_settled_markers(
             yield proof, EndReason(reason)
 
 
+def find_settled_epochs(
+    current: Sequence[Proof], earlier: Sequence[Proof]
+) -> Iterator[tuple[Proof, EndReason]]:
+    """Yields the findings of `mixed_epochs` about a hang whose outcome was known when a later marker ended it.
+
+    That marker was the repair, or it has a proven finding of its own.
+    """
+    ended = (proof for proof in earlier if proof.finding.end_reason)
+    hangs = group_rows(ended, lambda proof: _get_producer(proof.finding))
+    for proof in current:
+        finding = proof.finding
+        for hang in hangs[_get_producer(finding)] if finding.is_of(SHARED_MARKER) else ():
+            if (outcome := hang.outcome) is None:
+                continue
+            offsets = range(hang.finding.first_offset or 0, (outcome.last_offset or 0) + 1)
+            if (finding.first_offset or 0) not in offsets or (
+                finding.last_offset or 0
+            ) not in offsets:
+                continue
+            is_proven = (
+                outcome.basis.outcome is not RecordOutcome.UNKNOWN and not outcome.basis.is_assumed
+            )
+            if hang.finding.end_reason == EndReason.REPAIRED:
+                yield proof, EndReason.REPAIRED
+            elif hang.finding.end_reason == EndReason.WRONG_MARKER and is_proven:
+                yield proof, EndReason.REPLACED
+
+
 def _find_own_marker(
     logs: PresentLogs, proof: Proof, markers: Sequence[PartitionTxn]
 ) -> PartitionTxn | None:
@@ -152,7 +182,9 @@ def _compare(proof: Proof, marker: PartitionTxn | None, related: Sequence[Findin
 
 def _is_reported(marker: PartitionTxn, related: Sequence[Finding]) -> bool:
     return any(
-        finding.is_of(TORN, WRONG_OUTCOME) and finding.first_offset == marker.marker_offset
+        finding.is_of(TORN, WRONG_OUTCOME)
+        and finding.first_offset == marker.marker_offset
+        and not finding.assumes
         for finding in related
     )
 
@@ -175,6 +207,9 @@ def _describe_damage(
         hang.is_of(hanging_transaction.PREPARE_STUCK)
         or any(marker_audit.lacks_marker(hang, finding) for finding in related)
     )
+    assumes = Assumption.COMMIT_INCLUDED_RECORDS.unless(has_lost_marker or not is_partial)
+    if basis.is_assumed:
+        assumes = (Assumption.PARTITION_WAS_ADDED,)
     yield marker_audit.describe_wrong_end(
         marker._replace(
             first_offset=hang.first_offset,
@@ -182,7 +217,7 @@ def _describe_damage(
             transactional_id=hang.transactional_id or marker.transactional_id,
         ),
         is_partial=is_partial,
-        is_proven=has_lost_marker or not is_partial,
+        assumes=assumes,
     )
 
 

@@ -28,7 +28,9 @@ def _adds_nothing(basis: Basis, earlier: Basis, txn: PartitionTxn) -> bool:
     """Whether the stored outcome has to stay as it is."""
     if basis is Basis.CONTRADICTED:
         return False
-    is_weaker = earlier is Basis.LOST_COMMIT and basis is not Basis.LOST_COMMIT
+    is_weaker = (earlier is Basis.LOST_COMMIT and basis is not earlier) or (
+        earlier is Basis.COMMITTED_ELSEWHERE and basis.is_assumed
+    )
     is_only_recalled = basis is earlier and basis is not txn.basis
     return is_weaker or is_only_recalled
 

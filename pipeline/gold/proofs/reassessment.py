@@ -1,6 +1,6 @@
 """Brings the open assumptions of stored findings up to date, before a run compares them with its own.
 
-The declaration of a group can come or go after its skip was found. And releases up to 1.3 stored findings as proven
+The declaration of a group can come or go after its skip was found. And releases up to 1.5 stored findings as proven
 that rest on an assumption. These stay open as unproven findings, unless the run proves them itself.
 """
 
@@ -15,18 +15,24 @@ from pipeline.detect.applications.classes import OVERTAKEN, REPEATED_REWIND, SKI
 from pipeline.detect.common.declarations import assume_position
 from pipeline.detect.consumers.classes import SKIPPED
 from pipeline.detect.declared_application import MISSING_OUTPUT
+from pipeline.detect.markers.classes import TORN
 from pipeline.detect.spark_checkpoint import BEYOND_END
 from pipeline.detect.streams_state import CHANGELOG_TRIMMED
 from pipeline.gold.proofs.proof import InputKind, Proof
+from pipeline.model import earlier_formats
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import sanitise
+from pipeline.replay.markers.outcome import Basis
 from pipeline.silver.facts import Facts
 from pipeline.silver.topic_graph import Detour
+from schemas.gold import Effect
 
 _ASSUMPTIONS_SINCE = 2
 """The first `RULE_VERSION` whose findings list their assumptions."""
+_MARKER_ASSUMPTIONS_SINCE = 4
+"""The first one in which the findings about lost markers do so."""
 _CHECK_FIRST = (
     "An earlier release called this proven, but it rests on an assumption. Check that assumption before you "
     "follow these steps."
@@ -38,7 +44,9 @@ def reassess(facts: Facts, proof: Proof) -> Proof:
     if proof.finding.end_reason or not proof.is_lasting:
         return proof
     if proof.rule_version < _ASSUMPTIONS_SINCE and proof.is_proven:
-        proof = _open_unstated(facts, proof)
+        proof = _open_unstated(proof, _find_unstated(facts, proof.finding))
+    if proof.rule_version < _MARKER_ASSUMPTIONS_SINCE and not proof.finding.assumes:
+        proof = _reassess_lost_marker(proof)
     finding = proof.finding
     if not finding.is_of(SKIPPED, OVERTAKEN):
         return proof
@@ -55,10 +63,25 @@ def _set_assumptions(proof: Proof, assumes: Sequence[Assumption]) -> Proof:
     return replace(proof, finding=finding, is_proven=finding.certainty == PROVEN)
 
 
-def _open_unstated(facts: Facts, proof: Proof) -> Proof:
+def _reassess_lost_marker(proof: Proof) -> Proof:
+    finding = proof.finding
+    is_from_elsewhere = earlier_formats.rests_on_other_partition(finding.explanation)
+    if proof.outcome and is_from_elsewhere and proof.outcome.basis is Basis.LOST_COMMIT:
+        proof = replace(proof, outcome=proof.outcome._replace(basis=Basis.COMMITTED_ELSEWHERE))
+        return _set_assumptions(proof, [Assumption.OUTCOME_AS_ELSEWHERE])
+    if not finding.is_of(TORN):
+        return proof
+    if is_from_elsewhere:
+        return _open_unstated(proof, Assumption.PARTITION_WAS_ADDED)
+    may_be_lost_commit = all(span.effect is Effect.LOST for span in finding.ranges)
+    if may_be_lost_commit and earlier_formats.is_torn_by_next_marker(finding.explanation):
+        return _open_unstated(proof, Assumption.TRANSACTION_WROTE_HERE)
+    return proof
+
+
+def _open_unstated(proof: Proof, assumption: Assumption | None) -> Proof:
     """The old count and ranges may be too large, so they must not add to those of a later proof as exact."""
     finding = proof.finding
-    assumption = _find_unstated(facts, finding)
     if assumption is None:
         return proof
     proof = replace(proof, counted=None).with_finding(

@@ -126,7 +126,7 @@ def knows_less(new: Proof, earlier: Proof) -> bool:
     if not earlier.is_lasting:
         has_lost_count = bool(earlier.finding.record_count) and not new.finding.record_count
         return is_less_severe and has_lost_count and is_about_group_records(earlier.finding)
-    assumes_more = set(new.finding.assumes) > set(earlier.finding.assumes)
+    assumes_more = not new.is_proven and set(new.finding.assumes) > set(earlier.finding.assumes)
     return assumes_more or not new.is_lasting or is_less_severe
 
 

@@ -2,6 +2,23 @@
 
 Under transaction.version 2 the marker's epoch alone names its transaction (KIP-890). Earlier versions are matched by
 time (`marker_time`). `MarkerAlignment` has the possible results.
+
+Nine passes run in this order. The first two propose matches. The next five take back what has another explanation, and
+need all proposals for that. The last two get only the markers that nothing else explains. In these examples, T and U
+are commits of one producer, T is complete at second 10, and the clocks may differ by one second:
+
+    pass                      the marker                                          before   after
+    _match_by_epoch           has the epoch of T, which is of version 2           -        T
+    _match_by_time            is at 9.9, and no other transaction is near         -        T
+    _doubt_early              is one of two for T, where the history begins       T        ambiguous
+    _doubt_repeats            is the second for T, and U at 10.5 has none         T        ambiguous
+    _release_later_markers    is the second for T, where the copied history ends  T        -
+    _doubt_times_ahead        is at 70, but the next marker is at 11              -        untimed
+    _release_other_outcomes   is an ABORT at 10.1 that ends no records            T        -
+    _match_other_epochs       is at 9.9, with an epoch that no transaction has    -        T
+    _match_retries            is at 10.4, follows that of T, and ends no records  -        T
+
+`counting` then checks whether the ambiguous markers suffice for their transactions.
 """
 
 from __future__ import annotations
@@ -283,7 +300,10 @@ class Alignment:
         may_be_outside = (marker_type != outcome) & ~is_evidence[matched] & ~is_version_2
         is_manual = (marker_type == ABORT) & (outcome == COMMIT)
         is_manual &= ends_nothing[matched] | (is_version_2 & (first_marker[rows] != matched))
-        self.matches[matched[may_be_outside | is_manual]] = -1
+        # After a timeout, an older client goes on with the epoch of the abort, which has the cluster's version.
+        may_be_resumed = is_version_2 & (outcome == ABORT) & (first_marker[rows] != matched)
+        may_be_resumed &= ~is_evidence[matched] & ((marker_type == COMMIT) | ~ends_nothing[matched])
+        self.matches[matched[may_be_outside | is_manual | may_be_resumed]] = -1
 
     def _match_other_epochs(self, rest: Longs) -> None:
         """Matches a marker to the only free transaction of its producer that holds it but has another epoch."""

@@ -98,7 +98,7 @@ class MarkerJudge(NamedTuple):
     has_epoch_data: bool = False
     kept_ms: int | None = None
 
-    def judge(self) -> tuple[str, str | None]:
+    def judge(self) -> tuple[MarkerStatus, str | None]:
         """Returns the status and its reason."""
         if self.expected.state == ONGOING:
             return MarkerStatus.ONGOING, None
@@ -118,6 +118,24 @@ class MarkerJudge(NamedTuple):
             )
         return self._judge_prepared() if self.expected.state in PREPARE else self._judge_complete()
 
+    def is_due(self) -> bool:
+        """Whether the transaction's marker has to be among those that were read."""
+        certain = self._replace(expected=self.expected._replace(is_doubtful=False))
+        return certain.judge()[0] == MarkerStatus.MISSING
+
+    def needs_time_of_copy(self) -> bool:
+        """Whether a marker is due only by the clock of the machine that copied the files of running brokers.
+
+        If the coordinator's clock is behind that one, a transaction that ended during the copy looks older. A fetch
+        compares the clocks (`pipeline.coverage.copy_clock`), and an earlier copy is dated by the brokers.
+        """
+        log = self.partition
+        if log.visit or (
+            log.earlier and log.earlier.copied_ms >= (self.expected.complete_ms or ALWAYS)
+        ):
+            return False
+        return not self._replace(partition=log._replace(copied_ms=NEVER)).is_due()
+
     def _did_partition_exist(self) -> bool:
         expected = self.expected
         if (
@@ -134,7 +152,7 @@ class MarkerJudge(NamedTuple):
             or (self.kept_ms is not None and self.kept_ms < expected.listed_ms)
         )
 
-    def _judge_complete(self) -> tuple[str, str]:
+    def _judge_complete(self) -> tuple[MarkerStatus, str]:
         expected = self.expected
         newest = self.newest_marked
         if expected.complete_ms is None:
@@ -156,7 +174,7 @@ class MarkerJudge(NamedTuple):
             )
         return MarkerStatus.IN_FLIGHT, "the partition was not read far enough beyond Complete*"
 
-    def _judge_prepared(self) -> tuple[str, str]:
+    def _judge_prepared(self) -> tuple[MarkerStatus, str]:
         """A prepared transaction is stuck if a coordinator waited too long for this marker."""
         prepared_by = self.expected.prepare_leader_epoch
         prepare_ms = self.expected.prepare_ms

@@ -60,6 +60,17 @@ class MarkerStatus(StrEnum):
     NOT_COPIED = "not_copied"
 
 
+class MissingSign(StrEnum):
+    """What suggests a missing marker without proving it: the values of `silver.transaction_partition.missing_sign`."""
+
+    MARKER_COUNT = "marker_count"
+    """The markers of that time are too few for the producer's transactions, or in another order."""
+    EARLY_RECORDS = "early_records"
+    """The producer's first marker in the log ends records that seem to be those of this earlier transaction."""
+    COPY_TIME = "copy_time"
+    """Only the time of the copy shows that the partition was read after the marker was due."""
+
+
 class TxnJudgement(StrEnum):
     """Why the records of a partition transaction are open: the values of `silver.partition_txn.judgement`."""
 

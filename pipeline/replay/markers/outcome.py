@@ -48,18 +48,27 @@ class Basis(StrEnum):
     """The coordinator's log does not cover the time of every batch."""
     HISTORY_NOT_READ = "history_not_read"
     CONTRADICTED = "contradicted"
-    """Two runs have proven opposite outcomes. Only `gold.proof` has this value."""
+    """Two runs have proven opposite outcomes. Only `gold.proof` has this value and the next two."""
+    COMMITTED_ELSEWHERE = "committed_elsewhere"
+    """The epoch of every batch has a COMMIT marker in another partition. That commit is assumed to include this one."""
+    PARTLY_COMMITTED_ELSEWHERE = "partly_committed_elsewhere"
+    """The same holds only for the first batches."""
+
+    @property
+    def is_assumed(self) -> bool:
+        return self in (Basis.COMMITTED_ELSEWHERE, Basis.PARTLY_COMMITTED_ELSEWHERE)
 
     @property
     def outcome(self) -> RecordOutcome:
         if self in (Basis.NO_TRANSACTION, Basis.NO_COMMIT):
             return RecordOutcome.NOT_COMMITTED
-        return RecordOutcome.COMMITTED if self is Basis.LOST_COMMIT else RecordOutcome.UNKNOWN
+        is_committed = self in (Basis.LOST_COMMIT, Basis.COMMITTED_ELSEWHERE)
+        return RecordOutcome.COMMITTED if is_committed else RecordOutcome.UNKNOWN
 
     @property
     def points_to_commit(self) -> bool:
         """Whether an abort would certainly or probably hide committed records."""
-        return self in (
+        return self.is_assumed or self in (
             Basis.LOST_COMMIT,
             Basis.PARTLY_LOST_COMMIT,
             Basis.SIGNS_OF_LOST_COMMIT,
@@ -173,9 +182,13 @@ def combine_outcomes(
         return present if knows_more else earlier
     if earlier is Basis.CONTRADICTED or outcome is RecordOutcome.NOT_COMMITTED:
         return Basis.CONTRADICTED
+    if earlier is Basis.LOST_COMMIT and has_same_batches:
+        return earlier
     if outcome is RecordOutcome.COMMITTED:
         return present
-    return earlier if has_same_batches else Basis.PARTLY_LOST_COMMIT
+    if has_same_batches:
+        return earlier
+    return Basis.PARTLY_COMMITTED_ELSEWHERE if earlier.is_assumed else Basis.PARTLY_LOST_COMMIT
 
 
 def _weigh_commits(

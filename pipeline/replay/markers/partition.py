@@ -33,7 +33,7 @@ from pipeline.replay.markers.intervals import (
     take_or_none,
     to_optional,
 )
-from pipeline.replay.markers.labels import MarkerStatus
+from pipeline.replay.markers.labels import MarkerStatus, MissingSign
 from pipeline.replay.markers.unmatched_markers import awaits_commit_marker, is_covered
 from schemas.codes import OFFSETS_TOPIC
 
@@ -45,7 +45,7 @@ _COPIED_FIELDS = [name for name in ExpectedMarker._fields if name in ExpectedMar
 
 
 class PartitionTransactions(NamedTuple):
-    """Columns of `silver.partition_txn`."""
+    """Columns of `PartitionTransactionBuilder`, most of which `silver.partition_txn` stores."""
 
     producer_id: Longs
     coordinator_partition: Longs
@@ -53,6 +53,9 @@ class PartitionTransactions(NamedTuple):
     is_transactional: Longs
     first_offset: Longs
     first_append_ms: Longs
+    first_timestamp_ms: Longs
+    first_leader_epoch: Longs
+    first_sequence: Longs
     min_epoch: Longs
     max_epoch: Longs
     max_epoch_before: Longs
@@ -77,6 +80,8 @@ class PartitionHistory:
         last_ms: The time of the last such marker.
         whole_from_ms: No marker can have been cut away after this time.
         statuses: For each transaction, the status of its marker; `reasons` explains it.
+        signs: For each transaction, a `MissingSign` or None. `counting` and `early_records` add to these.
+        is_doubtful: For each transaction, whether an unmatched marker may be its own.
     """
 
     def __init__(
@@ -114,6 +119,7 @@ class PartitionHistory:
         self._match_markers(aligned_offsets)
         self.statuses = np.full(len(expected.producer_id), np.array(MarkerStatus.PRESENT, object))
         self.reasons = np.full(len(expected.producer_id), None)
+        self.signs = np.full(len(expected.producer_id), None)
         if len(self._unmarked):
             self._judge_unmarked()
 
@@ -177,7 +183,7 @@ class PartitionHistory:
         self.is_provable = evidence.find_provable_markers(
             self.alignment, self.is_evidence, self.get_coordinator, self.tolerances
         )
-        self._is_doubtful = evidence.find_doubtful_transactions(
+        self.is_doubtful = evidence.find_doubtful_transactions(
             self.alignment, self.is_evidence & ~self.is_provable, self.select_by_producer
         )
         self._unmarked = np.flatnonzero(self.alignment.first_marker < 0)
@@ -197,7 +203,7 @@ class PartitionHistory:
         """Returns one transaction as plain values."""
         numbers = (to_optional(getattr(self.expected, name).item(row)) for name in _COPIED_FIELDS)
         has_marker = self.alignment.first_marker[row] >= 0
-        is_doubtful = self._is_doubtful[row]
+        is_doubtful = self.is_doubtful[row]
         head = (self._get_transactional_id(row), has_marker, is_doubtful, self.statuses[row])
         return ExpectedMarker._make((*head, *numbers, self.is_surely_marked[row]))
 
@@ -227,7 +233,7 @@ class PartitionHistory:
             self.alignment.is_ambiguous & self.is_evidence & (txns.first_offset[txn] != NONE)
         )
         marker_counts = Counter(zip(*markers.get_keys(np.flatnonzero(is_counted & ~may_be_older))))
-        doubtful = self._unmarked[self._is_doubtful[self._unmarked]]
+        doubtful = self._unmarked[self.is_doubtful[self._unmarked]]
         keys = list(zip(*expected.get_keys(doubtful)))
         txn_counts = Counter(keys)
         is_marked[doubtful] = [marker_counts[key] == txn_counts[key] for key in keys]
@@ -300,6 +306,21 @@ class PartitionHistory:
         return rows
 
     def _judge_unmarked(self) -> None:
+        late = self._find_marked_late()
+        make_judge = self.prepare_judges()
+        for row in self._unmarked.tolist():
+            if row in late:
+                self.reasons[row] = "its marker came after Complete*"
+            else:
+                self.set_status(row, make_judge(row))
+
+    def set_status(self, row: int, judge: MarkerJudge) -> None:
+        self.statuses[row], self.reasons[row] = judge.judge()
+        if self.statuses[row] == MarkerStatus.MISSING and judge.needs_time_of_copy():
+            self.signs[row] = MissingSign.COPY_TIME
+
+    def prepare_judges(self) -> Callable[[int], MarkerJudge]:
+        """Returns a function that gives the facts which decide the status of a transaction if it has no marker."""
         txns = self.txns
         expected = self.expected
         is_relevant = txns.first_offset >= self.coverage.history_start_offset
@@ -314,7 +335,6 @@ class PartitionHistory:
             for epochs in (txns.min_epoch, txns.max_epoch)
             for session in zip(txns.producer_id[is_relevant].tolist(), epochs[is_relevant].tolist())
         }
-        late = self._find_marked_late()
         kept_ms = self._find_earliest_completions()
         decisions = self._find_newest_decisions()
         marked_until_ms = max(
@@ -322,13 +342,11 @@ class PartitionHistory:
         )
         is_behind = self._find_clocks_behind()
         undated = self.coverage._replace(copied_ms=NEVER)
-        for row in self._unmarked.tolist():
-            if row in late:
-                self.reasons[row] = "its marker came after Complete*"
-                continue
+
+        def make_judge(row: int) -> MarkerJudge:
             coordinator_partition = expected.coordinator_partition[row]
             session = (expected.producer_id[row], expected.producer_epoch[row])
-            self.statuses[row], self.reasons[row] = MarkerJudge(
+            return MarkerJudge(
                 expected=self.get_expected_marker(row),
                 partition=undated if is_behind[row] else self.coverage,
                 coordinator=self.get_coordinator(coordinator_partition),
@@ -339,7 +357,9 @@ class PartitionHistory:
                 kept_ms=kept_ms.get((coordinator_partition, expected.leader_epoch[row])),
                 newest_marked=decisions.get(coordinator_partition),
                 marked_until_ms=marked_until_ms,
-            ).judge()
+            )
+
+        return make_judge
 
     def _find_clocks_behind(self) -> Mask:
         """Flags the transactions that were decided after their coordinator's clock was set back.

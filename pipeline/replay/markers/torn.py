@@ -24,7 +24,7 @@ from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.markers.alignment import ABORT, COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 from pipeline.replay.markers.intervals import NONE, OPEN_END
-from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus, MissingSign
 from pipeline.replay.markers.partition import PartitionHistory
 from pipeline.replay.markers.reasons import Reason
 
@@ -37,13 +37,14 @@ _UNNEEDED = (
     MarkerAlignment.WRONG_OUTCOME,
 )
 """Alignments that an operator's ABORT may have got."""
+AFTER_LOST_MARKER = (Reason.SKIPPED, Reason.MAY_BE_SKIPPED)
 
 
 class ForeignMarker(NamedTuple):
     """The row of such a marker, and that of the transaction that it is reported for.
 
     The alignment is `torn` if the records' transaction was decided otherwise, `unexpected` if it is still open, and
-    else `resent`.
+    else `resent`. If that is not proven (`MAY_BE_SKIPPED`), the marker keeps its own transaction and alignment.
     """
 
     marker: int
@@ -58,10 +59,10 @@ def find_foreign_markers(
     """Examines the producers that have a surplus or a missing marker, given the alignment of each marker."""
     producer_ids = partition.markers.producer_id
     is_surplus = np.isin(alignments, _SURPLUS)
-    suspects = np.append(
-        producer_ids[is_surplus],
-        partition.expected.producer_id[partition.statuses == MarkerStatus.MISSING],
+    lacks_marker = (partition.statuses == MarkerStatus.MISSING) | (
+        partition.signs == MissingSign.EARLY_RECORDS
     )
+    suspects = np.append(producer_ids[is_surplus], partition.expected.producer_id[lacks_marker])
     first_offsets = partition.txns.first_offset[partition.txn_of_marker]
     ends_records = first_offsets >= partition.coverage.history_start_offset
     candidates = np.flatnonzero(ends_records & np.isin(producer_ids, suspects))
@@ -69,10 +70,14 @@ def find_foreign_markers(
     for group in group_row_numbers(producer_ids[candidates]):
         markers = candidates[group]
         rows = partition.select_by_producer(producer_ids[markers[0]])
-        foreign += _find_late_copies(partition, rows, markers[is_surplus[markers]])
-        foreign += _find_skipped(partition, rows, markers, alignments)
+        skipped = list(_find_skipped(partition, rows, lacks_marker[rows], markers, alignments))
+        late = list(_find_late_copies(partition, rows, markers[is_surplus[markers]]))
+        # Of several entries for one marker, the last counts.
+        foreign += sorted(
+            late + skipped, key=lambda entry: entry.reason is not Reason.MAY_BE_SKIPPED
+        )
     for find_aborted in (_find_aborted_by_epoch, _find_aborted_by_time):
-        known = {found.marker for found in foreign}
+        known = {found.marker for found in foreign if found.reason is not Reason.MAY_BE_SKIPPED}
         by_hand = find_aborted(partition, alignments, ends_records)
         foreign += [found for found in by_hand if found.marker not in known]
     return foreign
@@ -200,53 +205,65 @@ def _came_within(partition: PartitionHistory, marker: int, following: ExpectedMa
 
 
 def _find_skipped(
-    partition: PartitionHistory, rows: Longs, markers: Longs, alignments: NDArray[np.object_]
+    partition: PartitionHistory,
+    rows: Longs,
+    lacks_marker: Mask,
+    markers: Longs,
+    alignments: NDArray[np.object_],
 ) -> Iterator[ForeignMarker]:
     """Finds those of a producer's transactions that got no marker, and whose records its next marker ended."""
     expected = partition.expected
     previous_markers = np.maximum.accumulate(partition.alignment.first_marker[rows])
     next_markers = np.searchsorted(markers, previous_markers, side="right")
-    is_candidate = (partition.statuses[rows] == MarkerStatus.MISSING) & (
-        next_markers < len(markers)
-    )
-    for position in np.flatnonzero(is_candidate):
+    latest_ms = np.maximum.accumulate(partition.markers.ms[markers])
+    for position in np.flatnonzero(lacks_marker & (next_markers < len(markers))):
         lost = rows[position]
         marker = markers[next_markers[position]]
-        if alignments[marker] == MarkerAlignment.MANUAL_ABORT:
+        if alignments[marker] in (MarkerAlignment.AMBIGUOUS, MarkerAlignment.CONTEXT):
+            # Markers without a match may be those of earlier transactions.
+            count = latest_ms.searchsorted(expected.prepare_ms[lost] - partition.alignment.skew_ms)
+            marker = max(marker, markers.take(count, mode="clip"))
+        match = partition.alignment.matches[marker]
+        if alignments[marker] in (MarkerAlignment.MANUAL_ABORT, MarkerAlignment.AMBIGUOUS):
             is_later = partition.get_coordinator_time(marker)[0] >= expected.prepare_ms[lost]
         else:
-            match = partition.alignment.matches[marker]
             offsets = expected.transaction_offset
             is_later = match >= 0 and offsets[match] > offsets[lost]
         transactions = map(partition.get_expected_marker, rows[position : position + 2])
-        if is_later and _is_torn(partition, marker, *transactions):
-            yield ForeignMarker(marker, lost, MarkerAlignment.TORN, Reason.SKIPPED)
+        reason = _judge_skipped(partition, marker, *transactions) if is_later else None
+        if reason is Reason.SKIPPED and partition.statuses[lost] == MarkerStatus.MISSING:
+            yield ForeignMarker(marker, lost, MarkerAlignment.TORN, reason)
+        elif reason:
+            yield ForeignMarker(marker, match, alignments[marker], Reason.MAY_BE_SKIPPED)
 
 
-def _is_torn(
+def _judge_skipped(
     partition: PartitionHistory,
     marker: int,
     lost: ExpectedMarker,
     following: ExpectedMarker | None = None,
-) -> bool:
-    """Whether a marker ended records of a transaction with the other outcome, whose own marker was lost.
+) -> Reason | None:
+    """Says whether a marker ended records of a transaction with the other outcome, whose own marker was lost.
 
-    Where the epochs do not tell it from the following transaction, it has records there if they came before the next
-    one began, or if it was committed. A client commits only when all records are acknowledged, but it may commit
-    without any offsets.
+    A transaction can add a partition and write nothing to it. So where the epochs do not tell its records from those
+    of the following transaction, only a broker's time proves that it has any.
     """
     txns = partition.txns
     txn = partition.txn_of_marker[marker]
-    if lost.outcome in (None, txns.marker_type[txn]) or lost.added_ms is None:
-        return False
-    if not txns.min_epoch[txn] <= lost.producer_epoch <= txns.max_epoch[txn]:
-        return False
+    if lost.outcome in (None, txns.marker_type[txn]):
+        return None
+    if not lost.may_have_epoch(txns.min_epoch[txn], txns.max_epoch[txn]):
+        return None
+    if lost.added_ms is None:
+        return Reason.MAY_BE_SKIPPED
     if following is None or following.producer_epoch != lost.producer_epoch:
-        return True
-    if lost.outcome == COMMIT and not partition.is_offsets:
-        return True
+        return Reason.SKIPPED
     append_ms = txns.first_append_ms[txn]
-    written_by_ms = partition.after_ms[txn] if append_ms == NONE else append_ms
-    if written_by_ms == NONE or following.added_ms is None:
-        return False
-    return bool(written_by_ms - partition.alignment.low_ms[marker] < following.added_ms)
+    earliest_ms = partition.before_ms[txn] if append_ms == NONE else append_ms
+    latest_ms = partition.after_ms[txn] if append_ms == NONE else append_ms
+    if latest_ms != NONE and latest_ms - partition.alignment.low_ms[marker] < (
+        following.added_ms or NONE
+    ):
+        return Reason.SKIPPED
+    is_of_following = earliest_ms - partition.alignment.skew_ms > (lost.complete_ms or OPEN_END)
+    return None if is_of_following else Reason.MAY_BE_SKIPPED

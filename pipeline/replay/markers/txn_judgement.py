@@ -212,13 +212,19 @@ class PartitionTransaction(NamedTuple):
         """Records count as a zombie's, or as outside a transaction, only if no transaction can have written them.
 
         The lost marker of a legal transaction leaves the same picture. Both accusations are about the first batches.
+        If that leaves records of two epochs without an accusation, the detector `mixed_epochs` reports them.
         """
         is_zombie = result.zombie or self._has_later_epoch()
         if not (is_zombie or result.outside):
             return result
         first_batch = self._replace(max_epoch=self.min_epoch, batch_count=1)
         if decide_outcome(first_batch.describe_records()) is not Basis.NO_TRANSACTION:
-            return result._replace(zombie=None, outside=None)
+            result = result._replace(zombie=None, outside=None)
+            return (
+                result.with_reason(Reason.LATER_EPOCH)
+                if self._is_surely_ended_by_later_epoch()
+                else result
+            )
         if decide_outcome(self.describe_records()).points_to_commit:
             result = result._replace(outside=None)  # Its finding would name the later batches too.
         return result._replace(zombie="after_fence" if is_zombie else None)
@@ -311,13 +317,19 @@ class PartitionTransaction(NamedTuple):
 
     def _has_later_epoch(self) -> bool:
         """Whether it has two epochs, or the marker of a later epoch closed it."""
+        return self.min_epoch < self.max_epoch or self._find_later_closer() is not None
+
+    def _is_surely_ended_by_later_epoch(self) -> bool:
+        closer = self._find_later_closer()
+        return closer is not None and bool(closer.is_surely_marked)
+
+    def _find_later_closer(self) -> ExpectedMarker | None:
+        """Returns the transaction of its marker, if that has a later epoch than all its records."""
         closer = self.marker.transaction if self.marker else None
         # A transaction whose Ongoing record was cleaned may have begun one epoch below its Prepare*.
-        return self.min_epoch < self.max_epoch or (
-            closer is not None
-            and closer.added_ms is not None
-            and closer.producer_epoch > self.max_epoch
-        )
+        if closer is None or closer.added_ms is None:
+            return None
+        return closer if closer.producer_epoch > self.max_epoch else None
 
     def _judge_closed(self, marker: ClosingMarker) -> Judgement:
         if marker.ms is None:

@@ -77,6 +77,8 @@ AGGREGATES: dict[str, np.ufunc] = {
     "max_epoch_before": _MIN,
     "first_sequence": _MIN,
     "first_append_ms": _MIN,
+    "first_timestamp_ms": _MIN,
+    "first_leader_epoch": _MIN,
     "irregular_count": _SUM,
     "last_irregular_offset": _MAX,
     "marker_offset": _MAX,
@@ -190,7 +192,11 @@ class PartitionTransactionBuilder:
             min_epoch=epochs,
             max_epoch=epochs,
         )
-        columns |= transactional.aggregate(txn_first_offset=offsets)
+        columns |= transactional.aggregate(
+            txn_first_offset=offsets,
+            first_timestamp_ms=batches["max_timestamp_ms"],
+            first_leader_epoch=batches["partition_leader_epoch"],
+        )
         columns |= stamped.aggregate(first_append_ms=batches["max_timestamp_ms"])
         columns |= txns.select(is_data).aggregate(first_sequence=batches["base_sequence"])
         columns |= irregular.aggregate(last_irregular_offset=offsets)

@@ -25,7 +25,7 @@ from schemas import bronze, gold, nights
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 from schemas.table import ByLog
 
-_STATE_FORMAT = 3
+_STATE_FORMAT = 4
 """Raise it when the encoding of a saved state changes. The next audit then reads everything in full."""
 _FREE_SETTINGS = {
     "gate",

@@ -20,6 +20,8 @@ from pipeline.replay.coordinator.transaction_state import COMPLETE
 from pipeline.replay.log_coverage import Coverage
 from pipeline.replay.markers.alignment import ABORT
 from pipeline.replay.markers.clock import is_crowded
+from pipeline.replay.markers.counting import count_markers
+from pipeline.replay.markers.early_records import find_early_records
 from pipeline.replay.markers.evidence import is_late_by_order
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 from pipeline.replay.markers.intervals import (
@@ -31,8 +33,7 @@ from pipeline.replay.markers.intervals import (
 )
 from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.markers.partition import Key, PartitionHistory, PartitionTransactions
-from pipeline.replay.markers.reasons import Reason
-from pipeline.replay.markers.torn import find_foreign_markers
+from pipeline.replay.markers.torn import AFTER_LOST_MARKER, find_foreign_markers
 from pipeline.replay.markers.txn_judgement import (
     ClosingMarker,
     Judgement,
@@ -99,6 +100,7 @@ def judge(
         "marker_count": partition.alignment.marker_count,
         "status": partition.statuses,
         "reason": partition.reasons,
+        "missing_sign": partition.signs,
     }
     return Judged(txn_columns, expected_columns, matches, partition)
 
@@ -125,7 +127,7 @@ def _align(
     arrays = PartitionTransactions(
         *(to_longs(txns[name], NONE) for name in PartitionTransactions._fields)
     )
-    return PartitionHistory(
+    partition = PartitionHistory(
         key,
         arrays,
         _read_expected(expected),
@@ -133,6 +135,9 @@ def _align(
         coverage,
         aligned_offsets=aligned_offsets,
     )
+    count_markers(partition)
+    find_early_records(partition)
+    return partition
 
 
 def _read_expected(rows: pa.Table) -> ExpectedMarkers:
@@ -204,7 +209,7 @@ class _TxnJudge:
         self._foreign_markers = [
             foreign
             for foreign in find_foreign_markers(partition, self._alignments)
-            if not (foreign.reason is Reason.SKIPPED and self._was_only_way_out(foreign.marker))
+            if not (foreign.reason in AFTER_LOST_MARKER and self._was_only_way_out(foreign.marker))
         ]
         for foreign in self._foreign_markers:
             self._alignments[foreign.marker] = foreign.alignment

@@ -66,7 +66,7 @@ def restore_verdicts(txns: pa.Table, columns: Mapping[str, Any], saved: pa.Table
 
 def list_missing(expected: pa.Table, partition: PartitionHistory) -> pa.Table:
     """Returns the transactions whose marker is missing, for the next run."""
-    is_missing = partition.statuses == MarkerStatus.MISSING
+    is_missing = (partition.statuses == MarkerStatus.MISSING) & ~partition.signs.astype(bool)
     reasons = pa.array(partition.reasons[is_missing], pa.string())
     return pa.table({"id": identify_transactions(expected)[is_missing], "reason": reasons})
 
@@ -80,6 +80,7 @@ def restore_missing(expected: pa.Table, partition: PartitionHistory, saved: pa.T
     ):
         partition.statuses[row] = MarkerStatus.MISSING
         partition.reasons[row] = reasons[ids[row]]
+        partition.signs[row] = None
 
 
 def identify_transactions(expected: pa.Table) -> Longs:

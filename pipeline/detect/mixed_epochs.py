@@ -1,0 +1,216 @@
+"""`mixed_epochs`: transactional records share their marker with a later producer epoch.
+
+Promise: A transaction gets its marker before a later epoch of its producer writes to the partition (KIP-98, KIP-890).
+
+Rule: No marker separates the transactional records of two epochs, or the marker of a later epoch's transaction ends
+them. For example, epoch 4 writes offsets 10 and 11, epoch 5 writes 12, and one COMMIT follows. So a marker was lost, or
+a fenced producer wrote. The older records get the outcome of another transaction, which may not be the intended one.
+The rule needs only the partition's own batches. It leaves out records for which another finding proves more.
+
+Normal: A marker may have the epoch after that of its records. A hole in the log, or a batch or marker that the cleaner
+has emptied, proves nothing. If an earlier run knew the outcome of hanging records, a marker with that outcome is their
+repair.
+
+Refuted by: Only a damaged batch header, because the log has no hole between the two epochs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
+
+from pipeline.detect import zombie_write
+from pipeline.detect.common.detector import Detector, FindingClass, Need
+from pipeline.detect.common.epoch_records import (
+    EpochRecords,
+    format_epoch_records,
+    read_epoch_records,
+)
+from pipeline.detect.common.rows import PartitionTxn
+from pipeline.detect.common.unbroken_spans import UNBROKEN_SPANS, UnbrokenSpan
+from pipeline.detect.hangs.open_transactions import HANGING
+from pipeline.detect.markers.classes import MISSING, TORN
+from pipeline.detect.markers.remedies import REMEDIES
+from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.affected_range import AffectedRange
+from pipeline.model.finding import CRITICAL, PROVEN, Finding
+from pipeline.model.query import Query
+from pipeline.model.row_limit import RowLimit
+from pipeline.model.text import format_offsets
+from pipeline.replay.log_coverage import ALWAYS, NEVER
+from pipeline.replay.markers.labels import MarkerAlignment
+from pipeline.replay.markers.reasons import Reason
+from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.totals import HAS_DATA, HAS_LATER_MARKER, HAS_MIXED_EPOCHS, PARTITION_TOTALS
+from schemas.codes import ControlType
+from schemas.gold import Effect
+
+CODE = "mixed_epochs"
+SHARED_MARKER = FindingClass(
+    CODE,
+    "shared_marker",
+    (CRITICAL,),
+    PROVEN,
+    "Records of an older epoch have no marker of their own, and get the outcome of a later transaction.",
+    replaced_by=[zombie_write.AFTER_FENCE],
+)
+CLASSES = (SHARED_MARKER,)
+
+
+_COLUMNS = ", ".join(name for name in PartitionTxn._fields if name != "reason_code")
+_MIXED = Query(
+    PartitionTxn,
+    f"""SELECT {_COLUMNS}, if({HAS_LATER_MARKER}, '{Reason.LATER_EPOCH}', NULL) AS reason_code
+    FROM {{partition_txn}}
+    WHERE {HAS_DATA} AND ({HAS_MIXED_EPOCHS}) AND (is_open OR marker_type IS NOT NULL)
+        AND (min_epoch < max_epoch OR alignment <> '{MarkerAlignment.WRONG_EPOCH}')""",
+    needs=("partition_txn",),
+    limit=RowLimit(
+        "transactions with records of several epochs", kinds="'mixed_epochs'", order="first_offset"
+    ),
+)
+"""With `LATER_EPOCH`, even the records of the highest epoch lack their own marker."""
+_get_writer = attrgetter("topic", "partition", "producer_id")
+
+
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields one finding for each partition transaction. A hang has its own finding, and its own steps."""
+    if not any(totals.has_mixed_epochs for totals in facts.select(PARTITION_TOTALS)):
+        return
+    txns = [txn for txn in facts.select(_MIXED) if txn.judgement not in HANGING]
+    by_epoch = read_epoch_records(facts, txns)
+    spans = {
+        txn: _enclose(txn, parts)
+        for txn, parts in by_epoch.items()
+        if not _is_in_history(facts, txn)
+    }
+    unbroken = set(facts.select(UNBROKEN_SPANS, spans=sorted(spans.values())))
+    for txn, parts in by_epoch.items():
+        if txn in spans and spans[txn] not in unbroken:
+            continue
+        unmarked = parts if txn.reason_code == Reason.LATER_EPOCH else parts[:-1]
+        start = facts.copied_logs[txn.replica_id].deleted_below
+        older = [part for part in unmarked if part.last_offset >= start]
+        if older or not parts:
+            yield _describe(txn, older)
+
+
+def _is_in_history(facts: Facts, txn: PartitionTxn) -> bool:
+    return txn.open_offset >= facts.replica_by_id[txn.replica_id].history_start_offset
+
+
+def _enclose(txn: PartitionTxn, parts: Sequence[EpochRecords]) -> UnbrokenSpan:
+    """Returns the offsets among which a marker could have been removed."""
+    first = min((part.first_offset for part in parts), default=txn.open_offset)
+    return UnbrokenSpan(txn.replica_id, first, txn.marker_offset or txn.last_offset or first)
+
+
+def _describe(txn: PartitionTxn, older: Sequence[EpochRecords]) -> Finding:
+    """`older` is empty if the rows of the batches have expired."""
+    if older:
+        records = format_epoch_records(older)
+        ranges = [span for part in older for span in part.name_records(txn, Effect.UNCERTAIN)]
+    else:
+        records = f"epoch {txn.min_epoch} from offset {txn.first_offset} on"
+        ranges = txn.name_records(Effect.UNCERTAIN, is_partial=True)
+    if txn.is_open:
+        fate = "will get the outcome of a later transaction"
+        ending = f"Records of epoch {txn.max_epoch} are open too, so the producer's next marker will end them all"
+    else:
+        verb = "committed" if txn.marker_type == ControlType.COMMIT else "aborted"
+        fate = f"were {verb} by the marker of a later transaction"
+        ending = f"The marker at offset {txn.marker_offset}, which belongs to a later epoch, has {verb} them"
+    first = min(span.first_offset for span in ranges)
+    last = max(span.last_offset for span in ranges)
+    return txn._replace(first_offset=first, last_offset=last).describe_data(
+        label=SHARED_MARKER.name,
+        title=f"Records at {format_offsets([(first, last)])} of {txn.name} {fate}",
+        explanation=f"Producer {txn.producer_id} wrote records of {records}, and they have no marker of their own. "
+        f"{ending}. Either their marker was lost, or a fenced producer wrote them. This partition does not show "
+        "which outcome was intended.",
+        advice=_advise(txn, records),
+        places=[
+            txn.cite(first, "first batch of the older epoch"),
+            txn.cite(txn.marker_offset, "marker that ended it"),
+        ],
+        ranges=ranges,
+        producer_epoch=txn.min_epoch,
+        until_ms=txn.marker_ms,
+    )
+
+
+def _advise(txn: PartitionTxn, records: str) -> Advice:
+    question = Step(
+        f"Find out from the application's log whether it committed the records of {records}. Do not repair anything "
+        "before you know that."
+    )
+    if txn.is_open:
+        return Advice(
+            "Do not abort by hand. An abort would also discard the records of the later transaction.",
+            question,
+            Step("When the transaction has ended, audit again to get the next steps."),
+        )
+    is_commit = txn.marker_type == ControlType.COMMIT
+    remedy = REMEDIES[is_commit]
+    right, wrong = ("did", "did not") if is_commit else ("did not", "did")
+    return Advice(
+        f"These records {remedy.fate}.",
+        question,
+        Case(f"If it {right}, they have the right outcome, and need no repair."),
+        Case(f"If it {wrong}, and nobody has repaired them yet: {remedy.choose_repair(txn)}"),
+        Step("Suppress this finding, because it stays for as long as the records are in the log."),
+        "A marker can be lost in an unclean leader election, or while its partition has no leader. A fenced producer "
+        "can write if the brokers do not verify its transaction, as before Kafka 3.6. A nightly audit can tell these "
+        "apart if it reads __transaction_state before the cleaner does.",
+    )
+
+
+def drop_explained(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
+    """Leaves out the findings about whose records this run or an earlier one has proven more."""
+    proofs = (
+        other
+        for other in (*findings, *facts.earlier_findings)
+        if other.is_of(TORN, MISSING, zombie_write.AFTER_FENCE, zombie_write.EPOCH_REGRESSED)
+        and not other.assumes
+    )
+    by_writer = group_rows(proofs, _get_writer)
+    skew_ms = facts.config.clock_skew_ms
+
+    def is_explained(finding: Finding) -> bool:
+        others = by_writer[_get_writer(finding)]
+        return all(
+            any(_explains(other, finding, span, skew_ms) for other in others)
+            for span in finding.ranges
+        )
+
+    return [
+        finding
+        for finding in findings
+        if not (finding.is_of(SHARED_MARKER) and is_explained(finding))
+    ]
+
+
+def _explains(other: Finding, finding: Finding, span: AffectedRange, skew_ms: int) -> bool:
+    """Whether another finding names the records of one epoch, or the decision whose marker they lack."""
+    epoch = span.writer.producer_epoch if span.writer else finding.producer_epoch
+    if not other.is_of(MISSING):
+        is_own_epoch = other.is_of(TORN) or other.producer_epoch == epoch
+        return is_own_epoch and any(
+            part.first_offset <= span.first_offset <= part.last_offset for part in other.ranges
+        )
+    is_later = (other.last_timestamp_ms or ALWAYS) >= (
+        finding.first_timestamp_ms or NEVER
+    ) - skew_ms
+    return is_later and epoch is not None and other.producer_epoch in (epoch, epoch + 1)
+
+
+DETECTOR = Detector(
+    CODE,
+    (Need.BATCHES,),
+    find,
+    classes=CLASSES,
+    refuted_by="only a damaged batch header, because the log has no hole between the two epochs",
+    not_in_id=("transactional_id",),
+    cause_rank=2,
+    get_cause_key=_get_writer,
+)

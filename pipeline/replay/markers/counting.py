@@ -1,0 +1,183 @@
+"""Checks whether a producer has enough markers for its transactions, where clocks cannot pair them one by one.
+
+In a healthy partition, each completed transaction has a marker with its epoch and outcome, in the order of the
+transactions. Further markers do no harm: a marker can be sent twice, or be an operator's. So each transaction takes the
+first marker that is left and fits. If that leaves one without a marker, no other assignment does better:
+
+    transactions, at second      markers, at second    result
+    C 0.0   C 0.5                C 0.1   C 0.6         healthy, although either marker fits either time
+    C 0.0   A 30    C 60         C 0.1   C 60          the abort has no marker, which needs no clock
+    C 0.0   C 0.5   C 0.9        C 0.1   C 0.6         a marker is missing, but it is not known whose
+    C 0.0   C 30    C 60         C 0.1   C 0.2   C 60  the second has no marker, unless a clock was wrong
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.markers.alignment import Alignment
+from pipeline.replay.markers.expected_markers import MarkerJudge
+from pipeline.replay.markers.intervals import NONE, OPEN_END, take_or_none
+from pipeline.replay.markers.labels import MarkerStatus, MissingSign
+from pipeline.replay.markers.partition import PartitionHistory
+
+
+def count_markers(partition: PartitionHistory) -> None:
+    """Sets the status or a sign for each transaction for which no marker is left."""
+    markers = partition.markers
+    is_questioned = _find_questioned(partition)
+    if not is_questioned.any():
+        return
+    is_counted = is_questioned | _find_timely_matches(partition)
+    is_unreadable = (markers.type == NONE) & (
+        markers.offset >= partition.coverage.history_start_offset
+    )
+    producer_ids = np.setdiff1d(
+        partition.expected.producer_id[is_questioned], markers.producer_id[is_unreadable]
+    )
+    involved = np.flatnonzero(np.isin(markers.producer_id, producer_ids))
+    make_judge = partition.prepare_judges()
+    for group in group_row_numbers(markers.producer_id[involved]):
+        own = involved[group]
+        rows = partition.select_by_producer(markers.producer_id[own[0]])
+        _Count(partition, own, rows[is_counted[rows]], is_questioned, make_judge).check()
+
+
+def _find_questioned(partition: PartitionHistory) -> Mask:
+    """Flags the completed transactions within the partition's history whose marker is neither found nor missing."""
+    expected = partition.expected
+    skew_ms = partition.tolerances.clock_skew_ms
+    first_marker = partition.alignment.first_marker
+    is_questioned: Mask = first_marker < 0
+    is_questioned[is_questioned] = np.isin(
+        partition.statuses[is_questioned], (MarkerStatus.AMBIGUOUS, MarkerStatus.IN_FLIGHT)
+    )
+    # Order alone can match a transaction to a repeat of the marker before it.
+    ends_nothing = partition.txns.first_offset[partition.txn_of_marker] == NONE
+    empty_ms = take_or_none(np.where(ends_nothing, partition.markers.ms, NONE), first_marker)
+    is_early = (empty_ms != NONE) & (empty_ms < expected.prepare_ms - skew_ms)
+    is_questioned |= is_early & (expected.transaction_version != 2)
+    is_questioned &= (expected.end_ms != OPEN_END) & (
+        expected.prepare_ms > partition.history_from_ms + skew_ms
+    )
+    return is_questioned
+
+
+def _find_timely_matches(partition: PartitionHistory) -> Mask:
+    """Flags the completed transactions whose marker agrees with their decision and their times."""
+    expected = partition.expected
+    skew_ms = partition.tolerances.clock_skew_ms
+    first_marker = partition.alignment.first_marker
+    ms = take_or_none(partition.markers.ms, first_marker)
+    is_timely: Mask = (first_marker >= 0) & (expected.end_ms != OPEN_END)
+    is_timely &= (expected.prepare_ms - skew_ms <= ms) & (ms <= expected.end_ms + skew_ms)
+    is_timely &= take_or_none(partition.markers.type, first_marker) == expected.outcome
+    is_timely &= (
+        take_or_none(partition.markers.producer_epoch, first_marker) == expected.prepare_epoch
+    )
+    return is_timely
+
+
+class _Count(NamedTuple):
+    """All markers of one producer, and the transactions that need them, both in order."""
+
+    partition: PartitionHistory
+    markers: Longs
+    rows: Longs
+    is_questioned: Mask
+    make_judge: Callable[[int], MarkerJudge]
+
+    def check(self) -> None:
+        partition = self.partition
+        alignment = partition.alignment
+        has_clock = not (
+            alignment.is_untimed[self.markers] | (partition.markers.ms[self.markers] == NONE)
+        ).any()
+        unserved = list(_assign(alignment, self.markers, self.rows, has_clock=has_clock))
+        due = [row for row in unserved if self.make_judge(row).is_due()]
+        proven = set(self._select_proven(due, has_clock=has_clock)) if due else set()
+        for row in proven:
+            partition.is_doubtful[row] = False
+            partition.set_status(row, self.make_judge(row))
+        overtaken = [row for row in unserved[:1] if has_clock and self._is_overtaken(row)]
+        questioned = self.rows[self.is_questioned[self.rows]]
+        offsets = partition.expected.transaction_offset
+        for row in {*due, *overtaken} - proven:
+            # If it has a match, a questioned transaction before it has taken its marker.
+            count = bisect_right(questioned, offsets[row], key=offsets.item)
+            if count and questioned[count - 1] not in proven:
+                partition.signs[questioned[count - 1]] = MissingSign.MARKER_COUNT
+
+    def _select_proven(self, unserved: list[int], *, has_clock: bool) -> Iterator[int]:
+        """The number of markers has to prove that so many are missing. The times only say whose they are."""
+        alignment = self.partition.alignment
+        due = np.array([row for row in self.rows.tolist() if self.make_judge(row).is_due()])
+        keys = dict(zip(due.tolist(), zip(*alignment.expected.get_keys(due))))
+        marker_counts = Counter(zip(*alignment.markers.get_keys(self.markers)))
+        lacking_counts = Counter(keys.values()) - marker_counts
+        unserved_counts = Counter(keys[row] for row in unserved)
+        has_marker_in_time = alignment.pair(self.markers, np.array(unserved)).has_marker(
+            any_outcome=True
+        )
+        for row, has_candidate in zip(unserved, has_marker_in_time, strict=True):
+            key = keys[row]
+            is_located = (has_clock and not has_candidate) or not marker_counts[key]
+            if (
+                is_located
+                and unserved_counts[key] <= lacking_counts[key]
+                and alignment.first_marker[row] < 0
+            ):
+                yield row
+
+    def _is_overtaken(self, row: int) -> bool:
+        """Whether a later transaction has its marker, so that this one's cannot still be on its way.
+
+        A later marker with its own epoch and outcome may be its own, on a clock that has jumped.
+        """
+        alignment = self.partition.alignment
+        markers, expected = alignment.markers, alignment.expected
+        later = self.markers[markers.ms[self.markers] >= expected.prepare_ms[row]]
+        if not len(later):
+            return False
+        is_own_kind = (markers.producer_epoch[later[0]], markers.type[later[0]]) == (
+            expected.prepare_epoch[row],
+            expected.outcome[row],
+        )
+        is_of_later = (
+            take_or_none(expected.transaction_offset, alignment.matches[later])
+            > expected.transaction_offset[row]
+        )
+        is_of_later |= alignment.is_ambiguous[later] & (
+            markers.ms[later] > expected.end_ms[row] + alignment.skew_ms
+        )
+        return not is_own_kind and bool(is_of_later.any())
+
+
+def _assign(alignment: Alignment, markers: Longs, due: Longs, *, has_clock: bool) -> Iterator[int]:
+    """Yields the transactions for which no marker is left. A clock only rules out markers beyond the skew."""
+    expected = alignment.expected
+    positions = defaultdict(list)
+    for position, key in enumerate(zip(*alignment.markers.get_keys(markers))):
+        positions[key].append(position)
+    # A clock can be set back, so each marker counts with the most favourable time of its neighbours.
+    ms = alignment.markers.ms[markers]
+    latest_ms = np.maximum.accumulate(ms).tolist()
+    earliest_ms = np.minimum.accumulate(ms[::-1])[::-1].tolist()
+    next_free = 0
+    for row, key in zip(due.tolist(), zip(*expected.get_keys(due)), strict=True):
+        start, end = next_free, len(markers)
+        if has_clock:
+            start = bisect_left(latest_ms, expected.prepare_ms[row] - alignment.skew_ms, next_free)
+            end = bisect_right(earliest_ms, expected.end_ms[row] + alignment.skew_ms)
+        fitting = positions[key]
+        first = bisect_left(fitting, start)
+        if first < len(fitting) and fitting[first] < end:
+            next_free = fitting[first] + 1
+        else:
+            yield row
