@@ -231,6 +231,7 @@ def test_before_and_after_compaction(lab):
         "hanging_transaction",
         "lso_pinned",
         "marker_audit",
+        "mixed_epochs",
     }
     hangs = index_hangs(second_audit)
     save(lab, hangs[committing.partition])
@@ -243,7 +244,9 @@ def test_before_and_after_compaction(lab):
     assert consume(lab, 4) == [b"first", b"second"]
     known = list_alarms(first_audit + second_audit)
     # The abort went against the COMMIT marker in receipts, and the logs do not show that the records were sent again.
-    (torn,) = (row for row in audit(lab, "third") if list_alarms([row]) - known)
+    # Each of these audits is a first one, so none knows that the commit by hand was a repair.
+    mixed, torn = (row for row in audit(lab, "third") if list_alarms([row]) - known)
+    assert (mixed["code"], mixed["partition"]) == ("mixed_epochs", committing.partition)
     assert (torn["class"], torn["topic"], torn["partition"]) == ("torn", TOPIC, aborting.partition)
     assert "already repaired" in torn["advice_steps"][0]["instruction"]
 

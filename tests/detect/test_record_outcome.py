@@ -300,13 +300,19 @@ def statuses_after_action(root, history, action):
         (zombie, abort_by_hand, RESOLVED | {("zombie_write", "open")}),
         (lost_abort, abort_by_hand, RESOLVED | {("marker_audit", "resolved")}),
         (lost_commit_of_version_2, commit_again, RESOLVED | {("marker_audit", "resolved")}),
-        (compacted_lost_commit, commit_again, RESOLVED),
+        (surviving_completion, commit_again, RESOLVED),
         (compacted_lost_commit, abort_by_hand, RESOLVED),
         (late_write, restart, {(code, "open") for code in ("hanging_transaction", "lso_pinned", ACCUSATIONS[1])}),
     ],
 )  # fmt: skip
 def test_following_the_advice_raises_no_new_finding(statuses_after_action, statuses):
     assert statuses_after_action == statuses
+
+
+@pytest.mark.parametrize(("history", "action"), [(compacted_lost_commit, commit_again)])
+def test_a_later_commit_does_not_settle_an_unknown_outcome(statuses_after_action):
+    """The logs are the same if the application has committed a zombie's records without anybody choosing that."""
+    assert statuses_after_action == RESOLVED | {("mixed_epochs", "new")}
 
 
 @pytest.mark.parametrize(

@@ -130,8 +130,10 @@ def overlap_batch(model):
 
 @_register
 def lose_batch(model):
-    """A batch in the middle of a transaction is missing."""
-    txn = _choose_transaction(model, lambda txn: len(txn.batch_rows) > 2)
+    """A batch in the middle of a committed transaction is missing."""
+    txn = _choose_transaction(
+        model, lambda txn: len(txn.batch_rows) > 2 and txn.marker.outcome == builders.COMMIT
+    )
     del txn.log.entries[txn.batch_rows[1]]
     return [txn.expect("sequence_gap", "lost")]
 

@@ -313,6 +313,11 @@ class Hang:
             f"You can commit the {records} or abort them. {costs} The application's logs may help.",
             stage=Stage.COST,
         )
+        yield Step(
+            "After a commit, an audit may report mixed_epochs, because it cannot know that you chose this outcome. "
+            "Suppress that finding.",
+            stage=Stage.PREVENTION,
+        )
         yield self._finish_commit("If you choose to commit, this is your last step.")
         yield Step(STOP_BEFORE_ABORT.format(records=records), stage=Stage.STOP_FOR_ABORT)
         yield from self._check_and_abort(

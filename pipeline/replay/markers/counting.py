@@ -143,7 +143,7 @@ class _Count(NamedTuple):
         alignment = self.partition.alignment
         markers, expected = alignment.markers, alignment.expected
         later = self.markers[markers.ms[self.markers] >= expected.prepare_ms[row]]
-        if not len(later):
+        if not len(later) or self.partition.is_off_clock[later[0] :].any():
             return False
         is_own_kind = (markers.producer_epoch[later[0]], markers.type[later[0]]) == (
             expected.prepare_epoch[row],

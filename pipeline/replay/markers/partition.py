@@ -254,10 +254,11 @@ class PartitionHistory:
     def do_clocks_agree(self, offset: int) -> bool:
         """Whether no marker near an offset shows that its clock and its coordinator's differ by more than the skew."""
         position = int(self.markers.offset.searchsorted(offset))
-        return not self._is_off_clock[max(position - NEAR, 0) : position + NEAR].any()
+        return not self.is_off_clock[max(position - NEAR, 0) : position + NEAR].any()
 
     @cached_property
-    def _is_off_clock(self) -> Mask:
+    def is_off_clock(self) -> Mask:
+        """For each marker, whether it shows such a difference."""
         markers = self.markers
         alignment = self.alignment
         skew_ms = self.tolerances.clock_skew_ms
