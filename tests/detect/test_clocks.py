@@ -235,7 +235,7 @@ def alarms_of_jumping_clocks(root, seed):
     return audit_history(seed, root)
 
 
-@pytest.mark.parametrize("seed", [*range(choose_count(usual=6, large=36)), 56])
+@pytest.mark.parametrize("seed", [*range(choose_count(usual=6, large=36)), 56, 503])
 def test_a_clock_that_jumps_before_the_copy_causes_no_alarm(alarms_of_jumping_clocks):
     assert alarms_of_jumping_clocks == set()
 

@@ -43,10 +43,13 @@ def count_markers(partition: PartitionHistory) -> None:
     )
     involved = np.flatnonzero(np.isin(markers.producer_id, producer_ids))
     make_judge = partition.prepare_judges()
+    do_clocks_agree = not partition.is_off_clock.any()
     for group in group_row_numbers(markers.producer_id[involved]):
         own = involved[group]
         rows = partition.select_by_producer(markers.producer_id[own[0]])
-        _Count(partition, own, rows[is_counted[rows]], is_questioned, make_judge).check()
+        _Count(partition, own, rows[is_counted[rows]], is_questioned, make_judge).check(
+            do_clocks_agree=do_clocks_agree
+        )
 
 
 def _find_questioned(partition: PartitionHistory) -> Mask:
@@ -93,12 +96,13 @@ class _Count(NamedTuple):
     is_questioned: Mask
     make_judge: Callable[[int], MarkerJudge]
 
-    def check(self) -> None:
+    def check(self, *, do_clocks_agree: bool) -> None:
         partition = self.partition
         alignment = partition.alignment
-        has_clock = not (
-            alignment.is_untimed[self.markers] | (partition.markers.ms[self.markers] == NONE)
-        ).any()
+        is_untimed = alignment.is_untimed[self.markers] | (
+            partition.markers.ms[self.markers] == NONE
+        )
+        has_clock = do_clocks_agree and not is_untimed.any()
         unserved = list(_assign(alignment, self.markers, self.rows, has_clock=has_clock))
         due = [row for row in unserved if self.make_judge(row).is_due()]
         proven = set(self._select_proven(due, has_clock=has_clock)) if due else set()
@@ -143,7 +147,7 @@ class _Count(NamedTuple):
         alignment = self.partition.alignment
         markers, expected = alignment.markers, alignment.expected
         later = self.markers[markers.ms[self.markers] >= expected.prepare_ms[row]]
-        if not len(later) or self.partition.is_off_clock[later[0] :].any():
+        if not len(later):
             return False
         is_own_kind = (markers.producer_epoch[later[0]], markers.type[later[0]]) == (
             expected.prepare_epoch[row],
