@@ -44,6 +44,7 @@ nav:
   - Check an application:
       - guides/applications.md
       - guides/declared-applications.md
+      - guides/team.md
       - guides/lake-tables.md
       - guides/connect.md
       - guides/ci.md

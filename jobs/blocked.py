@@ -9,9 +9,11 @@ from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.fetch.batches import explain_error
 from pipeline.cluster.messages import Unreachable
+from pipeline.cluster.topic_scope import TopicScope
 from pipeline.cluster.visit.cluster import visit_cluster
 from pipeline.cluster.visit.hang_logs import HangLogs
 from pipeline.cluster.visit.pending_commits import PendingCommits, read_pending_commits
+from pipeline.coverage.topic_scope import list_unknown_positions
 from pipeline.ingest.redaction import redact_visit
 from pipeline.model.errors import UsageError
 from pipeline.model.escaping import quote_words
@@ -25,19 +27,20 @@ from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import find_unmatched, fits, suggest
 from pipeline.silver.producers.visited_records import replay_hangs
-from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
+from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit, VisitDoubt
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 
 def run(config: Config, style: str) -> int:
     """Prints the answer as `text` or `json`, and returns the exit code of its verdict."""
-    topics = config.selection.topics
     cluster = config.cluster
     connection = load_connection(
         cluster.bootstrap_server or "", cluster.command_config, cluster.map_address
     )
     with Client(connection) as client:
-        visit = visit_cluster(client, topics)
+        scope = TopicScope(client, config) if config.is_topic_scope else None
+        topics = scope.config.selection.topics if scope else config.selection.topics
+        visit = visit_cluster(client, topics, is_topic_scope=config.is_topic_scope)
         if topics and not visit.doubts and (pattern := find_unmatched(topics, visit.examined)):
             names = (
                 () if config.redact else {key.topic for key in client.read_metadata().partitions}
@@ -48,7 +51,13 @@ def run(config: Config, style: str) -> int:
             txn for txn in visit.open_transactions if _may_concern(pending.get(txn), topics)
         ]
         visit = replace(visit, open_transactions=tuple(selected))
-        records, unread = _read_logs(client, visit, config)
+        records: dict[OpenTransaction, Records] = {}
+        if scope:
+            of_groups = (VisitDoubt(row.message) for row in list_unknown_positions(scope.positions))
+            visit = visit.with_doubts([*visit.list_doubts(), *of_groups])
+            visit, unread = _date_hidden_owners(client, visit)
+        else:
+            records, unread = _read_logs(client, visit, config)
     options = ["--bootstrap-server", connection.bootstrap_server]
     if connection.command_config:
         options += ["--command-config", connection.command_config]
@@ -71,6 +80,18 @@ def run(config: Config, style: str) -> int:
     else:
         answer.print_screen(make_console())
     return answer.verdict.exit_code
+
+
+def _date_hidden_owners(client: Client, visit: Visit) -> tuple[Visit, dict[str, str]]:
+    """Adds the age of the transactions without a visible owner. Also returns why some topics could not be read."""
+    hidden = [txn for txn in visit.open_transactions if txn.hidden_since_ms is not None]
+    if not hidden:
+        return visit, {}
+    logs = HangLogs(client, hidden)
+    hidden.sort(key=lambda txn: txn.last_timestamp_ms)  # The limits may end the reading early.
+    times = {txn: logs.find_open_time(txn) for txn in hidden}
+    txns = tuple(txn.with_open_time(times.get(txn)) for txn in visit.open_transactions)
+    return replace(visit, open_transactions=txns), logs.failures
 
 
 def _read_logs(

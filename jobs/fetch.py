@@ -9,10 +9,12 @@ from jobs.progress import show_progress
 from pipeline.cluster.fetch.cluster import FetchProgress, FetchResult, fetch_cluster
 from pipeline.cluster.fetch.folder import CopyFolder
 from pipeline.coverage.fetched_copies import describe_fetch, list_failures, list_limits
+from pipeline.coverage.topic_scope import list_unknown_positions
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import format_count, format_size, sanitise
+from pipeline.report.scope_text import name_scope
 from pipeline.settings.config import Config
 from pipeline.storage import store
 
@@ -36,18 +38,29 @@ def run(config: Config, style: str, wait_s: float) -> int:
     except OSError as error:
         raise AuditError(f"{root} cannot be written: {error.strerror or error}") from None
     missing = [*map(str, list_failures(result.notes)), *result.visit.doubts]
-    _show(result, root, missing, style)
+    for notes in result.notes[:1]:
+        missing += map(str, list_unknown_positions(notes.positions))
+    _show(result, config, missing, style)
     return INCOMPLETE if missing else 0
 
 
-def _show(result: FetchResult, root: str, missing: list[str], style: str) -> None:
+def _show(result: FetchResult, config: Config, missing: list[str], style: str) -> None:
+    root = config.output
     partitions = len({log.task.partition.key for log in result.logs})
     stored_bytes = sum(file.size_bytes for log in result.logs for file in log.state.segments)
     notes = list(describe_fetch(result.notes))
     limits = list_limits(result.notes, [result.visit])
+    if config.is_topic_scope:
+        topics = sorted({log.task.partition.topic for log in result.logs})
+        notes.insert(0, f"{name_scope(topics)}: {', '.join(topics) or 'none'}")
     if style == "json":
         sizes = {"fetched_bytes": result.fetched_bytes, "stored_bytes": stored_bytes}
-        fields = {"output": root, "partitions": partitions, **sizes}
+        fields = {
+            "output": root,
+            "audit_scope": config.audit_scope,
+            "partitions": partitions,
+            **sizes,
+        }
         print(json.dumps(fields | {"notes": notes, "limits": limits, "missing": missing}, indent=2))
         return
     lines = [

@@ -64,6 +64,14 @@ _KEEP_RUNS = click.option(
     help="How many runs to keep in the output. Older runs are removed.  [default: 30]",
 )
 
+_SCOPE = click.option(
+    "--scope",
+    "audit_scope",
+    type=click.Choice(["cluster", "topics"], case_sensitive=False),
+    help="With topics, check only the topics of --topics or of the declared applications. That needs no "
+    "permission on Kafka's internal topics.  [default: cluster]",
+)
+
 READING: Options = (
     click.option(
         "--input",
@@ -118,6 +126,7 @@ READING: Options = (
         help="The id of the cluster, if the input has no meta.properties.",
     ),
     _KEEP_RUNS,
+    _SCOPE,
 )
 
 CONNECTION: Options = (
@@ -187,6 +196,7 @@ FETCH_ALONE: Options = (
         metavar="COPY",
         help="Where to store the copy: an empty folder or s3:// address, or a copy from an earlier fetch.",
     ),
+    _SCOPE,
     _make_filter(
         "--topics",
         "topics",
@@ -344,6 +354,7 @@ COMMON = RUN + JOB
 
 BLOCKED: Options = (
     *CONNECTION,
+    _SCOPE,
     _make_filter(
         "--topics",
         "topics",

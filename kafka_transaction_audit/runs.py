@@ -37,7 +37,7 @@ from pipeline.model.address import parse_address
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise, suggest_nearest
-from pipeline.model.verdict import Verdict
+from pipeline.model.verdict import AuditScope, Verdict
 from pipeline.report import screen, terminal
 from pipeline.report.applications.read import Applications, read_applications
 from pipeline.report.assertion_text import describe_rules
@@ -333,6 +333,7 @@ def audit(
     settings: Mapping[str, object] | None = None,
     spark: SparkSession | None = None,
     incremental: bool | None = None,
+    scope: AuditScope | None = None,
 ) -> Run:
     """Audits copies or a running cluster. Findings raise no error: look at `Run.verdict`.
 
@@ -346,12 +347,15 @@ def audit(
         settings: Values that replace those of the file, by dotted name: `{"gate.severity": "minor"}`.
         spark: By default the running session, or a local one that is started once.
         incremental: Continue where the previous run in `output` ended. By default the setting of that name decides.
+        scope: What `--scope` takes. By default the setting `audit_scope` decides.
 
     Raises:
         AuditError: The audit could not finish. For wrong arguments or settings it is a `UsageError`.
     """
     if incremental is not None:
         settings = {**(settings or {}), "incremental": incremental}
+    if scope is not None:
+        settings = {**(settings or {}), "audit_scope": scope}
     with name_frames(settings, spark) as (settings, spark):
         config = build_config(
             *inputs,

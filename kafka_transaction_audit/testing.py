@@ -19,7 +19,7 @@ from pipeline.cluster.fetch.plan import Planner
 from pipeline.cluster.messages import LATEST
 from pipeline.model.errors import ConfigError
 from pipeline.model.text import format_count, sanitise, suggest_nearest
-from pipeline.model.verdict import Verdict
+from pipeline.model.verdict import AuditScope, Verdict
 from pipeline.report.applications.deliveries import sum_deliveries
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
 _POLL_S = 0.5
-_KEYWORDS = ("topics", "wait_s", "command_config", "conf", "settings", "spark")
+_KEYWORDS = ("topics", "scope", "wait_s", "command_config", "conf", "settings", "spark")
 _RESULTS = {
     "verdict",
     "exit_code",
@@ -91,6 +91,7 @@ class KafkaAudit:
         bootstrap_servers: str | list[str],
         *,
         topics: str | list[str] | None = None,
+        scope: AuditScope | None = None,
         wait_s: float = 10,
         command_config: Place | None = None,
         conf: Place | None = None,
@@ -117,6 +118,8 @@ class KafkaAudit:
         overrides = {**(settings or {}), **{f"gate.records.{name}": rules[name] for name in rules}}
         if topics is not None:
             overrides["selection.topics"] = topics
+        if scope is not None:
+            overrides["audit_scope"] = scope
         with name_frames(overrides, spark) as (overrides, spark):
             config = build_config(
                 bootstrap_servers=bootstrap_servers,

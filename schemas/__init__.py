@@ -1,12 +1,13 @@
 """Declarations of every table: the single source of truth for columns, keys and their meaning."""
 
-from schemas import bronze, delivery, gold, nights, silver, spark_jobs
+from schemas import bronze, delivery, gold, nights, positions, silver, spark_jobs
 from schemas.table import Table
 
 TABLES = (
     *bronze.TABLES,
     *silver.TABLES,
     spark_jobs.SPARK_JOB,
+    positions.GROUP_POSITION,
     *delivery.TABLES,
     nights.PROGRESS,
     *nights.STATE_TABLES,

@@ -351,6 +351,12 @@ RUN = Table(
             "string",
             "The summary as JSON. It has the counts, the coverage, the detectors, the inputs and the versions.",
         ),
+        Column(
+            "audit_scope",
+            "string",
+            "cluster or topics. Null in a run of release 1.5 or earlier.",
+            True,
+        ),
     ),
     ("run_id",),
     since=(1, 0),

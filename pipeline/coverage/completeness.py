@@ -93,7 +93,8 @@ def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
         yield CopyGap(path, failure.message, "fetch again, and if the error returns, fix its cause")
     for file in plan.unread:
         yield _describe_unread(_format_path(path, file.name), file)
-    if not any(
+    needs_coordinators = not any(notes.is_topic_scope for notes in list_notes(plan))
+    if needs_coordinators and not any(
         replica.topic == TXN_TOPIC and replica.has_log and not replica.suffix
         for replica in plan.replicas
     ):

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pipeline.coverage.doubts import Doubt, DoubtKind, flatten_partitions
 from pipeline.inputs.fetch_notes import Failure, FetchedLog, FetchNotes
 from pipeline.inputs.inventory import Plan
+from pipeline.model.advice import USE_TOPIC_SCOPE
 from pipeline.model.summary import FetchCoverage
 from pipeline.model.text import format_count, plural, sanitise
 from pipeline.settings.patterns import fits
@@ -76,11 +77,14 @@ def list_failures(notes: Sequence[FetchNotes], topics: str | None = None) -> Ite
         if failure.topic in INTERNAL_TOPICS or fits(failure.topic, topics or "*"):
             numbers = by_cause[failure.cause, failure.detail][failure.topic]
             numbers += [] if failure.partition is None else [failure.partition]
+    denied = {row.cause for row in failures if row.is_denied and row.topic in INTERNAL_TOPICS}
     for (cause, detail), partitions in sorted(by_cause.items()):
         names = [_name_partitions(*item) for item in sorted(partitions.items())]
         message = f"{_join(names)} could not be fetched: {cause}" + (
             f" ({detail})" if detail else ""
         )
+        if cause in denied:
+            message += f". {USE_TOPIC_SCOPE}"
         yield Doubt(DoubtKind.FETCH_FAILED, message, flatten_partitions(partitions))
 
 
@@ -91,7 +95,7 @@ def describe_fetch(notes: Sequence[FetchNotes], *, with_routine: bool = True) ->
     count = len(topics.keys() - INTERNAL_TOPICS)
     patterns = ",".join(sorted({note.topics for note in notes if note.topics}))
     fitting = f" and that {plural(count, 'matches', 'match')} {patterns}" if patterns else ""
-    if with_routine or patterns:
+    if (with_routine or patterns) and not any(note.is_topic_scope for note in notes):
         yield f"{format_count(count, 'topic')} that the Kafka user has permission to describe{fitting}"
     logs = sorted(_list_logs(notes), key=lambda entry: entry[:2])
     for cut, words in (

@@ -14,6 +14,7 @@ from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment, Unreadable
+from pipeline.coverage.topic_scope import find_positions, list_unknown_positions
 from pipeline.inputs.inventory import Plan, Skipped
 from pipeline.model.query import Query, Select
 from pipeline.model.summary import CoverageSummary, RemoteHistory, parse_summary
@@ -66,7 +67,7 @@ _LISTED_OFFSETS_PARTITIONS = Query(
 )
 
 
-def list_doubts(facts: ReadLogs, of_detectors: Iterable[Doubt]) -> list[Doubt]:
+def list_doubts(facts: ReadLogs, of_detectors: Sequence[Doubt]) -> list[Doubt]:
     """Returns what the input lacks, then the doubts of the detectors, and then the files that were not read."""
     notes = fetched_copies.list_notes(facts.plan)
     topics = facts.config.selection.topics
@@ -74,11 +75,18 @@ def list_doubts(facts: ReadLogs, of_detectors: Iterable[Doubt]) -> list[Doubt]:
     not_read = list_unread(facts.plan, facts.unreadable)
     missing = _select_missing_pieces(facts)
     if not facts.replicas:
-        if not not_read and not missing:
+        # The visit of such a fetch says why it has selected nothing.
+        is_explained = any(note.is_topic_scope for note in notes) and of_detectors
+        if not (not_read or missing or is_explained):
             doubts.append(explain_missing_logs(facts.plan))
     elif _sum_segments(facts, "size_bytes") and not _sum_segments(facts, "batch_count"):
         doubts.append(Doubt(DoubtKind.NO_LOG, "no record batch could be read from any file"))
     doubts += [*_describe_missing(facts, missing), *of_detectors, *not_read]
+    declared = facts.config.declared_groups  # Their detectors report them.
+    positions = find_positions(facts.plan)
+    doubts += list_unknown_positions(
+        {group: positions[group] for group in positions if group not in declared}
+    )
     # A fetch has the cluster's word that its logs are empty, and has asked it for open transactions.
     is_checked = _sum_segments(facts, "batch_count") > 0 or fetched_copies.is_fetched(facts.plan)
     return doubts if doubts or is_checked else [_EMPTY_LOGS]
@@ -116,6 +124,7 @@ def _select_missing_pieces(facts: ReadLogs) -> list[MissingPiece]:
     return [
         piece
         for piece in facts.missing_pieces
+        if not facts.config.is_topic_scope or facts.config.reads_topic(piece.topic)
         if (
             piece.log_dir_path not in altered
             and (piece.log_dir_path, piece.topic, piece.partition) in replayed

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
+from pipeline.coverage.topic_scope import explain_unknown_position, find_positions
+from pipeline.delivery.asked_positions import read_history
 from pipeline.delivery.logs import Log, PipelineLogs
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.inputs.spark_checkpoint import SparkCheckpoint, UnreadableCheckpoint, read_checkpoint
@@ -39,6 +41,7 @@ class DeclaredLogs:
     Attributes:
         absent: The input partitions that the copy lacks.
         letter_logs: The partitions of its dead-letter topics.
+        asked_positions: With `--scope topics`, what its group was asked. Otherwise None.
 
     Raises:
         NotComparable
@@ -50,6 +53,12 @@ class DeclaredLogs:
         self._run = run
         self._config = run.config
         self.checkpoint = _open_checkpoint(run, entry.checkpoint) if entry.checkpoint else None
+        self._positions = find_positions(run.plan)
+        self.asked_positions = None
+        if entry.group and run.config.is_topic_scope:
+            if reason := explain_unknown_position(self._positions, entry.group):
+                raise NotComparable(DeliveryObstacle.NO_PROGRESS, reason)
+            self.asked_positions = read_history(run, logs, entry.group)
         keys = self._list_inputs()
         self.inputs = [log for key in keys if (log := logs.get(key))]
         self.absent = [key for key in keys if not logs.get(key)]
@@ -83,13 +92,20 @@ class DeclaredLogs:
         unread = wanted - consumed
         if unread or not wanted:
             source = "its checkpoint" if self.checkpoint else f"the copy of {OFFSETS_TOPIC}"
+            if self.asked_positions is not None:
+                source = "the answer of its coordinator"
             text = f"{source} holds no offset of it for {min(unread, default='any input')}"
             raise NotComparable(DeliveryObstacle.NO_PROGRESS, text)
         return [key for key in keys if key.topic in wanted]
 
+    def _list_topics_of(self, group: str) -> set[str]:
+        if group in self._positions:
+            return self._positions[group][-1].topics
+        return self.read_graph().get_inputs(group)
+
     def _list_consumed(self) -> list[Partition]:
         if self.checkpoint is None:
-            topics = sorted(self.read_graph().get_inputs(self.entry.name))
+            topics = sorted(self._list_topics_of(self.entry.name))
             return [key for topic in topics for key in self.logs.list_partitions(topic)]
         keys = [Partition(topic, number) for topic, number in sorted(self.checkpoint.position)]
         if self._config.redact and {key.topic for key in keys}.difference(self.logs.topics):
@@ -111,7 +127,7 @@ class DeclaredLogs:
             if set(other.output_names).isdisjoint(self.entry.output_names):
                 continue
             if other.group:
-                topics = self.read_graph().get_inputs(other.group)
+                topics = self._list_topics_of(other.group)
                 unlisted = {key for key in unlisted if key.topic not in topics}
             else:
                 rows = self._run.tables.read(SPARK_JOB, only={"group_id": [other.name]}).to_pylist()

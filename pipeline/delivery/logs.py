@@ -10,6 +10,7 @@ from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.model.keys import Partition
 from pipeline.model.query import Query, Span
 from pipeline.replay.log_coverage import ALWAYS, NEVER
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.silver.facts import Facts
 from pipeline.silver.readable_records import Offsets, Readable, count_readable
 from pipeline.silver.topic_partitions import TopicPartitions
@@ -67,13 +68,15 @@ class _Mark(NamedTuple):
     time_ms: int
 
 
-_OPEN_TXN = """
-    SELECT copy, replica_id, producer_id, min_epoch, judgement, first_offset, start_ms
-    FROM {partition_txn} LEFT JOIN (
-        SELECT copy, coordinator_partition, first_step_offset AS transaction_offset, start_ms FROM {transaction}
+_OPEN_TXN = f"""
+    SELECT copy, replica_id, producer_id, min_epoch, judgement, first_offset,
+        coalesce(start_ms, if(boolean(:is_topic_scope), listed_start_ms, NULL)) AS start_ms
+    FROM {{partition_txn}} LEFT JOIN (
+        SELECT copy, coordinator_partition, first_step_offset AS transaction_offset, start_ms FROM {{transaction}}
     ) USING (copy, coordinator_partition, transaction_offset)
-    WHERE is_open AND is_transactional AND first_offset IS NOT NULL AND judgement IS DISTINCT FROM 'context'"""
-"""The open transactions. Those that are matched with the coordinator's log have a `start_ms`."""
+    WHERE is_open AND is_transactional AND first_offset IS NOT NULL
+        AND judgement IS DISTINCT FROM '{TxnJudgement.CONTEXT}'"""
+"""The open transactions. Those that are matched with the coordinator's log, or else its answer, have a `start_ms`."""
 
 _BOUNDED = f"""
     SELECT open.copy, open.replica_id, open.producer_id, open.min_epoch, open.judgement, open.first_offset,
@@ -88,7 +91,7 @@ _BOUNDED = f"""
 _DATED = f"""
     SELECT replica_id, first_offset, greatest(min(earliest_ms), min(if(has_start, start_ms, {NEVER}))) AS time_ms
     FROM {{bounded}} AS bounded LEFT JOIN {{transaction}} AS later
-        ON is_unmatched AND judgement = 'in_flight' AND first_step_offset > coalesce(matched_offset, -1)
+        ON is_unmatched AND judgement = '{TxnJudgement.IN_FLIGHT}' AND first_step_offset > coalesce(matched_offset, -1)
         AND bounded.copy = later.copy AND bounded.producer_id = later.producer_id AND producer_epoch = min_epoch
     GROUP BY ALL"""
 """One that ended during the copy is not matched, but it follows the last matched one of its producer."""
@@ -155,7 +158,8 @@ class PipelineLogs:
         )
         config = facts.config
         self.copied_ms = min(config.copy_started_ms or newest_ms, config.as_of_ms or ALWAYS)
-        self._open = {row.replica_id: row for row in facts.select(_OPEN)}
+        opened = facts.select(_OPEN, is_topic_scope=config.is_topic_scope)
+        self._open = {row.replica_id: row for row in opened}
         logs = map(self._describe, facts.replayed_logs.values())
         self._logs = {log.key: log for log in logs}
         self._partitions = TopicPartitions(facts)
@@ -194,6 +198,14 @@ class PipelineLogs:
         counts = count_readable(self.facts, wanted)
         return {offsets.replica_id: readable for offsets, readable in counts.items()}
 
+    def _date_open(self, log: ReplicaFacts, opened: _Mark) -> int:
+        notes = self.facts.plan.log_dir_by_path[log.log_dir].fetch
+        fetched = notes.get_log(log.topic, log.partition) if notes else None
+        started_offset = fetched.started_offset if fetched else None
+        if started_offset is not None and started_offset <= opened.offset:
+            return max(opened.time_ms, self.copied_ms)
+        return opened.time_ms
+
     def _describe(self, log: ReplicaFacts) -> Log:
         copied = self.facts.copied_logs[log.replica_id]
         coverage = self.facts.coverage.partitions[log.key]
@@ -219,7 +231,7 @@ class PipelineLogs:
             stable_end=max(start, opened.offset) if opened else end,
             end=end,
             reached_ms=ALWAYS if copied.is_final else reached_ms,
-            open_since_ms=opened.time_ms if opened else ALWAYS,
+            open_since_ms=self._date_open(log, opened) if opened else ALWAYS,
             is_final=copied.is_final,
             is_intact=copied.is_intact,
             has_payloads=copied.has_payloads,

@@ -1,8 +1,9 @@
-"""How far a pipeline had read its input at any time, by the commits of its group or by its checkpoint."""
+"""How far a pipeline had read its input at any time, by its commits, its checkpoint, or the answers to OffsetFetch."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from itertools import accumulate, takewhile
 from typing import NamedTuple
 
 from pipeline.delivery.logs import PipelineLogs
@@ -103,8 +104,8 @@ class _FinishedBatch(NamedTuple):
     end_offsets: Mapping[tuple[str, int], int]
 
 
-class _Reached(NamedTuple):
-    """A Spark job had read a partition up to this offset at this time."""
+class Reached(NamedTuple):
+    """A pipeline had read a partition up to this offset by this time."""
 
     time_ms: int
     offset: int
@@ -170,7 +171,7 @@ def _trace_partition(
     moments: Moments,
 ) -> Progress:
     points = [
-        _Reached(batch.time_ms, batch.end_offsets[key])
+        Reached(batch.time_ms, batch.end_offsets[key])
         for batch in batches
         if key in batch.end_offsets
     ]
@@ -179,7 +180,7 @@ def _trace_partition(
     if checkpoint.unfinished and not points:
         position_ms = checkpoint.unfinished.planned_ms
     if due_estimate is not None:
-        points.insert(0, _Reached(moments.due_ms, due_estimate))
+        points.insert(0, Reached(moments.due_ms, due_estimate))
     return Progress(
         topic=key.topic,
         partition=key.partition,
@@ -200,5 +201,34 @@ def _trace_partition(
     )
 
 
-def _find_offset_at(points: Sequence[_Reached], time_ms: int) -> int | None:
+def trace_answers(
+    key: Partition, points: Sequence[Reached], log_start: int, moments: Moments
+) -> Progress:
+    """Returns the progress by the answers to OffsetFetch. They show no start, and a rewind only while it lasts."""
+    position = points[-1].offset
+    unmoved = list(takewhile(lambda point: point.offset == position, reversed(points)))
+    # What a group reads again after a rewind is not due, but its first output may already be deleted.
+    lowest = [
+        Reached(point.time_ms, min(later.offset for later in points[number:]))
+        for number, point in enumerate(points)
+    ]
+    highest = accumulate((point.offset for point in points), max)
+    uncut = (offset for point, offset in zip(points, highest) if point.time_ms > moments.cut_ms)
+    return Progress(
+        topic=key.topic,
+        partition=key.partition,
+        position=position,
+        position_ms=unmoved[-1].time_ms,
+        first_offset=points[0].offset,
+        first_ms=points[0].time_ms,
+        due_offset=_find_offset_at(lowest, moments.due_ms),
+        proven_offset=_find_offset_at(lowest, moments.proven_ms),
+        uncut_offset=next(uncut, None),
+        passed_start_ms=next(
+            (point.time_ms for point in lowest if point.offset >= log_start), None
+        ),
+    )
+
+
+def _find_offset_at(points: Sequence[Reached], time_ms: int) -> int | None:
     return next((point.offset for point in reversed(points) if point.time_ms <= time_ms), None)

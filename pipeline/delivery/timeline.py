@@ -19,6 +19,8 @@ All 100 offsets are *read*, but only 0 to 69 are *due*: if one of those has no o
 
 from __future__ import annotations
 
+from functools import cached_property
+
 from pipeline.delivery.declared_logs import DeclaredLogs
 from pipeline.delivery.earlier import EarlierRun
 from pipeline.delivery.logs import Log
@@ -27,9 +29,11 @@ from pipeline.delivery.progress import (
     Progress,
     read_batches,
     read_commits,
+    trace_answers,
 )
 from pipeline.model.keys import Partition
 from pipeline.replay.log_coverage import ALWAYS, NEVER
+from schemas.delivery import DeliveryObstacle
 
 
 def choose_moments(
@@ -84,13 +88,56 @@ class Timeline:
         starts = {log.key: log.start for log in self._inputs}
         self._moments = self._compute_moments()
         self.progress = self._read_progress(starts, self._allow_for_lag(self._moments))
+        self._trial_ends = self._find_trial_ends() if self.has_asked_positions else {}
+        has_cut_trial = self.has_asked_positions and self.is_output_cut and not earlier.run_id
+        self._trial_starts = dict(self._written_after_cut) if has_cut_trial else {}
+
+    @property
+    def has_asked_positions(self) -> bool:
+        return self._declared.asked_positions is not None
 
     @property
     def is_output_cut(self) -> bool:
         return self._cut_ms != NEVER
 
     def find_passed(self, log: Log, *, is_proven: bool = False) -> int:
-        """Returns the offset that the pipeline had passed by `Moments.due_ms`, or by `proven_ms`."""
+        """Returns the offset that the pipeline had passed by `Moments.due_ms`, or by `proven_ms`.
+
+        The first includes the records that are compared on trial.
+        """
+        passed = self._find_position(log, is_proven=is_proven)
+        return passed if is_proven else max(passed, self._trial_ends.get(log.key, 0))
+
+    def find_young_trial(self, log: Log) -> range:
+        """Returns the offsets that are due only by their timestamps. See `trials`."""
+        start = max(self._find_position(log), self._earlier.get_due_offset(log))
+        return range(start, self._trial_ends.get(log.key, 0))
+
+    def find_cut_trial(self, log: Log) -> range:
+        """Returns the offsets of which only their timestamps suggest that their output is left."""
+        if log.key not in self._trial_starts:
+            return range(0)
+        return range(self._trial_starts[log.key], self._find_certainly_uncut(log))
+
+    def limit_trials(self, key: Partition, end_offset: int) -> None:
+        """Ends the cut trial of a partition, and shortens its young one."""
+        self._trial_starts.pop(key, None)
+        self._trial_ends[key] = min(self._trial_ends.get(key, 0), end_offset)
+
+    def _find_trial_ends(self) -> dict[Partition, int]:
+        young = [
+            log
+            for log in self._inputs
+            if log.key in self.progress
+            and self._find_position(log) < self.progress[log.key].position
+        ]
+        later = self._logs.find_offsets_after(young, self._moments.due_ms)
+        ends = {
+            log: min(later.get(log.key, log.end), self.progress[log.key].position) for log in young
+        }
+        return {log.key: end for log, end in ends.items() if end > log.start}
+
+    def _find_position(self, log: Log, *, is_proven: bool = False) -> int:
         progress = self.progress.get(log.key)
         earlier = self._earlier.inputs.get(log.key)
         if progress is None:
@@ -129,12 +176,23 @@ class Timeline:
         return min(filter(None, times), default=ALWAYS)
 
     def find_uncut(self, log: Log) -> int:
-        """Returns an input offset from which retention and compaction have left all output."""
+        """Returns an input offset from which retention and compaction have left all output, or a trial begins."""
+        return min(self._find_certainly_uncut(log), self._trial_starts.get(log.key, ALWAYS))
+
+    def _find_certainly_uncut(self, log: Log) -> int:
         progress = self.progress.get(log.key)
         earlier = self._earlier.inputs.get(log.key)
         offset = log.end if not progress or progress.uncut_offset is None else progress.uncut_offset
         earlier_due = self._earlier.get_due_offset(log)
-        if earlier and self._moments.cut_ms + self._entry.max_delay <= self._earlier.copied_ms:
+        was_due = self._moments.cut_ms + self._entry.max_delay <= self._earlier.copied_ms
+        if self.has_asked_positions and self._do_timestamps_show_cut:
+            offset = min(offset, self._written_after_cut[log.key])
+        # After a failed trial, the earlier run has left old input pending.
+        if (
+            earlier
+            and was_due
+            and not (self.has_asked_positions or earlier.obstacle == DeliveryObstacle.NOT_DUE)
+        ):
             # The deleted output belongs to input that was due in the earlier run.
             offset = min(offset, earlier_due)
         elif earlier and self._cut_ms <= self._earlier.copied_ms:
@@ -146,6 +204,22 @@ class Timeline:
             offset = max(offset, later.get(log.key, log.end if later else 0))
         is_settled = earlier and self._earlier.is_complete and not earlier.lost_count
         return max(offset, earlier_due) if is_settled else offset
+
+    @cached_property
+    def _written_after_cut(self) -> dict[Partition, int]:
+        """No answer may be as old as the cut. But a record cannot have been read before it was written."""
+        return self._logs.find_ends_at(self._inputs, self._moments.cut_ms)
+
+    @cached_property
+    def _do_timestamps_show_cut(self) -> bool:
+        """They do not if a producer's clock is ahead, or if the cut may have the time of another, lagging input."""
+        if self._is_cut_by_client_time and len(self._inputs) > 1:
+            return False
+        asked = (self._declared.asked_positions or {}).values()
+        fetched_ms = max((points[-1].time_ms for points in asked), default=0)
+        return not self._logs.find_offsets_after(
+            self._inputs, fetched_ms + self._config.clock_skew_ms
+        )
 
     def find_explained_outputs(self, log: Log, *, margin_ms: int) -> range:
         """Returns the offsets of an output whose input must be in the copy: neither deleted, nor too new.
@@ -224,6 +298,12 @@ class Timeline:
     def _read_progress(
         self, starts: dict[Partition, int], moments: Moments
     ) -> dict[Partition, Progress]:
+        if (asked := self._declared.asked_positions) is not None:
+            return {
+                key: trace_answers(key, asked[key], start, moments)
+                for key, start in starts.items()
+                if key in asked
+            }
         if self._checkpoint is None:
             return read_commits(self._logs.facts, self._entry.name, starts, moments)
         return read_batches(

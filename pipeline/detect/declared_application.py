@@ -33,6 +33,7 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.coverage.topic_scope import NEEDS_COMMITS
 from pipeline.detect.applications.assessment import Assessment, assess_applications, look_up_ranges
 from pipeline.detect.applications.counting.accounts import SEVERAL_GROUPS
 from pipeline.detect.applications.counting.consumed_ranges import ConsumedInput, Period
@@ -437,7 +438,9 @@ def list_obstacles(facts: Facts) -> Iterator[tuple[str, CountObstacle | Behaviou
     assessments = _assess(facts)
     groups = sorted({assessment.profile.group_id for assessment in assessments})
     for declaration in facts.config.counted_applications:
-        if declaration.group not in groups:
+        if facts.config.is_topic_scope:
+            yield declaration.group, CountObstacle.UNKNOWN_GROUP, NEEDS_COMMITS
+        elif declaration.group not in groups:
             hint = "" if facts.config.redact else suggest_nearest(declaration.group, groups)
             reason = f"the copy of {OFFSETS_TOPIC} holds no commit of this group{hint}"
             yield declaration.group, CountObstacle.UNKNOWN_GROUP, reason

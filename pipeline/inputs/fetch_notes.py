@@ -9,14 +9,15 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BaseModel, Field, ValidationError
 
+from pipeline.inputs.group_positions import GroupPosition
 from pipeline.inputs.served_offsets import CoordinatorAnswers, PartitionNumber
 from pipeline.model.text import sanitise
 from pipeline.wire.errors import WireError
 
 LOG_STATE = "fetched.json"
 """The file in a partition's folder from which the next fetch continues."""
-_ANSWERS = "served_offsets"
-_ANSWERS_CHECKSUM = "served_offsets_checksum"
+_ANSWERS = ("served_offsets", "positions")
+"""These keys have a checksum."""
 Cut = Literal["since", "tiered"]
 Change = Literal["truncated", "re-created", "compacted", "doubled", "outdated"]
 _Text = Annotated[str, AfterValidator(sanitise)]
@@ -29,6 +30,7 @@ class FetchedLog(BaseModel, frozen=True):
 
     Attributes:
         end_offset: The copy has every batch below this offset. Earlier versions did not check that, and left it out.
+        started_offset: With `--scope topics`, what lies from here on was written after the copy's `started_ms`.
         cut: Why `start_offset` lies above the log start.
         change: What had happened to the log, so that it was fetched anew.
         has_grown: Its high watermark moved before the fetch ended, or could not be asked for again.
@@ -39,6 +41,7 @@ class FetchedLog(BaseModel, frozen=True):
 
     start_offset: _Offset
     end_offset: _Offset | None = None
+    started_offset: _Offset | None = None
     cut: Cut | None = None
     change: Change | None = None
     has_grown: bool = False
@@ -57,6 +60,7 @@ class Failure(BaseModel, frozen=True):
     partition: int | None
     cause: _Text
     detail: _Text = ""
+    is_denied: bool = False
 
 
 class FetchNotes(BaseModel, frozen=True):
@@ -72,6 +76,9 @@ class FetchNotes(BaseModel, frozen=True):
         partition_counts: Of each topic that was to be fetched.
         are_coordinators_idle: No coordinator wrote from before the first end offset was noted until the fetch ended.
         served_offsets: By partition of `__consumer_offsets`. Releases up to 1.4.0 did not store them.
+        is_topic_scope: The fetch had `--scope topics`. Only then does it note the next two.
+        positions: The answers for each group, the oldest first.
+        absent_topics: Those that were asked for by name, and do not exist.
     """
 
     logs: dict[_Text, dict[int, FetchedLog]] = {}
@@ -84,6 +91,9 @@ class FetchNotes(BaseModel, frozen=True):
     failures: list[Failure] = []
     are_coordinators_idle: bool = False
     served_offsets: dict[PartitionNumber, CoordinatorAnswers] = {}
+    is_topic_scope: bool = False
+    positions: dict[str, Annotated[list[GroupPosition], Field(min_length=1)]] = {}
+    absent_topics: list[_Text] = []
 
     def get_log(self, topic: str, partition: int) -> FetchedLog | None:
         return self.logs.get(topic, {}).get(partition)
@@ -91,8 +101,9 @@ class FetchNotes(BaseModel, frozen=True):
     def to_stored(self) -> dict[str, Any]:
         """Adds a checksum, because one changed letter in a group's name would prove that it was forgotten."""
         stored = self.model_dump(mode="json", exclude_defaults=True)
-        if self.served_offsets:
-            stored[_ANSWERS_CHECKSUM] = _compute_checksum(stored[_ANSWERS])
+        for key in _ANSWERS:
+            if key in stored:
+                stored[f"{key}_checksum"] = _compute_checksum(stored[key])
         return stored
 
     def redact(
@@ -118,17 +129,24 @@ class FetchNotes(BaseModel, frozen=True):
                 number: answers.redact(rename, rename_group)
                 for number, answers in self.served_offsets.items()
             },
+            is_topic_scope=self.is_topic_scope,
+            positions={
+                rename_group(group): [answer.redact(rename) for answer in answers]
+                for group, answers in self.positions.items()
+            },
+            absent_topics=list(map(rename, self.absent_topics)),
         )
 
 
 def check_served_offsets(stored: dict[str, Any]) -> None:
     """Raises `WireError` if the answers have changed since `FetchNotes.to_stored`."""
-    if stored.get(_ANSWERS_CHECKSUM) not in (None, _compute_checksum(stored[_ANSWERS])):
-        raise WireError(
-            f"fetch.{_ANSWERS} has a wrong checksum, so the file was changed after the fetch. Copy the file again, or "
-            "fetch into an empty folder",
-            "io",
-        )
+    for key in _ANSWERS:
+        if stored.get(f"{key}_checksum") not in (None, _compute_checksum(stored.get(key))):
+            raise WireError(
+                f"fetch.{key} has a wrong checksum, so the file was changed after the fetch. Copy the file again, or "
+                "fetch into an empty folder",
+                "io",
+            )
 
 
 def _compute_checksum(value: object) -> int:

@@ -77,7 +77,7 @@ def read_manifest(data: bytes) -> Manifest:
             "its content is not in the format that collect and fetch write. Copy the file again",
             "io",
         ) from None
-    if manifest.fetch and manifest.fetch.served_offsets:
+    if manifest.fetch and (manifest.fetch.served_offsets or manifest.fetch.positions):
         check_served_offsets(json.loads(data)["fetch"])
     return manifest
 

@@ -15,6 +15,7 @@ ANY_CLUSTER = "--bootstrap-server <host:port>"
 """Commands hold this where the cluster's address is not known."""
 CONSOLE_CONSUMER = "kafka-console-consumer.sh"
 REMOVE_GROUP_ID = "The tool fails if the file in --consumer.config sets group.id. In that case, use a copy without it."
+USE_TOPIC_SCOPE = "To check only your own topics and applications, add --scope topics"
 ACL_WARNING = (
     "Read docs/reference/permissions.md before you add an ACL: with allow.everyone.if.no.acl.found=true (the default "
     "on Amazon MSK), the first ACL that matches a resource locks all other users out of it"

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, NotRequired, Required, TypedDict
 from pipeline.model.detector_state import DetectorState, Extent
 from pipeline.model.earlier_formats import add_typed_values
 from pipeline.model.finding import Finding
+from pipeline.model.verdict import AuditScope
 from schemas.gold import CURRENT
 
 if TYPE_CHECKING:
@@ -319,6 +320,9 @@ class RunFacts(DoubtFacts, _Additions):
     Attributes:
         detectors: How much each detector judged, in words. `detector_extents` has the same as values of `Extent`.
         unmet_needs: Why a detector was not attempted, by its code.
+        audit_scope: Use `get_scope`, because runs before 1.6 lack it.
+        scope_topics: In the scope `topics`, those that were read.
+        hidden_owners: Since when each transaction without a visible owner is known to be open.
         not_checked: The count of each `Limit` that applied.
         finding_limit: The fields of each `RowCount` of the lists that were cut, by their subject.
         finding_limit_notes: Those of these lists that are a doubt only for a strict gate.
@@ -340,6 +344,9 @@ class RunFacts(DoubtFacts, _Additions):
     input: Input
     previous_run: str | None
     command_line: list[str]
+    audit_scope: NotRequired[AuditScope]
+    scope_topics: NotRequired[list[str]]
+    hidden_owners: NotRequired[dict[str, int]]
     not_checked: NotRequired[dict[str, int]]
     kafka_version: NotRequired[str]
     known_defects: NotRequired[list[BrokerDefect]]
@@ -390,6 +397,10 @@ def parse_summary(text: str | bytes) -> Summary:
         raise ValueError("a summary is a JSON object")
     add_typed_values(summary)
     return summary
+
+
+def get_scope(facts: RunFacts) -> AuditScope:
+    return facts.get("audit_scope", "cluster")
 
 
 def describe_loss(folders: Sequence[str]) -> str:

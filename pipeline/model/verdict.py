@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Literal
 
+AuditScope = Literal["cluster", "topics"]
+"""What a verdict covers."""
 BROKEN_TABLES = 4
 """The exit code of a run whose own tables fail their checks. Its verdict is unknown."""
 

@@ -24,11 +24,13 @@ from pipeline.model.summary import (
     PartialSummary,
     Summary,
     SuppressionUsage,
+    get_scope,
     read_detector_states,
 )
 from pipeline.model.text import format_count, plural
 from pipeline.model.verdict import BROKEN_TABLES
 from pipeline.report.night_text import describe_night, list_night_warnings
+from pipeline.report.scope_text import ONLY_IN_CLUSTER, name_scope
 from pipeline.report.words import (
     MAX_NAMED,
     Line,
@@ -37,6 +39,7 @@ from pipeline.report.words import (
     join_numbers,
     join_some,
     mention_rest,
+    shorten,
     spell_out,
 )
 from pipeline.settings.sections import Selection
@@ -44,6 +47,7 @@ from schemas.gold import SEVERITIES
 
 REPORTED_ELSEWHERE = ("gate.findings", "gate.coverage")
 """The evidence of these expectations is the list of findings, and the list of what could not be checked."""
+_MAX_TOPICS = 20
 _IDLE_STATES = {
     "expired": "has expired",
     "unused": "matches no finding",
@@ -57,6 +61,13 @@ def has_no_log(summary: Summary) -> bool:
 
 def describe_verdict(summary: Summary) -> str:
     """Returns the reason for the verdict in whole sentences, which hold no name from the logs."""
+    text = _explain_verdict(summary)
+    if get_scope(summary) == "cluster":
+        return text
+    return f"In {name_scope(summary['scope_topics'])}, {text[0].lower()}{text[1:]}"
+
+
+def _explain_verdict(summary: Summary) -> str:
     if summary["exit_code"] == BROKEN_TABLES:
         return (
             "The audit's own tables failed their checks, so its findings may be wrong. Do not act on them. "
@@ -102,6 +113,8 @@ def describe_unproven(summary: Summary) -> str:
 def format_title(summary: Summary) -> str:
     """Returns the verdict for a title. `PASSED` does not stand alone if an application may be at fault."""
     verdict = summary["verdict"].upper()
+    if get_scope(summary) == "topics":
+        verdict += f" for {name_scope(summary['scope_topics'])}"
     if summary["verdict"] == "passed" and summary["gate"].get("unproven"):
         return f"{verdict}, with unproven findings about applications"
     return verdict
@@ -183,6 +196,10 @@ def list_first_lines(summary: Summary) -> Iterator[Line]:
 
 def list_warnings(summary: Summary) -> Iterator[Line]:
     """Yields what a reader must know together with the verdict: what may hang, and the limits of the verdict."""
+    if get_scope(summary) == "topics":
+        topics = shorten(summary["scope_topics"], _MAX_TOPICS, "summary.json")
+        yield Line("Topics", ", ".join(topics) or "none")
+        yield ONLY_IN_CLUSTER
     yield from list_possible_hangs(summary)
     yield from (Line("Note", text) for text in _list_limits(summary))
 

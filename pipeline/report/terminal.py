@@ -314,7 +314,7 @@ def _list_steps(content: _Content, problems: list[Problem], brevity: Brevity) ->
         yield Step(
             "To see what the application read and wrote:", format_question(group_id, output, run_id)
         )
-    if run_text.list_possible_hangs(summary) and not summary["coverage"].get("fetched"):
+    if run_text.list_possible_hangs(summary) and "fetched" not in summary["coverage"]:
         command = f"{launcher} blocked {ANY_CLUSTER}"
         yield Step("To ask the running cluster whether a transaction hangs:", command)
 

@@ -19,11 +19,10 @@ from pipeline.run.steps import handover
 from pipeline.run.steps.handover import Origin
 from pipeline.run.steps.step import AuditStep
 from pipeline.run.stored_proofs import list_wrongly_served
-from pipeline.run.verdict.selection import check_topics
+from pipeline.run.topic_scope import adopt_scope, recall_hidden_owners
+from pipeline.run.verdict.selection import check_topics, select_unverified
 from pipeline.settings.config import Config
-from pipeline.settings.patterns import fits
 from pipeline.storage import unfinished
-from schemas.codes import INTERNAL_TOPICS
 
 
 class StartedRun(NamedTuple):
@@ -44,13 +43,16 @@ def start_run(step: AuditStep) -> StartedRun:
     config = step.config
     # The stores come first, so that they are older than the logs which a running cluster gives.
     stores = read_state_dirs(config.state_dirs)
-    plan = replace(_filter_plan_by_topics(_find_input(step), config), stores=stores)
+    plan = _find_input(step)
+    config = adopt_scope(config, plan)
+    plan = replace(_filter_plan_by_topics(plan, config), stores=stores)
     redacting = redaction.prepare_redaction(config, plan)
     settings_hash = redaction.hash_settings(config, redacting, plan)
     if redacting is not None:
         config = redaction.redact_settings(config, redacting.names, plan)
         stores = tuple(store.redact(redacting.names) for store in stores)
         plan = replace(redaction.redact_plan(plan, redacting.names), stores=stores)
+    plan = recall_hidden_owners(plan, step.history)
     if plan.replicas:
         check_same_cluster(step.history, plan.cluster_id)
         if config.publish and plan.cluster_id == UNKNOWN_CLUSTER:
@@ -118,21 +120,15 @@ def _find_input(step: AuditStep) -> Plan:
 
 
 def _filter_plan_by_topics(plan: Plan, config: Config) -> Plan:
-    """`--topics` leaves out user partitions; the internal topics are always needed.
+    """`--topics` leaves out user partitions, and `--scope topics` the internal ones.
 
     Raises:
         UsageError: See `pipeline.run.verdict.selection.check_topics`.
     """
-    patterns = config.selection.topics
     refused = {failure.topic for notes in list_notes(plan) for failure in notes.failures}
-    check_topics(
-        config.selection, config.gate, {replica.topic for replica in plan.replicas} | refused
-    )
-    if patterns is None:
-        return plan
-    files = tuple(
-        file for file in plan.files if file.topic in INTERNAL_TOPICS or fits(file.topic, patterns)
-    )
+    topics = {replica.topic for replica in plan.replicas} | refused
+    check_topics(select_unverified(config, plan), config.gate, topics)
+    files = tuple(file for file in plan.files if config.reads_topic(file.topic))
     return replace(plan, files=files)
 
 

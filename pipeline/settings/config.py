@@ -14,6 +14,7 @@ from pydantic import Field, ValidationError
 from pipeline.model.address import parse_address
 from pipeline.model.errors import ConfigError
 from pipeline.model.text import sanitise
+from pipeline.model.verdict import AuditScope
 from pipeline.settings import secret, suppressions, yaml_file
 from pipeline.settings.applications import (
     Applications,
@@ -22,6 +23,7 @@ from pipeline.settings.applications import (
     locate_conditions,
 )
 from pipeline.settings.locations import find_refusal, unwrap_delta_path
+from pipeline.settings.patterns import fits
 from pipeline.settings.sections import Cluster, Gate, Health, Mirror, Report, Selection
 from pipeline.settings.suppressions import Suppression
 from pipeline.settings.validation import Strict, describe_mistake
@@ -38,6 +40,7 @@ from pipeline.settings.values import (
     Whole,
     require_format,
 )
+from schemas.codes import INTERNAL_TOPICS
 
 DEFAULT_SUPPRESSIONS = "suppressions.yaml"
 Stage = Literal["ingest", "replay", "detect", "audit"]
@@ -80,6 +83,8 @@ class Config(Strict):
         state_dirs: folders that hold state directories of Kafka Streams. The audit checks their stores against the
             changelogs.
         output: the folder or address for tables and reports.
+        audit_scope: with `topics`, [check only the selected topics and the declared applications](../guides/team.md),
+            and read no internal topic. A copy that was fetched in that scope is also audited in it.
         stage: the last step to run. With `audit`, all steps run.
         run_id: the name of the run. If the output has a run of this name, that run is replaced. By default, the name
             is made of the newest time that a broker wrote in the logs, and a hash.
@@ -134,6 +139,9 @@ class Config(Strict):
     inputs: Inputs = ()
     state_dirs: Inputs = ()
     output: FilePath = "./audit-output"
+    audit_scope: Annotated[AuditScope, ANY_CASE] = Field(
+        default="cluster", exclude_if=lambda scope: scope == "cluster"
+    )
     stage: Annotated[Stage, ANY_CASE] = "audit"
     run_id: RunId | None = None
     cluster_id: Text | None = Field(default=None, max_length=249)
@@ -167,6 +175,19 @@ class Config(Strict):
     deep: bool = False
     redact: bool = False
     redact_key_file: FilePath | None = None
+
+    @property
+    def is_topic_scope(self) -> bool:
+        return self.audit_scope == "topics"
+
+    def reads_topic(self, topic: str) -> bool:
+        if topic in INTERNAL_TOPICS:
+            return not self.is_topic_scope
+        return fits(topic, self.selection.topics or "*")
+
+    @property
+    def declared_groups(self) -> set[str]:
+        return {entry.group for entry in self.applications if entry.group}
 
     @property
     def pipelines(self) -> list[DeclaredApplication]:

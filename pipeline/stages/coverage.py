@@ -30,6 +30,7 @@ from pipeline.coverage.replica_facts import (
     set_frontiers,
 )
 from pipeline.coverage.segments import sum_digests
+from pipeline.coverage.visits import find_visits
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.plan import Plan
 from pipeline.model.query import Select
@@ -100,10 +101,15 @@ def measure_coverage(
     newest, first, longest_ms = read_coordinator_times(select, starts)
     newest = extend_activities(newest, replicas, past)
     longest_ms = max(longest_ms, past.longest_timeout_ms)
+    if config.is_topic_scope:
+        longest_ms = max(
+            [longest_ms, *(row.longest_timeout_ms for row in find_visits(plan).values())]
+        )
     replicas = set_frontiers(replicas, first)
     before = read_stored_ends(
         lambda run_id: tables.open_other(run_id).read(silver.REPLICA).to_pylist(),
-        earlier_runs,
+        # In a few quiet topics, the newest time of a broker can be much older than the copy.
+        () if config.is_topic_scope else earlier_runs,
         replicas,
     )
     coverage = read_ranges.compute_coverage(

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from operator import attrgetter
@@ -10,6 +11,7 @@ from operator import attrgetter
 from pyspark.sql import DataFrame
 
 from pipeline.delivery import ranges
+from pipeline.delivery.asked_positions import list_asked
 from pipeline.delivery.due_offsets import PipelineWindows
 from pipeline.delivery.excuses import excuse_losses, may_have_excuses
 from pipeline.delivery.input_counts import InputCounter
@@ -20,6 +22,7 @@ from pipeline.delivery.obstacles import NotComparable
 from pipeline.delivery.older_rows import OlderRows, check_older_rows
 from pipeline.delivery.rows import FaultCounts, describe_pipeline, list_rows
 from pipeline.delivery.tables import WrongTable
+from pipeline.delivery.trials import FailedTrials, add_doubts, find_failed_trials
 from pipeline.model.delivery import Delivery
 from pipeline.records.comparison import compare
 from pipeline.records.request import Fate
@@ -34,6 +37,7 @@ from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
 from pipeline.tables.spark_reader import to_frame
 from schemas.delivery import DEAD_LETTER, DELIVERY, DELIVERY_OUTPUT, DELIVERY_RANGE, TABLES
+from schemas.positions import GROUP_POSITION
 
 STAGE = "comparing the inputs and outputs of pipelines"
 _PIPELINES_AT_ONCE = 4
@@ -44,7 +48,7 @@ def check_deliveries(run: Run, begin_stage: Callable[[str], None] = lambda _: No
     """Needs the ledger. Without a pipeline, it starts no Spark job."""
     entries = run.config.pipelines
     if not entries:
-        for table in TABLES:
+        for table in (*TABLES, GROUP_POSITION):
             run.write_rows([], table)
         return
     begin_stage(STAGE)
@@ -53,8 +57,9 @@ def check_deliveries(run: Run, begin_stage: Callable[[str], None] = lambda _: No
     if any(entry.has_sql or (entry.tables and run.config.redact) for entry in entries):
         mute_log(run.spark)
     stage = _Stage(run)
-    undecided = stage.compare(stage.plan(), may_continue=True)
-    stage.compare(undecided, may_continue=False)
+    undecided = stage.compare(stage.plan(entries), may_continue=True)
+    while undecided:
+        undecided = stage.compare(undecided, may_continue=False)
     stage.write()
 
 
@@ -70,11 +75,12 @@ class _Stage:
         self._with_unread_log: set[Judgement] = set()
         self._older_rows: dict[Judgement, OlderRows | None] = {}
         self._missing_before: dict[ranges.FaultKey, int] = {}
+        self._failed_trials: dict[tuple[str, str], FailedTrials] = defaultdict(dict)
 
-    def plan(self) -> list[PipelineWindows]:
+    def plan(self, entries: Sequence[DeclaredApplication]) -> list[PipelineWindows]:
         # Both the log and the settings belong to the whole session, so no thread may change them.
         with silence_query_log(), ThreadPoolExecutor(_PIPELINES_AT_ONCE) as pool:
-            opened = list(filter(None, pool.map(self._open, self._run.config.pipelines)))
+            opened = list(filter(None, pool.map(self._open, entries)))
             is_large = any(own.is_large for own in opened)
             with self._tune(is_large=is_large):
                 pipelines = list(filter(None, pool.map(self._read, opened)))
@@ -82,7 +88,10 @@ class _Stage:
 
     def _open(self, entry: DeclaredApplication) -> PipelineWindows | None:
         with self._note_obstacle(entry):
-            return PipelineWindows(self._run, self._logs, entry, self._hash_key)
+            windows = PipelineWindows(self._run, self._logs, entry, self._hash_key)
+            for key, trial in self._failed_trials[entry.key].items():
+                windows.timeline.limit_trials(key, trial.end_offset)
+            return windows
         return None
 
     def _read(self, windows: PipelineWindows) -> PipelineWindows | None:
@@ -94,7 +103,7 @@ class _Stage:
     def compare(
         self, pipelines: list[PipelineWindows], *, may_continue: bool
     ) -> list[PipelineWindows]:
-        """Compares all pipelines in one plan. Returns those that their new records alone cannot decide."""
+        """Compares all pipelines in one plan. Returns those that need their whole logs, or whose trial has failed."""
         if not pipelines:
             return []
         is_whole = {own: not (may_continue and own.can_continue) for own in pipelines}
@@ -105,6 +114,7 @@ class _Stage:
             for own in pipelines
         )
         undecided = []
+        after_trial = []
         proven = []
         with (
             self._tune(is_large=is_large),
@@ -116,9 +126,13 @@ class _Stage:
             decisions = {}
             for number, own in enumerate(pipelines):
                 judgement = Judgement(own, requests[number], totals[number], is_whole=is_whole[own])
+                trials = self._failed_trials[own.entry.key]
                 with self._note_obstacle(own.entry):
                     if judgement.needs_whole_logs():
                         undecided.append(own)
+                    elif failed := find_failed_trials(judgement, totals[number], trials):
+                        trials.update(failed)
+                        after_trial.append(own.entry)
                     else:
                         decisions[judgement] = pool.submit(self._decide, judgement, result)
         for judgement, decision in decisions.items():
@@ -128,7 +142,7 @@ class _Stage:
                 self._judgements.append(judgement)
         if proven:
             self._ranges.append(ranges.select_proven(result, proven))
-        return undecided
+        return undecided + self.plan(after_trial) if after_trial else undecided
 
     @contextmanager
     def _tune(self, *, is_large: bool) -> Iterator[None]:
@@ -179,7 +193,7 @@ class _Stage:
         self._write_dead_letters()
         rows = sorted(self._rows, key=attrgetter("group_id", "output"))
         for own in self._judgements:
-            rows += list_rows(
+            own_rows = list_rows(
                 own,
                 faults,
                 counter=counter.result(),
@@ -188,9 +202,13 @@ class _Stage:
                 is_log_unread=own in self._with_unread_log,
                 older_rows=self._older_rows[own],
             )
+            rows += add_doubts(own.windows, own_rows, self._failed_trials[own.windows.entry.key])
         self._run.write_rows(list(map(attrgetter(*DELIVERY.names), rows)), DELIVERY)
         states = [state for own in self._judgements for state in own.list_output_states()]
         self._run.write_rows(states, DELIVERY_OUTPUT)
+        groups = sorted(self._run.config.declared_groups)
+        asked = [row for group in groups for row in list_asked(self._logs, group)]
+        self._run.write_rows(asked, GROUP_POSITION)
 
     def _write_dead_letters(self) -> None:
         rows = [letters.rows for own in self._judgements if (letters := own.windows.dead_letters)]

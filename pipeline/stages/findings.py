@@ -80,7 +80,8 @@ def detect_findings(run: Run, origin: Origin, begin_stage: Callable[[str], None]
         run.to_facts(),
         read_earlier_ends=partial(read_earlier_ends, config.output, run.earlier_runs),
     )
-    selection.check(config.selection, run.tables, summarise_coverage(facts))
+    unverified = selection.select_unverified(config, run.plan)
+    selection.check(unverified, run.tables, summarise_coverage(facts))
 
     begin_stage("detecting")
     stored_proofs = StoredProofs(run.tables, origin, run.plan.cluster_id)

@@ -20,6 +20,16 @@ def store_night(output, night, statuses, *, as_of_ms=1000, columns=(), metrics=(
     stored.replace_rows(ranges, gold.AFFECTED_RANGE, str(output), run_id)
     rows = [(run_id, 0, "transactions_begun", name, None, 0, 1, 1.0, "ms") for name in metrics]
     stored.replace_rows(rows, gold.METRIC, str(output), run_id)
-    run = (run_id, night, summary["cluster_id"], "passed", 0, as_of_ms, True, json.dumps(summary))
+    run = (
+        run_id,
+        night,
+        summary["cluster_id"],
+        "passed",
+        0,
+        as_of_ms,
+        True,
+        json.dumps(summary),
+        None,
+    )
     stored.replace_rows([run], gold.RUN, str(output), run_id)
     return str(output)

@@ -64,6 +64,7 @@ def complete(output, run_id, proofs, /, **facts):
         1,
         True,
         json.dumps(summary() | facts),
+        None,
     )
     stored.replace_rows([row], gold.RUN, output, run_id)
     unfinished.clear(output)

@@ -31,7 +31,7 @@ def write_run(output: Path, night: int, end: str = "completed") -> None:
     run_id = f"n{night}"
     stored.replace_rows([("a",)], THING, str(output), run_id)
     if end == "completed":
-        row = (run_id, night, "cluster", "passed", 0, 0, True, "{}")
+        row = (run_id, night, "cluster", "passed", 0, 0, True, "{}", None)
         stored.replace_rows([row], gold.RUN, str(output), run_id)
     file = output / "runs" / run_id / ("report.html" if end == "killed" else "summary.json")
     store.write_bytes(str(file), b"{}")

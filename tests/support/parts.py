@@ -47,6 +47,7 @@ PARTS = {
     ),
     "spark-clusters": ("e2e/test_cluster.py", "e2e/test_production.py", "e2e/test_yarn.py"),
     "applications": ("applications/", "delivery/", "records/", "streams/"),
+    "teams": ("team/",),
     "nights": ("nights/",),
     "broker-nights": ("broker/test_nights.py", "nights/test_recorded_mishaps.py"),
     "operations": ("nights/test_operations.py",),

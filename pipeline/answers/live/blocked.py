@@ -32,10 +32,11 @@ from pipeline.model.text import format_count
 from pipeline.model.verdict import Verdict
 from pipeline.model.version import VERSION
 from pipeline.replay.log_coverage import Tolerances
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.outcome import Basis, RecordOutcome, Records
-from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import find_deadline
 from pipeline.report.advice import lay_out_advice
+from pipeline.report.scope_text import ONLY_IN_CLUSTER, name_scope
 from pipeline.report.screen import COLOURS, print_labelled, print_line, print_step, print_whole
 from pipeline.report.words import COMMAND, join_some, shorten
 from pipeline.settings.config import Config
@@ -45,6 +46,10 @@ from schemas.codes import LONG_SCAN_MS, OFFSETS_TOPIC
 
 MAX_SHOWN = 20
 _LEGAL = "Do not abort it, because its producer can still commit it. {deadline}"
+_HIDDEN_OWNER = (
+    "Do not abort it. This user sees no transactional id for it, as is usual for another team's transaction. If it "
+    "stays at this offset for longer than any timeout allows, ask an administrator to run blocked."
+)
 _UNDECIDED = "Do not abort it. It is not known whether it hangs, because {reason}."
 _REFUTED_BY = "a later check in which the transaction has ended, or in which its coordinator lists the partition"
 _REST = "--format json"
@@ -58,8 +63,7 @@ class Blocked:
     """Who blocks consumers.
 
     Attributes:
-        config: Only `now_ms`, `abort_scan_ms`, `redact` and `health.application_pattern` are used.
-            The time can only prevent a pass.
+        config: The settings. Their `now_ms` can only prevent a pass.
         records: What the logs say about each hang whose coordinator's log was read.
         unread: For each topic that could not be read for that, the cause.
         address: The bootstrap server and the command config for Kafka's tools, unless they are secret.
@@ -94,6 +98,7 @@ class Blocked:
                 for txn, outlook in self._outlooks.items()
             ],
             "notes": [*self.visit.list_notes(), *self._list_unread()],
+            "audit_scope": self.config.audit_scope,
             "cluster_id": self.visit.cluster_id,
             "coverage": {
                 "brokers": self.visit.brokers,
@@ -102,18 +107,19 @@ class Blocked:
             },
             "version": VERSION,
         }
+        if self.config.is_topic_scope:
+            answer["scope_topics"] = sorted(self.visit.examined)
         return json.dumps(answer, indent=1)
 
     def print_screen(self, target: Console) -> None:
         hanging = self._select(*HANGING)
         verdict = self.verdict
-        headline = {
-            Verdict.FAILED: self._count_faults(),
-            Verdict.UNKNOWN: "could not tell whether a transaction hangs",
-            Verdict.PASSED: "no transaction hangs",
-        }
-        print_line(target, f"{verdict.upper()}: {headline[verdict]}", f"bold {COLOURS[verdict]}")
-        legal = sorted(self._select("open"), key=lambda txn: txn.owner.start_ms if txn.owner else 0)
+        print_line(
+            target, f"{verdict.upper()}: {self._describe_verdict()}", f"bold {COLOURS[verdict]}"
+        )
+        legal = sorted(
+            self._select(TxnJudgement.OPEN), key=lambda txn: txn.owner.start_ms if txn.owner else 0
+        )
         print_hang_table(target, [self._build_row(txn) for txn in hanging[:MAX_SHOWN]])
         if len(hanging) > MAX_SHOWN:
             print_labelled(
@@ -123,10 +129,7 @@ class Blocked:
         lists = {
             "Blocked": [f"{finding.title}. {finding.explanation}" for finding in unstable],
             "Unchecked": list(map(str, self._list_doubts())),
-            "Open": [
-                f"{self._introduce(txn)}. It is still running. {_advise_waiting(self._outlooks[txn])}"
-                for txn in legal
-            ],
+            "Open": list(map(self._describe_open, legal)),
         }
         for label, texts in lists.items():
             print_labelled(target, [(label, text) for text in shorten(texts, MAX_SHOWN, _REST)])
@@ -150,6 +153,26 @@ class Blocked:
             f"{format_count(len(self.visit.brokers), 'broker')}"
         )
         print_labelled(target, [("Checked", extent)])
+        if self.config.is_topic_scope:
+            topics = ", ".join(shorten(sorted(self.visit.examined), MAX_SHOWN, _REST))
+            print_labelled(target, [("Topics", topics or "none"), ONLY_IN_CLUSTER])
+
+    def _describe_verdict(self) -> str:
+        has_hidden_owners = any(txn.hidden_since_ms for txn in self.visit.open_transactions)
+        text = {
+            Verdict.FAILED: self._count_faults(),
+            Verdict.UNKNOWN: "could not tell whether a transaction hangs",
+            Verdict.PASSED: "no transaction is known to hang"
+            if has_hidden_owners
+            else "no transaction hangs",
+        }[self.verdict]
+        return (
+            f"{text} in {name_scope(self.visit.examined)}" if self.config.is_topic_scope else text
+        )
+
+    def _describe_open(self, txn: OpenTransaction) -> str:
+        state = "It is still running. " if txn.owner else ""
+        return f"{self._introduce(txn)}. {state}{_advise_waiting(self._outlooks[txn])}"
 
     def _count_faults(self) -> str:
         counts = []
@@ -178,6 +201,11 @@ class Blocked:
             if outlook.txn.outcome is RecordOutcome.UNKNOWN
         ]
         audit = f"{self.launcher} {self.own_options} --output audit-output"
+        if self.config.is_topic_scope and (unknown or self._select(TxnJudgement.UNACCOUNTED)):
+            return Step(
+                "Only the coordinators' logs can show more. Ask an administrator to run this with their login:",
+                f"{audit} --scope cluster",
+            )
         needs_markers = any(txn in self.records and txn.topic != OFFSETS_TOPIC for txn in unknown)
         if needs_markers and not self.config.cluster.read_markers:
             return Step(
@@ -191,7 +219,7 @@ class Blocked:
                 "Run a full audit. It may prove whether the records were committed:",
                 audit,
             )
-        if self._select(UNACCOUNTED):
+        if self._select(TxnJudgement.UNACCOUNTED):
             return Step(
                 "Run a full audit. It may tell whether a transaction hangs:",
                 audit,
@@ -239,7 +267,8 @@ class Blocked:
 
     def _list_doubts(self) -> list[Doubt]:
         by_reason = group_rows(
-            self._select(UNACCOUNTED), lambda txn: _explain_undecided(self._outlooks[txn].txn)
+            self._select(TxnJudgement.UNACCOUNTED),
+            lambda txn: _explain_undecided(self._outlooks[txn].txn),
         )
         undecided = (
             Doubt(
@@ -257,6 +286,10 @@ class Blocked:
     @cached_property
     def _outlooks(self) -> dict[OpenTransaction, Outlook]:
         tolerances = Tolerances(
+            transaction_max_timeout_ms=max(
+                self.config.transaction_max_timeout_ms, self.visit.longest_timeout_ms
+            ),
+            clock_skew_ms=self.config.clock_skew_ms,
             abort_scan_ms=self.config.abort_scan_ms or LONG_SCAN_MS,
             copy_started_ms=self.config.now_ms,
         )
@@ -320,7 +353,9 @@ class Blocked:
 
 
 def _advise_waiting(outlook: Outlook) -> str:
-    if outlook.txn.judgement == "open":
+    if outlook.txn.judgement == TxnJudgement.OPEN and outlook.txn.transactional_id is None:
+        text = _HIDDEN_OWNER
+    elif outlook.txn.judgement == TxnJudgement.OPEN:
         text = _LEGAL.format(deadline=outlook.deadline)
     else:
         text = _explain_undecided(outlook.txn)

@@ -22,6 +22,7 @@ from pipeline.cluster.fetch.cluster import (
 from pipeline.cluster.fetch.folder import CopyFolder
 from pipeline.cluster.fetch.plan import Planner
 from pipeline.cluster.messages import PartitionInfo
+from pipeline.cluster.topic_scope import require_selection
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER, Plan
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError, UsageError
@@ -46,6 +47,7 @@ def check_cluster(config: Config) -> str:
         if store.join(config.cluster.copy_folder) == store.join(config.output):
             raise UsageError("--copy and --output name the same folder. Give each its own folder.")
         CopyFolder(config.cluster.copy_folder)
+    require_selection(config)
     with connect(config) as client:
         cluster_id = Planner(client, config, ()).metadata.cluster_id
     return config.cluster_id or cluster_id or UNKNOWN_CLUSTER

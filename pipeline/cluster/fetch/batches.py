@@ -88,7 +88,13 @@ class NotFetched(Exception):
         self.may_pass = may_pass
 
     def to_failure(self, topic: str, partition: int | None) -> Failure:
-        return Failure(topic=topic, partition=partition, cause=self.cause, detail=self.detail)
+        return Failure(
+            topic=topic,
+            partition=partition,
+            cause=self.cause,
+            detail=self.detail,
+            is_denied=isinstance(self, ReadRefused),
+        )
 
 
 class ReadRefused(NotFetched):

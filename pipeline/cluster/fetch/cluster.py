@@ -6,7 +6,7 @@ import math
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -21,6 +21,7 @@ from pipeline.cluster.fetch.offsets import ServedOffsets
 from pipeline.cluster.fetch.plan import Planner
 from pipeline.cluster.fetch.settings import ClusterSettings
 from pipeline.cluster.messages import LATEST, TopicPartition
+from pipeline.cluster.topic_scope import TopicScope
 from pipeline.collect import MANIFEST
 from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes
 from pipeline.inputs.served_offsets import CoordinatorAnswers
@@ -112,6 +113,10 @@ def fetch_cluster(
     progress = progress or FetchProgress()
     folder = CopyFolder(root)
     with connect(config) as client:
+        scope = TopicScope(client, config) if config.is_topic_scope else None
+        if scope:
+            config = scope.config
+            scope.await_outputs(progress.begin_stage)
         started_ms = time.time_ns() // 1_000_000
         planner = Planner(client, config, folder.topics)
         metadata = planner.metadata
@@ -119,8 +124,11 @@ def fetch_cluster(
         settings = planner.settings
         served_offsets = ServedOffsets(client, metadata, planner.partition_counts)
         served_offsets.ask_before_reading()
+        started_offsets = planner.settle_outputs() if scope else {}
         tasks, visit = planner.plan()
         noted_at = time.monotonic()
+        if scope:
+            scope.ask_groups()
         if after_planning:
             client.close()  # Brokers drop a connection that was idle for long.
             after_planning()
@@ -164,7 +172,11 @@ def fetch_cluster(
     _share_refusals(logs)
     if visit.may_miss_denied_topics and not _name_every_topic(logs):
         visit = visit.with_doubts([*visit.list_doubts(), VisitDoubt(_MAY_HIDE_TOPICS)])
-    notes = _note_cluster(config, planner, logs)
+    if scope:
+        visit = visit.with_doubts(
+            [*visit.list_doubts(), *_list_unclear_holes(scope, planner, logs)]
+        )
+    notes = _note_cluster(config, planner, logs, scope)
     # If this machine's clock is ahead, markers that came after the noted ends would look as if they never came.
     started_ms = min([started_ms, *(log.first_new_ms for log in logs if log.first_new_ms)])
     period_ms = started_ms, time.time_ns() // 1_000_000
@@ -174,9 +186,8 @@ def fetch_cluster(
     for broker in sorted(folder.brokers):
         own_logs = [log for log in complete if log.task.broker == broker]
         answers = served_offsets.note(broker, read_anew)
-        all_notes.append(
-            _note_broker(notes, broker, _note_logs(own_logs, last_ends), settings, answers)
-        )
+        log_notes = _note_logs(own_logs, started_offsets, last_ends)
+        all_notes.append(_note_broker(notes, broker, log_notes, settings, answers))
         folder.finish(broker, own_logs, all_notes[-1], visit, period_ms)
     return FetchResult(source, complete, all_notes, visit, sum(log.fetched_bytes for log in logs))
 
@@ -316,7 +327,31 @@ def _name_every_topic(logs: Sequence[LogCopy]) -> bool:
     )
 
 
-def _note_cluster(config: Config, planner: Planner, logs: Sequence[LogCopy]) -> FetchNotes:
+def _list_unclear_holes(
+    scope: TopicScope, planner: Planner, logs: Sequence[LogCopy]
+) -> Iterator[VisitDoubt]:
+    """If the offsets that Redpanda skips were taken for compaction, a pipeline would pass almost unchecked."""
+    if not planner.may_be_redpanda:
+        return
+    topics = scope.list_declared_topics() - planner.settings.by_topic.keys()
+    keys = {
+        log.task.partition.key
+        for log in logs
+        if log.task.partition.topic in topics
+        and log.state.has_holes
+        and log.state.may_have_transactions
+    }
+    if keys:
+        yield VisitDoubt(
+            f"{min(keys).topic} has holes, which can be compaction or the offsets that Redpanda skips. To compare "
+            "its records, grant DescribeConfigs on the topics",
+            tuple(sorted(keys)),
+        )
+
+
+def _note_cluster(
+    config: Config, planner: Planner, logs: Sequence[LogCopy], scope: TopicScope | None
+) -> FetchNotes:
     failures = [*planner.failures, *(log.failure for log in logs if log.failure)]
     coordinators = [log for log in logs if log.task.partition.topic == TXN_TOPIC]
     return FetchNotes(
@@ -327,6 +362,9 @@ def _note_cluster(config: Config, planner: Planner, logs: Sequence[LogCopy]) -> 
         are_coordinators_idle=bool(coordinators)
         and all(failure.topic != TXN_TOPIC for failure in failures)
         and all(log.state.end_offset == log.task.noted_offset for log in coordinators),
+        is_topic_scope=scope is not None,
+        positions=scope.positions if scope else {},
+        absent_topics=sorted(planner.absent_topics) if scope else [],
     )
 
 
@@ -366,7 +404,9 @@ def _note_broker(
 
 
 def _note_logs(
-    logs: Sequence[LogCopy], last_ends: Mapping[TopicPartition, object]
+    logs: Sequence[LogCopy],
+    started_offsets: Mapping[TopicPartition, int],
+    last_ends: Mapping[TopicPartition, object],
 ) -> dict[str, dict[int, FetchedLog]]:
     notes: dict[str, dict[int, FetchedLog]] = defaultdict(dict)
     for log in logs:
@@ -377,6 +417,7 @@ def _note_logs(
         notes[key.topic][key.partition] = FetchedLog(
             start_offset=start_offset,
             end_offset=log.state.end_offset,
+            started_offset=started_offsets.get(key),
             cut=cut if start_offset > log.task.log_start_offset else None,
             change=log.change,
             has_grown=last_ends.get(key) != log.task.noted_offset,

@@ -53,7 +53,7 @@ class ServedOffsets:
     def __init__(self, client: Client, metadata: Metadata, topics: Collection[str]) -> None:
         self._client = client
         logs = [log for log in metadata.partitions.values() if log.topic == OFFSETS_TOPIC]
-        leaders = {log.leader for log in logs if log.leader is not None}
+        leaders = {log.leader for log in logs if log.leader is not None and log.topic in topics}
         self._brokers = {leader: _Broker(client, leader, logs, topics) for leader in leaders}
         self._sees_all_groups = False
 

@@ -37,6 +37,7 @@ from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 Offsets = dict[TopicPartition, int]
 CONTEXT_OFFSETS = 1000
 """--since also fetches this many offsets before an open transaction, to include its producer's previous marker."""
+_SETTLING_PAUSES_S = (0.1, 0.2, 0.7, 2, 2)
 
 
 def _reach_cluster(client: Client) -> Metadata:
@@ -91,7 +92,8 @@ class Planner:
         self._note_refusals(self.metadata.refused_topics)
         self.ask_for_topics(named)
         names = visible | {failure.topic for failure in self.failures}
-        if patterns and (unmatched := find_unmatched(patterns, names)):
+        unmatched = patterns and find_unmatched(patterns, names)
+        if unmatched and not config.is_topic_scope:  # There, the visit makes it a doubt.
             raise UsageError(
                 f"--topics {unmatched} matches no topic that this user is "
                 f"allowed to describe{suggest(unmatched, names)}"
@@ -117,7 +119,28 @@ class Planner:
 
     @cached_property
     def settings(self) -> ClusterSettings:
-        return read_settings(self._client, sorted(self.partition_counts), self.metadata.brokers)
+        brokers = () if self._config.is_topic_scope else self.metadata.brokers
+        return read_settings(self._client, sorted(self.partition_counts), brokers)
+
+    def settle_outputs(self) -> Offsets:
+        """Returns the ends that the pipelines' outputs have now, after a short wait for the transactions below them.
+
+        Without the coordinators' logs, only these ends show that a later open transaction hides no due output.
+        """
+        topics = {topic for entry in self._config.pipelines for topic in entry.output_topics}
+        ends = self.list_offsets([key for key in self._partitions if key.topic in topics], LATEST)
+        for pause_s in _SETTLING_PAUSES_S:
+            stable = self.list_offsets(ends, LATEST, read_committed=True)
+            if all(offset >= ends[key] for key, offset in stable.items()):
+                break
+            time.sleep(pause_s)
+        return ends
+
+    @property
+    def may_be_redpanda(self) -> bool:
+        """Redpanda has no `__transaction_state`. If an ACL hides even that, the prefix of its cluster id shows it."""
+        has_prefix = (self.metadata.cluster_id or "").startswith("redpanda.")
+        return has_prefix or TXN_TOPIC in self.absent_topics
 
     def plan(self) -> tuple[list[LogTask], Visit]:
         """Notes the ends and visits the cluster.
@@ -135,7 +158,13 @@ class Planner:
             for failure in self.failures
             if failure.partition is not None
         }
-        visit = visit_cluster(self._client, self._config.selection.topics, ends, unfetched)
+        visit = visit_cluster(
+            self._client,
+            self._config.selection.topics,
+            ends,
+            unfetched,
+            is_topic_scope=self._config.is_topic_scope,
+        )
         log_starts = self.list_offsets(ends, EARLIEST)
         readable = (
             log_starts if settings.tiered_storage else self.list_offsets(ends, EARLIEST_LOCAL)
@@ -267,11 +296,11 @@ class Planner:
         return estimates
 
     def is_wanted(self, topic: str) -> bool:
-        return topic in INTERNAL_TOPICS or fits(topic, self._config.selection.topics or "*")
+        return self._config.reads_topic(topic)
 
     def _may_skip_offsets(self, topic: str) -> bool:
-        """Redpanda has no `__transaction_state`. In Kafka, a hole may be from a time when the topic was compacted."""
-        return TXN_TOPIC in self.absent_topics and not self.settings.may_be_compacted(topic)
+        """In Kafka, a hole may be from a time when the topic was compacted."""
+        return self.may_be_redpanda and not self.settings.may_be_compacted(topic)
 
     def _may_cut(self, topic: str) -> bool:
         """An old record of an internal topic may be the present state, and rules on records need all records."""

@@ -37,10 +37,15 @@ from pipeline.cluster.messages import (
     Unreachable,
 )
 from pipeline.cluster.visit.followers import check_followers
-from pipeline.cluster.visit.groups import check_groups
-from pipeline.cluster.visit.hidden import choose_probes, find_hidden_topics, list_acl_patterns
+from pipeline.cluster.visit.groups import GroupCheck, check_groups
+from pipeline.cluster.visit.hidden import (
+    check_selected_topics,
+    choose_probes,
+    find_hidden_topics,
+    list_acl_patterns,
+)
 from pipeline.cluster.visit.requests import Owners, Requests, VisitObstacle, explain_refusal
-from pipeline.model.advice import ACL_WARNING
+from pipeline.model.advice import ACL_WARNING, USE_TOPIC_SCOPE
 from pipeline.settings.patterns import fits
 from pipeline.wire.log_dir import partition_for
 from pipeline.wire.sidecars.visit_file import (
@@ -50,7 +55,7 @@ from pipeline.wire.sidecars.visit_file import (
     VisitDoubt,
     describe_follower_transactions,
 )
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 
 _T = TypeVar("_T")
 PAUSES_S = (0, 0.05, 0.25, 0.5, 1, 1.5)
@@ -69,12 +74,15 @@ def visit_cluster(
     topics: str | None = None,
     ends: Mapping[TopicPartition, int] | None = None,
     unfetched: Collection[TopicPartition] = (),
+    *,
+    is_topic_scope: bool = False,
 ) -> Visit:
     """Examines `__consumer_offsets` and the topics that fit some patterns, or all.
 
     Args:
         ends: The ends that a fetch has noted before this call.
         unfetched: The partitions whose leaders did not answer that fetch. It reports them, so the visit does not.
+        is_topic_scope: Leave out the internal topics, and all that the user cannot see.
 
     Raises:
         Unreachable: No broker can be reached. Any other failure becomes a doubt in the result.
@@ -82,20 +90,21 @@ def visit_cluster(
     with ThreadPoolExecutor(_THREADS) as pool:
         requests = Requests(client, pool)
         listing = client.read_metadata()
-        hidden = find_hidden_topics(requests, listing, topics or "*")
+        check_names = check_selected_topics if is_topic_scope else find_hidden_topics
+        hidden = check_names(requests, listing, topics or "*")
         partitions = {**hidden.partitions, **listing.partitions}
-        visitor = _Visitor(requests, listing._replace(partitions=partitions))
+        visitor = _Visitor(requests, listing._replace(partitions=partitions), is_topic_scope)
         keys = [
             key
             for key in sorted(partitions)
-            if key.topic == OFFSETS_TOPIC
-            or (key.topic != TXN_TOPIC and fits(key.topic, topics or "*"))
+            if (key.topic == OFFSETS_TOPIC and not is_topic_scope)
+            or (key.topic not in INTERNAL_TOPICS and fits(key.topic, topics or "*"))
         ]
         visitor.examine(keys)
         examined_keys = [key for key in keys if key not in visitor.unexamined]
         replicated = [key for key in examined_keys if len(partitions[key].replicas) > 1]
         followers = check_followers(requests, replicated, PAUSES_S)
-        groups = check_groups(requests, partitions, keys)
+        groups = GroupCheck() if is_topic_scope else check_groups(requests, partitions, keys)
     examined: dict[str, dict[int, int]] = defaultdict(dict)
     for key in examined_keys:
         examined[key.topic][key.partition] = (ends or {}).get(key, 0)
@@ -103,7 +112,7 @@ def visit_cluster(
     dead_coordinators = {
         key: "the partition has no leader, so its transactional ids have no coordinator"
         for key, partition in visitor.metadata.partitions.items()
-        if key.topic == TXN_TOPIC and partition.leader is None
+        if key.topic == TXN_TOPIC and partition.leader is None and not is_topic_scope
     }
     visit = Visit(
         cluster_id=visitor.metadata.cluster_id,
@@ -117,7 +126,7 @@ def visit_cluster(
         may_miss_denied_topics=hidden.may_miss_denied_topics,
         follower_transactions=followers.transactions,
         unstable_offsets=tuple(groups.unstable),
-        group_notes=tuple(groups.list_notes()),
+        group_notes=None if is_topic_scope else tuple(groups.list_notes()),
         sasl_mechanism=client.connection.sasl.mechanism if client.connection.sasl else None,
     )
     return visit.with_doubts(
@@ -151,7 +160,8 @@ class _Visitor:
         unexamined: The cause for each partition whose last round failed.
     """
 
-    def __init__(self, requests: Requests, metadata: Metadata) -> None:
+    def __init__(self, requests: Requests, metadata: Metadata, is_topic_scope: bool) -> None:
+        self._is_topic_scope = is_topic_scope
         self._requests = requests
         self._client = requests.client
         self.metadata = metadata
@@ -198,6 +208,8 @@ class _Visitor:
             [*ends, *(before.keys() - busy)], partial(client.list_offsets, timestamp_ms=EARLIEST)
         )
         later = self._read_metadata(()) if busy else self.metadata
+        # Only a missing permission outlasts the rounds.
+        may_be_hidden = no_owner_doubt and not no_owner_doubt.may_pass and not owners.failure
         for key, start in starts.items():
             self.unexamined.pop(key, None)
             self.open[key] = []
@@ -219,6 +231,9 @@ class _Visitor:
                     owner=owner,
                     **producer._asdict(),
                 )
+                if self._is_topic_scope and may_be_hidden and owner is None:
+                    now_ms = time.time_ns() // 1_000_000
+                    transaction = replace(transaction, hidden_since_ms=now_ms)
                 self._note(key, transaction, doubt)
 
     def _ask_for_watched(
@@ -380,5 +395,7 @@ class _Visitor:
 
     def _skip(self, key: TopicPartition, doubt: VisitObstacle) -> None:
         self.unexamined[key] = doubt.cause
+        if key.topic == OFFSETS_TOPIC and doubt.refusal and doubt.refusal.is_missing_right:
+            self.unexamined[key] += f". {USE_TOPIC_SCOPE}"
         if doubt.may_pass:
             self._again.add(key)

@@ -34,6 +34,8 @@ MOST_BYTES, MOST_SECONDS = 128 * MIB, 10
 """The limits of all reads together."""
 _LIMITS = f"this command stops reading after {MOST_BYTES // MIB} MiB or {MOST_SECONDS} seconds"
 _PATIENCE_S = 1.0
+_DATING_OFFSETS = 5_000
+_LOG_APPEND_TIME = 1
 _PRODUCER_ID = slice(2, 10)
 _VALUE_VERSIONS = (b"\0\0", b"\0\1")
 """A value of `__transaction_state` that begins with one of these versions has its producer id at that place."""
@@ -109,6 +111,17 @@ class HangLogs:
             max(middle - offset_count, txn.log_start_offset),
             min(middle + offset_count, txn.high_watermark),
         )
+
+    def find_open_time(self, txn: OpenTransaction) -> int | None:
+        """Returns the first time that a broker wrote into the partition after a transaction began, if that is near."""
+        start = max(txn.first_offset, txn.log_start_offset)
+        end = min(start + _DATING_OFFSETS, txn.high_watermark)
+        part = self._read(TopicPartition(txn.topic, txn.partition), start, end)
+        for batches in (chunk.arrays for chunk in part.chunks) if part else ():
+            is_stamped = batches.is_control | (batches.timestamp_type == _LOG_APPEND_TIME)
+            if is_stamped.any():
+                return int(batches.max_timestamp_ms[is_stamped][0])
+        return None
 
     def _read_newest(self, numbers: Iterable[int]) -> dict[int, HangHistory]:
         keys = [TopicPartition(TXN_TOPIC, number) for number in numbers]

@@ -31,9 +31,9 @@ from pipeline.cluster.messages import (
     UnsupportedRequest,
 )
 from pipeline.cluster.visit.requests import Requests, VisitObstacle, explain_refusal
-from pipeline.model.advice import ACL_WARNING
-from pipeline.settings.patterns import fits, split
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from pipeline.model.advice import ACL_WARNING, USE_TOPIC_SCOPE
+from pipeline.settings.patterns import find_unmatched, fits, split, suggest
+from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 
 _PROBE_ENDING = "-0-audit-probe"
 _NAMED_PATTERNS = 20
@@ -70,17 +70,15 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
         name: error for name, error in named.refused_topics.items() if error.is_missing_right
     }
     doubts = _explain_refusals(refused, probes, wildcards)
-    doubts += [
-        f"the topic {name} was not checked, because the broker answered with the error {error.name}"
-        for name, error in listing.refused_topics.items()
-        if fits(name, patterns)
-    ]
+    doubts += _explain_errors(listing.refused_topics, patterns)
     notes = []
     if OFFSETS_TOPIC in named.refused_topics.keys() - refused.keys():
         if _is_offsets_topic_hidden(requests, listing):
-            doubts.append(
+            doubts.insert(
+                0,
                 "offset commits were not checked: the cluster has consumer groups, but does not show "
-                f"{OFFSETS_TOPIC}. Some managed services hide that topic; only their operator can check it."
+                f"{OFFSETS_TOPIC}. Some managed services hide that topic; only their operator can check it. "
+                f"{USE_TOPIC_SCOPE}.",
             )
         else:
             notes.append(
@@ -90,6 +88,34 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
     if isinstance(rules, VisitObstacle):
         notes.append(_explain_unread_acls(rules))
     return HiddenTopics(named.partitions, doubts, notes, isinstance(rules, VisitObstacle))
+
+
+def check_selected_topics(requests: Requests, listing: Metadata, patterns: str) -> HiddenTopics:
+    """For `--scope topics`. A wildcard covers what the user can see, but each pattern has to match something."""
+    named = requests.client.read_metadata(sorted(filter(TOPIC_NAME.fullmatch, split(patterns))))
+    visible = {key.topic for key in (*listing.partitions, *named.partitions)} - {*INTERNAL_TOPICS}
+    doubts = _explain_errors(listing.refused_topics, patterns)
+    if not split(patterns):
+        doubts.append("no topic of the declared applications is known. Name them with --topics")
+    for pattern in split(patterns):
+        error = named.refused_topics.get(pattern)
+        if pattern in INTERNAL_TOPICS:
+            doubts.append(f"{pattern} was not checked, because that needs --scope cluster")
+        elif error and error.is_missing_right:
+            doubts.append(explain_refused_topic(pattern, error))
+        elif find_unmatched(pattern, visible):
+            doubts.append(
+                f"{pattern} matches no topic that this user can see{suggest(pattern, visible)}"
+            )
+    return HiddenTopics(named.partitions, doubts, notes=[], may_miss_denied_topics=False)
+
+
+def _explain_errors(refused: Mapping[str, Refusal], patterns: str) -> list[str]:
+    return [
+        f"the topic {name} was not checked, because the broker answered with the error {error.name}"
+        for name, error in refused.items()
+        if fits(name, patterns)
+    ]
 
 
 def _can_match_topic(acl: AclPattern) -> bool:
@@ -120,7 +146,7 @@ def _explain_refusals(
     )
     doubts = []
     blamed = []
-    for name, error in sorted(refused.items()):
+    for name, error in sorted(refused.items(), key=lambda item: (item[0] != OFFSETS_TOPIC, item)):
         if name not in probes:
             doubts.append(explain_refused_topic(name, error))
         elif probes[name] in wildcards:
@@ -169,9 +195,10 @@ def list_acl_patterns(client: Client, resource: Resource) -> list[AclPattern] | 
 
 def explain_refused_topic(name: str, error: Refusal) -> str:
     subject = "offset commits were" if name == OFFSETS_TOPIC else f"the topic {name} was"
+    grant = f"{USE_TOPIC_SCOPE}. Otherwise grant" if name == OFFSETS_TOPIC else "Grant"
     return (
         f"{subject} not checked, because this user is not allowed to describe {name} ({error.name}). "
-        f"Grant Read on that topic, and remove any DENY rule that hides it from this user. {ACL_WARNING}."
+        f"{grant} Read on that topic, and remove any DENY rule that hides it from this user. {ACL_WARNING}."
     )
 
 

@@ -7,6 +7,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.coverage.topic_scope import NEEDS_COMMITS
 from pipeline.detect.applications.counting.profiles import GROUPS, read_profiles
 from pipeline.model.query import Query
 from pipeline.model.text import sanitise, suggest_nearest
@@ -44,6 +45,8 @@ def list_doubts(facts: Facts) -> Iterator[Doubt]:
 
 
 def _explain_unchecked(facts: Facts, name: str, inputs: Sequence[_Input]) -> str | None:
+    if facts.config.is_topic_scope:
+        return NEEDS_COMMITS
     if not inputs:
         others = sorted({profile.group_id for profile in read_profiles(facts).values()} - {name})
         hint = "" if facts.config.redact else suggest_nearest(name, others)

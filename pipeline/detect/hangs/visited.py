@@ -24,8 +24,8 @@ from pipeline.detect.hangs.open_transactions import (
 )
 from pipeline.model.query import Query
 from pipeline.replay.log_coverage import Tolerances
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.outcome import Records
-from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import HIDDEN_OWNER, judge_visited, was_overdue
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
@@ -117,7 +117,7 @@ def list_visit_doubts(facts: Facts) -> Iterator[Doubt]:
         yield from list_unanswered(visit)
     by_ending = defaultdict(set)
     for txn, *_ in list_unreplayed(facts):
-        if txn.judgement == UNACCOUNTED and not hangs_in_given_release(facts, txn):
+        if txn.judgement == TxnJudgement.UNACCOUNTED and not hangs_in_given_release(facts, txn):
             ending = f". To find out, {FETCH_AGAIN}: {txn.reason}"
             if step := advise_on_listed(txn, facts.config.kafka_version):
                 ending = f" ({txn.reason}). To find out, {step}"

@@ -116,6 +116,8 @@ class PresentLogs:
         """Whether a fetch would have seen the topic, and did not."""
         notes = list_notes(self.facts.plan, copy)
         visit = find_visits(self.facts.plan).get(copy)
+        if notes[0].is_topic_scope:
+            return topic in notes[0].absent_topics
         patterns = notes[0].topics
         if patterns and self.facts.config.redact:
             return False  # Redaction has removed the patterns.

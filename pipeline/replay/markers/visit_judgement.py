@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH, ONGOING, PREPARE
 from pipeline.replay.log_coverage import ALWAYS, NEVER, Tolerances
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.outcome import Records, decide_outcome
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import (
-    UNACCOUNTED,
     UNLISTED,
     Judgement,
     OwnerState,
@@ -33,6 +33,9 @@ def was_overdue(seen: OpenTransaction, tolerances: Tolerances, written_ms: int =
     """Whether the visit came long after the deadline. `written_ms` is a broker's time from before the visit."""
     deadline_ms = find_deadline(seen)
     asked_ms = max(tolerances.copy_started_ms or NEVER, written_ms)
+    if seen.hidden_since_ms is not None:
+        age_ms = asked_ms - seen.hidden_since_ms
+        return age_ms > tolerances.transaction_max_timeout_ms + tolerances.clock_skew_ms
     return deadline_ms is not None and tolerances.is_overdue(deadline_ms, asked_ms)
 
 
@@ -45,28 +48,38 @@ def judge_visited(
 ) -> Judgement:
     """Judges by the visit. `records` is what the logs add about the outcome of a hanging transaction."""
     owner = seen.owner
+    if seen.hidden_since_ms is not None:
+        if is_overdue:
+            return Judgement(TxnJudgement.UNACCOUNTED).with_reason(Reason.OLD_WITHOUT_OWNER)
+        return Judgement(TxnJudgement.OPEN, "this user sees no transactional id for it")
     if seen.doubt is not None:
-        return Judgement(UNACCOUNTED, seen.doubt)
+        return Judgement(TxnJudgement.UNACCOUNTED, seen.doubt)
     if owner is None and records is not None and records.has_owner:
-        return Judgement(UNACCOUNTED, HIDDEN_OWNER)
+        return Judgement(TxnJudgement.UNACCOUNTED, HIDDEN_OWNER)
     if owner is None:
         reason = "every coordinator was asked"
         basis = decide_outcome(records)
-        return Judgement("orphan_producer", reason, outcome_basis=basis, can_commit=False)
+        return Judgement(
+            TxnJudgement.ORPHAN_PRODUCER, reason, outcome_basis=basis, can_commit=False
+        )
     if owner.lists_partition:
         if owner.producer_epoch > seen.producer_epoch:
-            return Judgement("epoch_mismatch").with_reason(Reason.LISTED_LATER)
+            return Judgement(TxnJudgement.EPOCH_MISMATCH).with_reason(Reason.LISTED_LATER)
         if seen.producer_epoch == MAX_EPOCH:
-            stuck = Judgement(UNACCOUNTED, outcome_basis=decide_outcome(records), can_commit=False)
+            stuck = Judgement(
+                TxnJudgement.UNACCOUNTED, outcome_basis=decide_outcome(records), can_commit=False
+            )
             return stuck.with_reason(Reason.LAST_EPOCH)
         if is_overdue:
-            return Judgement(UNACCOUNTED).with_reason(Reason.OVERDUE)
-        return Judgement("open", "its coordinator lists it")
+            return Judgement(TxnJudgement.UNACCOUNTED).with_reason(Reason.OVERDUE)
+        return Judgement(TxnJudgement.OPEN, "its coordinator lists it")
     state = OwnerState(
         True, _STATES.get(owner.state), owner.producer_epoch, transaction_version, None
     )
     return Judgement(
-        "epoch_mismatch" if state.has_fenced(seen.producer_epoch) else "not_in_transaction",
+        TxnJudgement.EPOCH_MISMATCH
+        if state.has_fenced(seen.producer_epoch)
+        else TxnJudgement.NOT_IN_TRANSACTION,
         f"the transactional id is in state {owner.state} with epoch {owner.producer_epoch}",
         outcome_basis=decide_outcome(
             records,
@@ -85,23 +98,26 @@ def judge_with_visit(txn: PartitionTransaction, producer_id: int) -> Judgement:
         return logged
     seen = visit.find_open(producer_id, txn.first_offset)
     if seen is None:
-        if txn.first_offset >= visit.end_offset or logged.judgement == "context":
+        if txn.first_offset >= visit.end_offset or logged.judgement == TxnJudgement.CONTEXT:
             return logged
-        return Judgement("in_flight", "it ended while the cluster was fetched")
+        return Judgement(TxnJudgement.IN_FLIGHT, "it ended while the cluster was fetched")
+    seen = seen.with_open_time(txn.after_ms)
     records = describe_visited(txn, seen, visit.end_offset)
     is_overdue = was_overdue(seen, txn.tolerances, txn.last_ms or NEVER) and not _has_ended_since(
         txn, seen
     )
     live = judge_visited(seen, visit.transaction_version, records, is_overdue=is_overdue)
-    if live.reason_code in (Reason.OVERDUE, Reason.LAST_EPOCH):
-        return logged if logged.judgement == "past_deadline" else live
-    if live.judgement == "open":
-        return logged if logged.judgement in ("open", "past_deadline") else live
-    if live.judgement == UNACCOUNTED:
+    if live.reason_code in (Reason.OVERDUE, Reason.LAST_EPOCH, Reason.OLD_WITHOUT_OWNER):
+        return logged if logged.judgement == TxnJudgement.PAST_DEADLINE else live
+    if live.judgement == TxnJudgement.OPEN:
+        return (
+            logged if logged.judgement in (TxnJudgement.OPEN, TxnJudgement.PAST_DEADLINE) else live
+        )
+    if live.judgement == TxnJudgement.UNACCOUNTED:
         is_prepared = any(expected.state in PREPARE for expected in txn.transactions)
-        return live if logged.judgement == "in_flight" and is_prepared else logged
+        return live if logged.judgement == TxnJudgement.IN_FLIGHT and is_prepared else logged
     logged = _freeze(txn).judge()
-    if live.outcome_basis is None or logged.judgement == "open":
+    if live.outcome_basis is None or logged.judgement == TxnJudgement.OPEN:
         return Judgement(live.judgement, zombie=logged.zombie).with_reason(Reason.LISTED_LATER)
     if logged.judgement not in UNLISTED:
         return live

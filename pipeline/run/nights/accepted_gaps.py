@@ -13,8 +13,10 @@ from typing import Any, NamedTuple
 from pipeline.coverage.fetched_state import build_fetched_states
 from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import has_stood_still
+from pipeline.coverage.topic_scope import find_positions
 from pipeline.model.query import Span
 from pipeline.model.summary import AcceptedGap
+from pipeline.replay.application import has_repartition_name
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.streams.changelog_settings import TopicHistory
@@ -63,6 +65,7 @@ def list_accepted_gaps(facts: Facts, tables: RunTables, night: Night) -> Iterato
         if (log := night.logs[replica.replica_id]).gap_offset is not None
     }
     groups = dict(_find_purging_groups(facts, tables, night, gaps)) if gaps else {}
+    groups |= _find_purging_pipelines(facts, gaps)
     for (topic, partition), (start, end) in sorted(gaps.items()):
         group_id = groups.get((topic, partition))
         if group_id is not None or fits(topic, facts.config.accept_gaps or ""):
@@ -73,6 +76,19 @@ def list_accepted_gaps(facts: Facts, tables: RunTables, night: Night) -> Iterato
                 last_offset=end - 1,
                 purged_by=group_id,
             )
+
+
+def _find_purging_pipelines(
+    facts: Facts, gaps: Mapping[tuple[str, int], tuple[int, int]]
+) -> Iterator[tuple[tuple[str, int], str]]:
+    """`--scope topics` has none of the signs. But a record that is lost inside a pipeline is missing in its output."""
+    positions = find_positions(facts.plan)
+    for entry in facts.config.pipelines:
+        offsets = positions[entry.name][-1].offsets if entry.name in positions else {}
+        for (topic, partition), (_, end) in gaps.items():
+            is_inside = has_repartition_name(entry.name, topic) and topic not in entry.inputs
+            if is_inside and offsets.get(topic, {}).get(partition, 0) >= end:
+                yield (topic, partition), entry.name
 
 
 def _find_purging_groups(

@@ -38,6 +38,7 @@ from pipeline.model.summary import (
     SuppressionUsage,
     count_findings,
     find_copy_time_ms,
+    get_scope,
     read_detector_states,
 )
 from pipeline.model.verdict import Verdict
@@ -329,4 +330,5 @@ def build_run_row(result: AuditResult, sequence: int) -> tuple[object, ...]:
         summary["coverage"]["last_broker_ms"],
         True,
         json.dumps(summary, sort_keys=True),
+        get_scope(summary),
     )

@@ -20,6 +20,7 @@ from pipeline.run.nights.accepted_gaps import list_accepted_gaps
 from pipeline.run.nights.last_reads import find_last_reads, summarise_unread
 from pipeline.run.steps.handover import Origin
 from pipeline.run.steps.second_read import list_lost_logs
+from pipeline.run.topic_scope import list_hidden_owners
 from pipeline.silver.producers.sequence_events import count_irregular_txns
 from pipeline.silver.run import Run
 from pipeline.tables.history import count_rows
@@ -45,6 +46,7 @@ def describe_run(
         "run_id": run.run_id,
         "version": VERSION,
         "cluster_id": run.plan.cluster_id,
+        "audit_scope": run.config.audit_scope,
         "doubts": doubts["doubts"],
         "could_not_judge": doubts["could_not_judge"],
         "detectors": {code: state.text for code, state in states.items()},
@@ -58,12 +60,15 @@ def describe_run(
             "paths": list(run.plan.roots),
             "bytes": list(run.plan.input_bytes),
             "fingerprint": origin.input_fingerprint,
-            "only_some_topics": topics is not None,
+            "only_some_topics": topics is not None or run.config.is_topic_scope,
             "topics": topics,
         },
         "previous_run": run.earlier_runs[-1]["run_id"] if run.earlier_runs else None,
         "command_line": sanitise_command_line(sys.argv[1:], is_private=run.config.redact),
     }
+    if run.config.is_topic_scope:
+        described["scope_topics"] = sorted({log.topic for log in run.replicas})
+        described["hidden_owners"] = list_hidden_owners(run.plan)
     if declared := run.config.applications:
         described["declared_applications"] = [entry.model_dump(mode="json") for entry in declared]
     if release := run.config.kafka_version:

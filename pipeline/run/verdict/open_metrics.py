@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, get_args
 
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.producers.transactions import find_open_since
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
-from pipeline.model.summary import Summary, find_copy_time_ms
+from pipeline.model.summary import Summary, find_copy_time_ms, get_scope
 from pipeline.model.text import sanitise
-from pipeline.model.verdict import Verdict
+from pipeline.model.verdict import AuditScope, Verdict
 from pipeline.report.applications.read import read_applications
 from pipeline.report.applications.view import ApplicationView, State
 from pipeline.tables.run_tables import RunTables
@@ -66,6 +66,12 @@ def _list_gauges(
     }
     yield Gauge(
         "verdict", "1 for the verdict of the run, 0 for the others.", verdicts, ("verdict",)
+    )
+    scopes: _Samples = {
+        (scope,): int(scope == get_scope(summary)) for scope in get_args(AuditScope)
+    }
+    yield Gauge(
+        "scope", "1 for what the verdict covers, 0 for the other scope.", scopes, ("scope",)
     )
     now_ms = summary["timing"].get("now_ms")
     end_ms = find_copy_time_ms(summary["coverage"])

@@ -12,18 +12,22 @@ from typing import Any
 
 import pyarrow as pa
 
+from pipeline.coverage.fetched_copies import list_notes
 from pipeline.gold.findings import is_selected
+from pipeline.inputs.inventory import Plan
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.query import Span
 from pipeline.model.summary import CoverageSummary, find_copy_time_ms
 from pipeline.model.text import sanitise
 from pipeline.report.words import format_utc
+from pipeline.settings.config import Config
 from pipeline.settings.patterns import find_misspelt, find_unmatched, fits, split, suggest
 from pipeline.settings.sections import Gate, Selection
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
+from schemas.positions import GROUP_POSITION
 
 _COLUMNS = {
     "topics": "topic",
@@ -40,6 +44,7 @@ _TABLES = (
     silver.TRANSACTION_PARTITION,
     silver.COMMITTED_OFFSET,
     bronze.GROUP_METADATA,
+    GROUP_POSITION,
 )
 _NEEDS = {"transactional_id": TXN_TOPIC, "group": OFFSETS_TOPIC}
 _NAMES_FOR_HINTS = 10_000
@@ -92,6 +97,21 @@ class _NameSearch:
             find_unmatched(patterns, self.names[option]) is None
             for option, patterns in self.patterns.items()
         )
+
+
+def select_unverified(config: Config, plan: Plan) -> Selection:
+    """Leaves out the names that `--scope topics` has asked the cluster for. An unknown one is a doubt there."""
+    selection = config.selection
+    if not config.is_topic_scope:
+        return selection
+    is_asked = any(
+        notes.is_topic_scope and notes.topics == selection.topics for notes in list_notes(plan)
+    )
+    if is_asked or config.cluster.bootstrap_server:
+        selection = selection.model_copy(update={"topics": None})
+    if selection.group and not find_unmatched(selection.group, config.declared_groups):
+        selection = selection.model_copy(update={"group": None})
+    return selection
 
 
 def check_topics(selection: Selection, gate: Gate, topics: Collection[str]) -> None:

@@ -10,6 +10,7 @@ from typing import Literal
 
 from pipeline.model.earlier_formats import find_named_partitions
 from pipeline.wire.errors import WireError
+from schemas.codes import TWO_PHASE_TIMEOUT_MS
 
 VISIT_FILE = "visit.json"
 _REBUILD_REPLICA = (
@@ -46,6 +47,8 @@ class OpenTransaction:
         coordinator_epoch: That of the producer's last marker in the partition, or -1.
         owner: None without a doubt means that no transactional id holds the producer id.
         doubt: Why the answers do not show whether it hangs.
+        hidden_since_ms: Set only with `--scope topics`, if the doubt is that an ACL may hide its owner, as for every
+            transaction of another team. It was open by this time.
     """
 
     topic: str
@@ -60,6 +63,13 @@ class OpenTransaction:
     high_watermark: int
     owner: Owner | None = None
     doubt: str | None = None
+    hidden_since_ms: int | None = None
+
+    def with_open_time(self, time_ms: int | None) -> OpenTransaction:
+        """Takes another time by which it was open."""
+        if self.hidden_since_ms is None or time_ms is None:
+            return self
+        return replace(self, hidden_since_ms=min(self.hidden_since_ms, time_ms))
 
 
 @dataclass(frozen=True)
@@ -168,6 +178,12 @@ class Visit:
     @property
     def are_groups_checked(self) -> bool:
         return self.group_notes == () and not self.doubts
+
+    @property
+    def longest_timeout_ms(self) -> int:
+        """The brokers allow at least the timeouts that they have granted."""
+        timeouts = {txn.owner.timeout_ms for txn in self.open_transactions if txn.owner}
+        return max(timeouts - {TWO_PHASE_TIMEOUT_MS}, default=0)
 
     def list_notes(self) -> list[str]:
         return [*self.notes, *(self.group_notes or ())]

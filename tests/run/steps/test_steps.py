@@ -265,7 +265,7 @@ def test_a_step_takes_the_lock(replayed, capsys):
 
 def test_what_is_stored_expires_with_its_run(replayed):
     os.utime(replayed / "runs" / RUN / "summary.json", (1, 1))
-    row = ("later", 1, "cluster", "passed", 0, 0, True, "{}")
+    row = ("later", 1, "cluster", "passed", 0, 0, True, "{}", None)
     stored.replace_rows([row], gold.RUN, str(replayed), "later")
     shutil.copytree(replayed / "runs" / RUN, replayed / "runs" / "later", copy_function=shutil.copy)
     expire_runs(str(replayed), 2)

@@ -1,0 +1,101 @@
+"""Chooses the topics and groups of `--scope topics`, and notes the positions of the groups.
+
+A fetch goes through these steps:
+
+    first positions -> wait for max_delay -> the copy's time -> ends of the logs -> last positions -> read the logs
+
+The first positions say which records are due. The last ones show whether a group has moved, forward or back.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+from pipeline.cluster.client import Client
+from pipeline.cluster.positions import ask_positions, list_visible_groups
+from pipeline.inputs.group_positions import GroupPosition
+from pipeline.inputs.spark_checkpoint import UnreadableCheckpoint, read_checkpoint
+from pipeline.model.errors import UsageError
+from pipeline.model.text import AnnouncedStage, format_span
+from pipeline.settings.applications import DeclaredApplication
+from pipeline.settings.config import Config
+from pipeline.settings.patterns import fits
+
+LONGEST_WAIT_MS = 60_000
+"""With a longer `max_delay`, a later run decides."""
+_NO_TOPICS = ","
+"""A list without any pattern. An empty text would select all topics."""
+
+
+def require_selection(config: Config) -> None:
+    has_selection = config.selection.topics or config.applications or config.gate.records.topics
+    if config.is_topic_scope and not has_selection:
+        raise UsageError(
+            "--scope topics selects nothing. Name the topics with --topics, or declare applications in --conf."
+        )
+
+
+class TopicScope:
+    """Asks for the declared groups. Without any declaration, it asks for those that the user can see.
+
+    Attributes:
+        config: The settings, in which `selection.topics` is set.
+        positions: The answers for each group, the oldest first.
+    """
+
+    def __init__(self, client: Client, config: Config) -> None:
+        require_selection(config)
+        self._client = client
+        self._brokers = client.read_metadata(()).brokers
+        self.config = config
+        groups = config.declared_groups
+        if not config.applications:
+            groups = list_visible_groups(client, self._brokers)
+        self.positions: dict[str, list[GroupPosition]] = {group: [] for group in sorted(groups)}
+        self.ask_groups()
+        if config.selection.topics is None:
+            topics = {*config.gate.records.topics, *self.list_declared_topics()}
+            patterns = ",".join(sorted(topics)) or _NO_TOPICS
+            selection = config.selection.model_copy(update={"topics": patterns})
+            self.config = config.model_copy(update={"selection": selection})
+
+    def ask_groups(self) -> None:
+        answers = ask_positions(self._client, self._brokers, self.positions, self._is_selected)
+        for group, position in answers.items():
+            if self.config.applications or any(map(self._is_selected, position.topics)):
+                self.positions[group].append(position)
+            else:
+                del self.positions[group]
+
+    def await_outputs(self, begin_stage: Callable[[str, int], None]) -> None:
+        """Waits until the first positions are due, for the pipelines with a short `max_delay`."""
+        delays_ms = [
+            entry.max_delay
+            for entry in self.config.pipelines
+            if entry.group and self.positions[entry.group][0].offsets
+            if entry.max_delay <= LONGEST_WAIT_MS
+        ]
+        if delays_ms:
+            wait_ms = max(delays_ms) + self.config.clock_skew_ms
+            begin_stage(AnnouncedStage(f"waiting {format_span(wait_ms)} for max_delay"), 0)
+            self._client.close()  # Brokers drop a connection that was idle for long.
+            time.sleep(wait_ms / 1000)
+
+    def list_declared_topics(self) -> set[str]:
+        topics: set[str] = set()
+        for entry in self.config.applications:
+            topics.update(entry.inputs or self._list_inputs(entry))
+            topics.update(entry.output_topics, entry.dead_letters)
+        return topics
+
+    def _is_selected(self, topic: str) -> bool:
+        return fits(topic, self.config.selection.topics or "*")
+
+    def _list_inputs(self, entry: DeclaredApplication) -> Iterator[str]:
+        if entry.group:
+            yield from self.positions[entry.group][0].topics
+        elif entry.checkpoint and entry.checkpoint.target:
+            with suppress(UnreadableCheckpoint):  # The detector `spark_checkpoint` reports it.
+                yield from (topic for topic, _ in read_checkpoint(entry.checkpoint.target).position)

@@ -1,0 +1,18 @@
+"""What the audit and `blocked` say about `--scope topics`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from pipeline.model.text import format_count
+from pipeline.report.words import Line
+
+ONLY_IN_CLUSTER = Line(
+    "Scope",
+    "Only an audit of the cluster finds wrong markers, faulty offset commits such as KAFKA-17507, and undeclared "
+    "applications that lose records.",
+)
+
+
+def name_scope(topics: Collection[str]) -> str:
+    return f"{format_count(len(topics), 'topic')}, without the coordinators"

@@ -1,0 +1,63 @@
+"""Fits the input of a run to `--scope topics`, and remembers the open transactions whose owner is hidden."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from pipeline.coverage.fetched_copies import list_notes
+from pipeline.coverage.visits import find_visits
+from pipeline.inputs.inventory import LogDir, Plan
+from pipeline.model.errors import UsageError
+from pipeline.model.summary import parse_summary
+from pipeline.settings.config import Config
+from pipeline.wire.sidecars.visit_file import OpenTransaction
+
+
+def adopt_scope(config: Config, plan: Plan) -> Config:
+    """A copy that was fetched in the scope `topics` must never pass for one of the cluster."""
+    if config.is_topic_scope or not any(notes.is_topic_scope for notes in list_notes(plan)):
+        return config
+    if "audit_scope" in config.model_fields_set:
+        raise UsageError(
+            "this copy was fetched with --scope topics, so it lacks the internal topics. Audit it with --scope "
+            "topics, or fetch it again with --scope cluster."
+        )
+    return config.model_copy(update={"audit_scope": "topics"})
+
+
+def list_hidden_owners(plan: Plan) -> dict[str, int]:
+    """Returns `hidden_owners` of the summary."""
+    return {
+        _identify(txn): txn.hidden_since_ms
+        for visit in find_visits(plan).values()
+        for txn in visit.open_transactions
+        if txn.hidden_since_ms is not None
+    }
+
+
+def recall_hidden_owners(plan: Plan, runs: Sequence[dict[str, Any]]) -> Plan:
+    """Dates each such transaction by the first run that saw it. In a quiet partition, nothing else shows its age."""
+    since_ms = list_hidden_owners(plan)
+    if not since_ms:
+        return plan
+    for run in runs:
+        earlier = parse_summary(run["summary"]).get("hidden_owners", {})
+        for key in since_ms.keys() & earlier.keys():
+            since_ms[key] = min(since_ms[key], earlier[key])
+
+    def date_visit(log_dir: LogDir) -> LogDir:
+        if log_dir.visit is None:
+            return log_dir
+        txns = tuple(
+            txn.with_open_time(since_ms.get(_identify(txn)))
+            for txn in log_dir.visit.open_transactions
+        )
+        return replace(log_dir, visit=replace(log_dir.visit, open_transactions=txns))
+
+    return replace(plan, log_dirs=tuple(map(date_visit, plan.log_dirs)))
+
+
+def _identify(txn: OpenTransaction) -> str:
+    return f"{txn.topic}-{txn.partition}@{txn.first_offset}/{txn.producer_id}"
