@@ -57,7 +57,7 @@ def _show(result: FetchResult, config: Config, missing: list[str], style: str) -
         sizes = {"fetched_bytes": result.fetched_bytes, "stored_bytes": stored_bytes}
         fields = {
             "output": root,
-            "audit_scope": config.audit_scope,
+            "audit_scope": config.scope,
             "partitions": partitions,
             **sizes,
         }

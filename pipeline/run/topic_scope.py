@@ -1,4 +1,4 @@
-"""Fits the input of a run to `--scope topics`, and remembers the open transactions whose owner is hidden."""
+"""Fits a run to `--scope topics`, and remembers the open transactions whose owner is hidden."""
 
 from __future__ import annotations
 
@@ -9,22 +9,38 @@ from typing import Any
 from pipeline.coverage.fetched_copies import list_notes
 from pipeline.coverage.visits import find_visits
 from pipeline.inputs.inventory import LogDir, Plan
+from pipeline.model.advice import Advice
 from pipeline.model.errors import UsageError
+from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary
+from pipeline.replay.markers.outcome import RecordOutcome
 from pipeline.settings.config import Config
 from pipeline.wire.sidecars.visit_file import OpenTransaction
+from schemas.gold import CURRENT
+
+ASK_ADMINISTRATOR = (
+    "Before you commit or abort, ask an administrator to audit the cluster. That may prove whether the records were "
+    "committed."
+)
 
 
 def adopt_scope(config: Config, plan: Plan) -> Config:
     """A copy that was fetched in the scope `topics` must never pass for one of the cluster."""
     if config.is_topic_scope or not any(notes.is_topic_scope for notes in list_notes(plan)):
         return config
-    if "audit_scope" in config.model_fields_set:
+    if config.audit_scope is not None:
         raise UsageError(
             "this copy was fetched with --scope topics, so it lacks the internal topics. Audit it with --scope "
             "topics, or fetch it again with --scope cluster."
         )
     return config.model_copy(update={"audit_scope": "topics"})
+
+
+def refer_to_administrator(finding: Finding) -> Finding:
+    """A team should not have to guess the outcome of hanging records, while the coordinator's log may hold it."""
+    if finding.record_outcome != RecordOutcome.UNKNOWN or finding.status not in CURRENT:
+        return finding
+    return replace(finding, advice=Advice(ASK_ADMINISTRATOR, finding.advice))
 
 
 def list_hidden_owners(plan: Plan) -> dict[str, int]:

@@ -84,7 +84,7 @@ class Config(Strict):
             changelogs.
         output: the folder or address for tables and reports.
         audit_scope: with `topics`, [check only the selected topics and the declared applications](../guides/team.md),
-            and read no internal topic. A copy that was fetched in that scope is also audited in it.
+            and read no internal topic. The default is `cluster`, except for a copy that was fetched with `topics`.
         stage: the last step to run. With `audit`, all steps run.
         run_id: the name of the run. If the output has a run of this name, that run is replaced. By default, the name
             is made of the newest time that a broker wrote in the logs, and a hash.
@@ -139,8 +139,8 @@ class Config(Strict):
     inputs: Inputs = ()
     state_dirs: Inputs = ()
     output: FilePath = "./audit-output"
-    audit_scope: Annotated[AuditScope, ANY_CASE] = Field(
-        default="cluster", exclude_if=lambda scope: scope == "cluster"
+    audit_scope: Annotated[AuditScope, ANY_CASE] | None = Field(
+        default=None, exclude_if=lambda scope: scope != "topics"
     )
     stage: Annotated[Stage, ANY_CASE] = "audit"
     run_id: RunId | None = None
@@ -175,6 +175,10 @@ class Config(Strict):
     deep: bool = False
     redact: bool = False
     redact_key_file: FilePath | None = None
+
+    @property
+    def scope(self) -> AuditScope:
+        return self.audit_scope or "cluster"
 
     @property
     def is_topic_scope(self) -> bool:

@@ -33,6 +33,7 @@ from pipeline.run.nights.earlier_logs import list_unseen_truncations
 from pipeline.run.nights.last_reads import read_earlier_ends
 from pipeline.run.steps.handover import Origin
 from pipeline.run.stored_proofs import StoredProofs
+from pipeline.run.topic_scope import refer_to_administrator
 from pipeline.run.verdict import selection
 from pipeline.silver.facts import Facts
 from pipeline.silver.run import Run
@@ -106,6 +107,8 @@ def detect_findings(run: Run, origin: Origin, begin_stage: Callable[[str], None]
         address = run.plan.roots[0]
         login_file = config.cluster.command_config
         findings = [fill_address(finding, address, login_file) for finding in findings]
+    if config.is_topic_scope:
+        findings = list(map(refer_to_administrator, findings))
     findings, suppressions = suppress(
         findings, config.suppressions, config.now_ms, find_consequences(findings)
     )

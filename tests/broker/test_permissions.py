@@ -6,6 +6,7 @@ import pytest
 from kafka.protocol.consumer import OffsetCommitRequest
 from kafka.protocol.metadata import FindCoordinatorRequest
 
+from kafka_transaction_audit.testing import KafkaAudit
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.messages import Refusal
@@ -168,3 +169,19 @@ def test_what_an_abort_needs(lab, on_topic, on_cluster):
     else:
         with pytest.raises(AssertionError, match=r"(?i)authoriz"):
             _run_transactions_tool(lab, options, command)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_redacted", [False, True])
+def test_the_fixture_passes_with_read_on_one_topic(lab, spark, tmp_path, is_redacted):
+    _, address, _, config = lab.create_user("allow Read topic payments")
+    run = KafkaAudit(tmp_path)(
+        address,
+        command_config=config,
+        scope="topics",
+        topics="pay*",
+        settings={"redact": is_redacted},
+        spark=spark,
+    )
+    run.assert_passed()
+    assert (run.summary["scope_topics"], len(run.summary["hidden_owners"])) == (["payments"], 1)

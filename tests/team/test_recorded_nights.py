@@ -10,6 +10,7 @@ import pytest
 
 import kafka_transaction_audit as kta
 from pipeline.coverage.doubts import DoubtKind, read_doubts
+from pipeline.run.topic_scope import ASK_ADMINISTRATOR
 from pipeline.tables.run_tables import RunTables
 from schemas import gold
 from schemas.delivery import DELIVERY, DELIVERY_RANGE
@@ -108,6 +109,9 @@ def test_young_positions_give_a_doubt_and_then_the_offsets(spark, recording):
     assert run.summary["audit_scope"] == "topics"
     assert {topic.split("-")[0] for topic in run.summary["scope_topics"]} == {"shop"}
     assert "coordinators" in repr(run).splitlines()[0]
+    (advice,) = run.findings.query("code == 'hanging_transaction'").advice
+    assert advice.startswith(ASK_ADMINISTRATOR)
+    assert ORDERS in repr(run.application(SINKS[0]))
     assert "KAFKA-17507" in repr(run)
     assert 'scope="topics"} 1' in Path(run.report).with_name("metrics.prom").read_text()
     assert RunTables(run.output, run.run_id).read(gold.RUN)["audit_scope"].to_pylist() == ["topics"]

@@ -1,11 +1,15 @@
 """Audits of a team on simulated services."""
 
+import json
+
 import pytest
 
 import kafka_transaction_audit as kta
+from jobs import cli
 from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.coverage.topic_scope import NEEDS_COMMITS
 from pipeline.delivery.progress import Moments, Reached, trace_answers
+from pipeline.model.installation import ROOT
 from pipeline.tables.run_tables import RunTables
 from schemas.delivery import DELIVERY, DELIVERY_RANGE, DeliveryObstacle
 from tests.delivery.simulated_pipelines import check_counts
@@ -200,3 +204,25 @@ def test_a_selection_without_a_topic_does_not_pass(audit, topics):
     audited = audit(SharedKafka(), selection={"topics": topics})
     assert audited.run.exit_code == 3
     assert "nothing-" in audited.doubts[0].message
+
+
+@pytest.mark.full
+def test_later_steps_keep_the_scope_of_a_copy(spark, tmp_path):
+    service = SharedKafka()
+    service.relay("billing", WITHOUT_4)
+    settings = {"applications": [declare_relay("billing", max_delay="5s")]}
+    service.fetch_into(tmp_path / "copy", **settings)
+    conf = tmp_path / "shop.yaml"
+    conf.write_text(json.dumps(settings))
+    options = ["--conf", str(conf), "--output", str(tmp_path / "output")]
+    steps = (["ingest", "--input", str(tmp_path / "copy")], ["replay"], ["detect"], ["gate"])
+    assert [cli.run([*step, *options]) for step in steps] == [0, 0, 1, 1]
+    assert kta.open_run(tmp_path / "output").summary["audit_scope"] == "topics"
+
+
+@pytest.mark.full
+def test_a_copy_of_disks_shows_only_what_its_topics_prove(spark, tmp_path):
+    run = kta.audit(ROOT / "samples/shop/logs", output=tmp_path, scope="topics", spark=spark)
+    proven = run.findings.query("severity != 'info' and certainty == 'proven'")
+    assert set(proven.code) == {"duplicate_batch", "zombie_write"}
+    assert [doubt.kind for doubt in read_doubts(run.summary)] == [DoubtKind.MAY_HANG]

@@ -98,7 +98,7 @@ class Blocked:
                 for txn, outlook in self._outlooks.items()
             ],
             "notes": [*self.visit.list_notes(), *self._list_unread()],
-            "audit_scope": self.config.audit_scope,
+            "audit_scope": self.config.scope,
             "cluster_id": self.visit.cluster_id,
             "coverage": {
                 "brokers": self.visit.brokers,

@@ -232,7 +232,8 @@ class _Context:
         inputs, outputs = _divide_by_role(topics)
         deliveries = self._deliveries.get(name, [])
         output_flows = _add_declared_outputs(list(map(_build_flow, outputs)), deliveries)
-        topic_names = _list_topics([*map(_build_flow, inputs), *output_flows])
+        compared_inputs = [] if inputs else _list_compared_inputs(deliveries)
+        topic_names = _list_topics([*map(_build_flow, inputs), *compared_inputs, *output_flows])
         findings = self._findings.get(name, [])
         inputs = _hide_partial_lags(inputs, findings)
         has_transactions = any(row["transaction_count"] for row in topics)
@@ -241,7 +242,7 @@ class _Context:
         notes += self._describe_scope(topics, len(copies))
         return ApplicationView(
             group_id=name,
-            inputs=list(map(_build_flow, inputs)),
+            inputs=list(map(_build_flow, inputs)) or compared_inputs,
             outputs=output_flows,
             has_transactions=has_transactions,
             has_plain_commits=any(row["plain_commit_count"] for row in inputs),
@@ -514,6 +515,22 @@ def _build_job_flow(partitions: Sequence[Row], deliveries: Sequence[Delivery]) -
         precision=Precision.EXACT if is_exact else Precision.AT_LEAST,
         lag_count=None if None in lags else sum(lags),
     )
+
+
+def _list_compared_inputs(deliveries: Sequence[Delivery]) -> list[Flow]:
+    """Without its commits, only the comparisons show what a group has read."""
+    topics = {topic for delivery in deliveries for topic in delivery.due_counts if topic}
+    return [
+        Flow(
+            topic=topic,
+            is_input=True,
+            partition_count=0,
+            record_count=max(delivery.due_counts[topic] for delivery in deliveries),
+            precision=Precision.AT_LEAST,
+            is_only_declared=True,
+        )
+        for topic in sorted(topics)
+    ]
 
 
 def _add_declared_outputs(flows: list[Flow], deliveries: Sequence[Delivery]) -> list[Flow]:

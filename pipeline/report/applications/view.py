@@ -52,7 +52,7 @@ class Flow(NamedTuple):
         initial_count: Records before those first commits, which the group may have consumed. None is unknown.
         lag_count: Readable records that an input has left. None is unknown, or an output.
         is_table: `topic` is the path or name of a table.
-        is_only_declared: No transaction shows this output. Its count is that of the input records that arrived.
+        is_only_declared: No commit shows this topic. An input counts its due records, an output those that arrived.
     """
 
     topic: str
@@ -78,7 +78,9 @@ class Flow(NamedTuple):
 
     def format_details(self) -> str:
         if self.is_only_declared:
-            counted = "" if self.record_count is None else ", matched with the input"
+            counted = (
+                "" if self.is_input or self.record_count is None else ", matched with the input"
+            )
             return ("table" if self.is_table else "topic") + counted
         partitions = format_count(self.partition_count, "partition")
         if not self.is_input:

@@ -46,6 +46,7 @@ def dump_settings(config: Config) -> dict[str, Any]:
     """
     config = make_portable(config)
     values = config.model_dump(mode="json", exclude=_OF_ONE_STEP)
+    values["audit_scope"] = config.audit_scope
     gate = config.gate
     cluster = config.cluster
     withheld = list_withheld(config)

@@ -46,7 +46,7 @@ def describe_run(
         "run_id": run.run_id,
         "version": VERSION,
         "cluster_id": run.plan.cluster_id,
-        "audit_scope": run.config.audit_scope,
+        "audit_scope": run.config.scope,
         "doubts": doubts["doubts"],
         "could_not_judge": doubts["could_not_judge"],
         "detectors": {code: state.text for code, state in states.items()},
