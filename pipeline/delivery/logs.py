@@ -69,14 +69,13 @@ class _Mark(NamedTuple):
 
 
 _OPEN_TXN = f"""
-    SELECT copy, replica_id, producer_id, min_epoch, judgement, first_offset,
-        coalesce(start_ms, if(boolean(:is_topic_scope), listed_start_ms, NULL)) AS start_ms
+    SELECT copy, replica_id, producer_id, min_epoch, judgement, first_offset, start_ms
     FROM {{partition_txn}} LEFT JOIN (
         SELECT copy, coordinator_partition, first_step_offset AS transaction_offset, start_ms FROM {{transaction}}
     ) USING (copy, coordinator_partition, transaction_offset)
     WHERE is_open AND is_transactional AND first_offset IS NOT NULL
         AND judgement IS DISTINCT FROM '{TxnJudgement.CONTEXT}'"""
-"""The open transactions. Those that are matched with the coordinator's log, or else its answer, have a `start_ms`."""
+"""The open transactions. Those that are matched with the coordinator's log have a `start_ms`."""
 
 _BOUNDED = f"""
     SELECT open.copy, open.replica_id, open.producer_id, open.min_epoch, open.judgement, open.first_offset,
@@ -158,8 +157,7 @@ class PipelineLogs:
         )
         config = facts.config
         self.copied_ms = min(config.copy_started_ms or newest_ms, config.as_of_ms or ALWAYS)
-        opened = facts.select(_OPEN, is_topic_scope=config.is_topic_scope)
-        self._open = {row.replica_id: row for row in opened}
+        self._open = {row.replica_id: row for row in facts.select(_OPEN)}
         logs = map(self._describe, facts.replayed_logs.values())
         self._logs = {log.key: log for log in logs}
         self._partitions = TopicPartitions(facts)
@@ -199,11 +197,18 @@ class PipelineLogs:
         return {offsets.replica_id: readable for offsets, readable in counts.items()}
 
     def _date_open(self, log: ReplicaFacts, opened: _Mark) -> int:
+        """A fetch with `--scope topics` lacks the coordinators' logs, but may show a later start than the markers."""
         notes = self.facts.plan.log_dir_by_path[log.log_dir].fetch
         fetched = notes.get_log(log.topic, log.partition) if notes else None
-        started_offset = fetched.started_offset if fetched else None
-        if started_offset is not None and started_offset <= opened.offset:
+        if fetched is None or fetched.started_offset is None:
+            return opened.time_ms
+        if fetched.started_offset <= opened.offset:
             return max(opened.time_ms, self.copied_ms)
+        visit = self.facts.coverage.partitions[log.key].visit
+        for txn in visit.open_transactions if visit else ():
+            owner = txn.owner if txn.first_offset == opened.offset else None
+            if owner and owner.lists_partition and owner.producer_epoch == txn.producer_epoch:
+                return max(opened.time_ms, owner.start_ms)
         return opened.time_ms
 
     def _describe(self, log: ReplicaFacts) -> Log:

@@ -207,6 +207,24 @@ def test_a_selection_without_a_topic_does_not_pass(audit, topics):
 
 
 @pytest.mark.full
+@pytest.mark.parametrize(("is_recent", "lost"), [(True, {"billing": {4}}), (False, {})])
+def test_only_an_older_open_transaction_can_hide_due_output(audit, is_recent, lost):
+    service = SharedKafka()
+    service.relay("billing", WITHOUT_4)
+    service.wait(3600)
+    list_offsets = service.list_offsets
+
+    def begin_during_fetch(*arguments, **options):
+        if not service.open_transactions and (options.get("read_committed") or not is_recent):
+            service.write("billing", [10 if is_recent else 4], is_open=True)
+        return list_offsets(*arguments, **options)
+
+    service.list_offsets = begin_during_fetch
+    audited = audit(service, applications=[declare_relay("billing", max_delay="5s")])
+    assert (audited.lost, audited.doubts) == (lost, [])
+
+
+@pytest.mark.full
 def test_later_steps_keep_the_scope_of_a_copy(spark, tmp_path):
     service = SharedKafka()
     service.relay("billing", WITHOUT_4)
