@@ -241,6 +241,10 @@ def test_later_steps_keep_the_scope_of_a_copy(spark, tmp_path):
 @pytest.mark.full
 def test_a_copy_of_disks_shows_only_what_its_topics_prove(spark, tmp_path):
     run = kta.audit(ROOT / "samples/shop/logs", output=tmp_path, scope="topics", spark=spark)
-    proven = run.findings.query("severity != 'info' and certainty == 'proven'")
-    assert set(proven.code) == {"duplicate_batch", "zombie_write"}
-    assert [doubt.kind for doubt in read_doubts(run.summary)] == [DoubtKind.MAY_HANG]
+    alarms = run.findings.query("severity != 'info'")
+    assert dict(alarms[["code", "topic"]].values) == {
+        "duplicate_batch": "refunds",
+        "mixed_epochs": "stock",
+    }
+    hangs = [doubt for doubt in read_doubts(run.summary) if doubt.kind is DoubtKind.MAY_HANG]
+    assert [doubt.partitions for doubt in hangs] == [{("payments", 1)}]
