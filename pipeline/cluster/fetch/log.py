@@ -34,7 +34,9 @@ from pipeline.storage import store
 from pipeline.wire import codecs
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.errors import WireError
+from pipeline.wire.examine import read_from
 from pipeline.wire.limits import MIB
+from pipeline.wire.scan import scan
 from pipeline.wire.sidecars import abort_lists
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
@@ -100,6 +102,7 @@ class LogState(BaseModel):
         abort_checksums: The checksums of these files, from the responses themselves.
         may_have_transactions: Earlier releases did not note that a log has none.
         is_outdated: The next fetch reads the log from its start.
+        may_miss_tombstones: Earlier releases continued a copy after a batch from which the cleaner had taken records.
     """
 
     topic_id: str | None
@@ -116,6 +119,7 @@ class LogState(BaseModel):
     abort_checksums: dict[int, int] = {}
     may_have_transactions: bool = True
     is_outdated: bool = False
+    may_miss_tombstones: bool = True
 
     @property
     def size_bytes(self) -> int:
@@ -191,6 +195,7 @@ def _begin_state(task: LogTask) -> LogState:
         has_payloads=task.has_payloads,
         end_offset=task.end_offset,
         may_have_transactions=False,
+        may_miss_tombstones=False,
     )
 
 
@@ -224,6 +229,8 @@ def read_log_copy(root: str, task: LogTask) -> LogCopy:
         # The topics that the removed records named stay known.
         searched = state.model_dump(include={"named_topics", "searched_offset", "has_holes"})
         return LogCopy(task, empty.model_copy(update=searched), "doubled")
+    if state.may_miss_tombstones and task.has_payloads and task.may_be_compacted:
+        state.is_outdated = True
     return LogCopy(task, state)
 
 
@@ -314,6 +321,18 @@ class _LogWriter:
         if self._whole_from is not None and next_offset > max(self._next_offset, self._whole_from):
             raise LogChanged("compacted")
 
+    def _check_records(self, piece: Piece) -> None:
+        """Raises `LogChanged` if a new batch has lost records. They may be the tombstones of values in the copy."""
+        if self._whole_from is None:
+            return
+        for chunk in scan(read_from(bytes(piece.data)), len(piece.data)):
+            if isinstance(chunk, Chunk):
+                batches = chunk.arrays
+                is_thinned = batches.records_count <= batches.last_offset - batches.base_offset
+                is_new = batches.last_offset >= self._whole_from
+                if (is_thinned & is_new & (batches.magic == 2)).any():
+                    raise LogChanged("compacted")
+
     def _has_stored_hole(self, segment: FetchedSegment) -> bool:
         file = _LoadedFile(self._locate(segment))
         batches = (piece.arrays for piece in scan_file(file) if isinstance(piece, Chunk))
@@ -377,6 +396,7 @@ class _LogWriter:
             self._last_batch = batch
             self._next_offset = batch.last_offset + 1
         if log.task.has_payloads:
+            self._check_records(piece)
             self._content += piece.data
         else:
             self._stripper.add_batches(piece.data, verify_all=True)
