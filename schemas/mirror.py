@@ -27,6 +27,9 @@ class Placement(StrEnum):
     COMPACTED = "compacted"
     BEFORE_START = "before_start"
     SOURCE_EMPTY = "source_empty"
+    TARGET_EMPTY = "target_empty"
+    FOREIGN_RECORDS = "foreign_records"
+    RAN_ON_TARGET = "ran_on_target"
     NOT_REACHED = "not_reached"
     UNKNOWN = "unknown"
 
@@ -47,7 +50,8 @@ _NUMBERS = {
     "lost_count": "The mirror has passed them, and the target lacks them.",
     "lag_count": "The mirror has not reached them.",
     "older_count": "They are older than the first record that both sides have.",
-    "superseded_count": "In a compacted topic, they are not the last value of their key.",
+    "superseded_count": "In a compacted topic, they are not the last value of their key. With `is_reversed`, also "
+    "further copies, and copies of uncommitted records.",
     "unchecked_count": "They could not be compared.",
     "target_count": "The records that a read_committed consumer of the target gets. It is the sum of the next eight "
     "columns.",
@@ -73,6 +77,7 @@ MIRROR_PARTITION = Table(
         Column("status", "string", f"{', '.join(PairStatus)}."),
         Column("is_by_key", "boolean", "Whether only the last value of each key was compared."),
         *(Column(name, "long", doc, True) for name, doc in _NUMBERS.items()),
+        Column("is_reversed", "boolean", "Whether the topic on the target is the original.", True),
     ),
     ("run_id", "topic", "partition"),
     since=(1, 5),
@@ -82,7 +87,7 @@ MIRROR_PARTITION = Table(
 MIRROR_OFFSET = Table(
     "gold",
     "mirror_offset",
-    "One row for each group and mirrored partition in which the group has an offset on the source. The command "
+    "One row for each group and each partition of its mirrored topics. The command "
     "[`mirror`](mirror.md) writes it.",
     (
         *_PLACE,
@@ -92,12 +97,22 @@ MIRROR_OFFSET = Table(
         Column(
             "skipped_count",
             "long",
-            "The unprocessed records that it would skip from `target_offset`. Null if `auto.offset.reset` decides, or "
-            "if the group has members on the target.",
+            "The unprocessed records that it would skip from `target_offset`. Null if `auto.offset.reset` decides, "
+            "if the group has members on the target, or if the logs do not show it.",
             True,
         ),
-        Column("repeated_count", "long", "The records that it would get again from there.", True),
-        Column("resume_offset", "long", "The offset on the target that skips nothing.", True),
+        Column(
+            "repeated_count",
+            "long",
+            "The records that it would get again from there, at least. Null if none is certain but some are possible.",
+            True,
+        ),
+        Column(
+            "resume_offset",
+            "long",
+            "The offset on the target that skips nothing. Null if none is safe.",
+            True,
+        ),
         Column(
             "placement",
             "string",
@@ -106,13 +121,25 @@ MIRROR_OFFSET = Table(
         Column(
             "resume_repeated_count",
             "long",
-            "The records that it would get again from `resume_offset`.",
+            "The records that it would get again from `resume_offset`. Null if only a bound is known.",
             True,
         ),
         Column(
             "unavailable_count",
             "long",
             "The unprocessed records that the target lacks: lost ones, older ones and the lag.",
+            True,
+        ),
+        Column(
+            "max_repeated_count",
+            "long",
+            "The most records that it can get again from `target_offset`.",
+            True,
+        ),
+        Column(
+            "resume_max_repeated_count",
+            "long",
+            "The most that it can get again from `resume_offset`.",
             True,
         ),
     ),

@@ -73,7 +73,7 @@ FOREIGN_RECORDS = FindingClass(
     "foreign_records",
     (MINOR,),
     PROVEN,
-    "The target has records that the source lacks. Its groups get no resume file, and the run cannot pass.",
+    "The target has records that the source lacks. Unless they follow a complete copy, the run cannot pass.",
     Advice(
         "Another producer may write to the target, or the mirror may change records. The source may also have lost "
         "them, or its cleaner may have removed them because they were aborted or deleted.",

@@ -13,6 +13,8 @@ from pipeline.gate.policy import is_failing, suppress
 from pipeline.mirror import findings as rules
 from pipeline.mirror import limits, resume_files, summary
 from pipeline.mirror.comparison import MirrorComparison, compare_sides
+from pipeline.mirror.group_summary import summarise_groups
+from pipeline.mirror.metrics import format_mirror_metrics
 from pipeline.mirror.opening import SCRATCH, BeginStage, OpenedSides, fetch_sides
 from pipeline.mirror.page import render_page_files
 from pipeline.mirror.previous_run import note_changes
@@ -26,6 +28,7 @@ from pipeline.report.files import format_finding_lines
 from pipeline.report.words import Row
 from pipeline.run import expiry
 from pipeline.run.latest import update_latest
+from pipeline.run.verdict import open_metrics
 from pipeline.settings.config import Config
 from pipeline.silver.facts import group_rows
 from pipeline.storage import store, unfinished
@@ -44,9 +47,9 @@ def audit_mirror(
     scratch = store.join(config.output, SCRATCH)
     store.remove_folder(scratch)  # A killed run leaves it behind.
     try:
-        source, target = fetch_sides(opened, core_count, begin_stage)
-        begin_stage("comparing the records", 0)
         groups = config.selection.group
+        source, target = fetch_sides(opened, groups, core_count, begin_stage)
+        begin_stage("comparing the records", 0)
         comparison = compare_sides(source, target, opened.topics, groups, core_count)
     finally:
         store.remove_folder(scratch)
@@ -99,6 +102,8 @@ def _conclude(
         ],
     }
     folder = store.join(config.output, "runs", run_id)
+    has_all_groups = comparison.source_groups.has_log and not comparison.target.asked_groups
+    is_cut = any(row.pair.can_read_earlier for row in comparison.results)
     content = summary.MirrorSummary(
         version=VERSION,
         run_id=run_id,
@@ -110,7 +115,10 @@ def _conclude(
         failover=summary.summarise_failover(comparison),
         topics=list(summary.summarise_topics(partitions)),
         unmirrored_topics=comparison.topics.unmirrored,
-        groups=list(summary.summarise_groups(comparison, offsets, folder, config.mirror)),
+        groups=list(summarise_groups(comparison, offsets, folder, config.mirror)),
+        share_groups=comparison.share_groups,
+        seen_group_count=None if has_all_groups else len(comparison.consumer_groups),
+        since_ms=config.selection.since_ms if is_cut else None,
         failing=failing,
         has_unproven=any(finding.assumes for finding in findings),
         could_not_judge=doubts,
@@ -141,6 +149,7 @@ def _store(run: StoredMirrorRun, tables: TableRows, config: Config) -> None:
         {
             **{name: [text] for name, text in render_page_files(run, config).items()},
             "findings.jsonl": format_finding_lines(run.findings, run.run_id),
+            open_metrics.FILE_NAME: [format_mirror_metrics(run)],
             "summary.json": [summary_text, "\n"],
         },
     )
@@ -155,7 +164,7 @@ def _store(run: StoredMirrorRun, tables: TableRows, config: Config) -> None:
         "summary": summary_text,
     }
     _write_table(run, gold.RUN, [completion])
-    update_latest(run.output, run.run_id, with_metrics=False)
+    update_latest(run.output, run.run_id)
     unfinished.clear(run.output)
     expiry.expire_runs(run.output, config.keep_runs)
 

@@ -10,7 +10,7 @@ import numpy as np
 
 from pipeline.mirror.alignment import CopiedStretch
 from pipeline.mirror.logs import HashedLog, Outcome
-from pipeline.mirror.matching import CopyState, Matching, Weighed
+from pipeline.mirror.matching import CopyState, ForwardMatching, Weighed
 from pipeline.mirror.sequences import ABSENT, Hashes, find_first, find_last, number, spill, split
 from pipeline.model.assumptions import Assumption
 from pipeline.wire.arrays import Array
@@ -20,11 +20,24 @@ _TELLING_LENGTH = 4
 """A shorter tail may just equal later records, after the cleaner has removed its originals."""
 
 
-class KeyMatching(Matching):
-    """Outside the tail, the origin of a record is the last one that it can be."""
+class KeyMatching(ForwardMatching):
+    """Outside the tail, the origin of a record is the last one that it can be.
 
-    def __init__(self, source: HashedLog, target: HashedLog, *, is_source_current: bool) -> None:
+    Args:
+        later_keys: The keys that the source has got since its end was fixed, if they are known. While the logs were
+            read, either cleaner may have removed their earlier values.
+    """
+
+    def __init__(
+        self,
+        source: HashedLog,
+        target: HashedLog,
+        later_keys: Hashes | None,
+        *,
+        is_source_current: bool,
+    ) -> None:
         super().__init__(source, target, is_source_current=is_source_current)
+        self._later_keys = later_keys
         source_blocks = list(split(len(source)))
         target_blocks = list(split(len(target)))
         self.origins = spill(map(self._find_origins, target_blocks))
@@ -109,13 +122,23 @@ class KeyMatching(Matching):
             CopyState.SUPERSEDED: self._committed_keys.contains(source.keys[block], positions + 1),
             CopyState.MIRRORED: (has_key & is_equal) | (is_overwritten & is_copied),
             CopyState.UNCHECKED: is_overwritten | self.is_unmatched,
-            CopyState.LAG: positions >= self.reached,
+            CopyState.LAG: (positions >= self.reached) & (not self.has_target_expired),
             CopyState.OLDER: ~has_key & (source.is_tombstone[block] | (positions < self._begun)),
         }
         states = np.select(list(conditions.values()), list(conditions), CopyState.LOST)
+        states[(states == CopyState.LOST) & self._is_rewritten(source.keys[block])] = (
+            CopyState.SUPERSEDED
+        )
+        # After the tail, another writer may have replaced the value, as when the producers move first.
+        states[(states == CopyState.LOST) & (newest >= self._tail.target_end)] = CopyState.UNCHECKED
         # A deleted key that the target does not have is the same on both sides.
         states[(states == CopyState.OLDER) & source.is_tombstone[block]] = CopyState.MIRRORED
         return states
+
+    def _is_rewritten(self, keys: Array) -> Array:
+        if self._later_keys is None:
+            return np.zeros(len(keys), np.bool_)
+        return self._later_keys.contains(keys)
 
     def _is_newer(self, positions: Array) -> Array:
         """Whether target records can be newer than the copy of the source."""
@@ -132,8 +155,11 @@ class KeyMatching(Matching):
         is_equal = has_key & (_take(source.hashes.values, newest) == target.hashes.values[block])
         is_last = ~self._target_keys.contains(target.keys[block], positions + 1)
         # The cleaner removes a record only for a later one of its key, and in the end a tombstone.
-        is_lagging = _take(self.source_states, newest) != CopyState.LOST
+        is_lagging = ~np.isin(
+            _take(self.source_states, newest), [CopyState.LOST, CopyState.UNCHECKED]
+        )
         is_replaced = has_key & (is_lagging | (positions < self._tail.target_end))
+        is_replaced |= self._is_rewritten(target.keys[block])
         may_be_cleaned = source.has_holes & (is_replaced | ~is_last | target.is_tombstone[block])
         conditions = {
             CopyState.UNCHECKED: self._is_newer(positions) | self.is_unmatched,
@@ -158,9 +184,10 @@ class KeyMatching(Matching):
             return Weighed(Assumption.MIRROR_READS_ABORTED.unless(is_proven), is_exact=True)
         last_hash = source.hashes.values[[self.reached - 1]]
         is_passed = is_tail_telling or (is_whole and source.hashes.find(last_hash)[0] > last)
-        may_be_cleaned = self.target.has_holes and (
-            (self.target.log.has_grown and source.log.has_grown) or not self.is_source_current
+        may_be_rewritten = (
+            self._later_keys is None and self.target.log.has_grown and source.log.has_grown
         )
+        may_be_cleaned = self.target.has_holes and (may_be_rewritten or not self.is_source_current)
         assumes = (
             *Assumption.COPIES_ARE_TOLD_APART.unless(is_passed),
             *Assumption.NO_NEWER_VALUE.unless(not may_be_cleaned),
@@ -176,7 +203,9 @@ class KeyMatching(Matching):
         hashes = self.target.hashes.values
         is_in_tail = tail.length > 0 and position >= tail.origins[0]
         in_tail = tail.target_at + int(tail.origins.searchsorted(position))
-        needed_from = view.locate(max(position, self.reached) if is_in_tail else position)
+        # After an older copy of the source, unprocessed records may follow that equal its last ones.
+        after_tail = max(position, self.reached) if self.is_source_current else self.reached
+        needed_from = view.locate(after_tail if is_in_tail else position)
         place = find_first(lambda block: view.hashes.contains(hashes[block], needed_from), in_tail)
         if is_in_tail and place == in_tail and position > tail.origins[0]:
             return place, Placement.EXACT
@@ -185,6 +214,26 @@ class KeyMatching(Matching):
             place = find_last(lambda block: self.origins[block] != ABSENT, place) + 1
         is_exact = not len(self.target) or (is_in_tail and place == in_tail)
         return place, Placement.EXACT if is_exact else Placement.COMPACTED
+
+    def find_first_copies(self) -> Array:
+        hashes = self.source.hashes.values
+        return spill(self.target.hashes.find(hashes[block]) for block in split(len(hashes)))
+
+    def translate_back(self, place: int) -> tuple[int, Placement]:
+        """Without a telling tail, a processed record may just equal a later one. Then only the start is safe."""
+        tail = self._tail
+        source = self.source
+        is_whole = not source.has_holes and not source.start_offset
+        if not is_whole and (tail.length < _TELLING_LENGTH or self.is_guessed):
+            return 0, Placement.COMPACTED
+
+        def is_processed(block: slice) -> Array:
+            return np.asarray(self._is_only_original(block) & (self.last_copies[block] < place))
+
+        first_needed = find_first(lambda block: self.last_copies[block] >= place, self.reached)
+        position = find_last(is_processed, first_needed) + 1
+        is_exact = position > 0 and self.last_copies[position - 1] == place - 1
+        return position, Placement.EXACT if is_exact else Placement.COMPACTED
 
 
 def _take(values: Array, positions: Array) -> Array:

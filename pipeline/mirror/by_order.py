@@ -11,8 +11,17 @@ import numpy as np
 
 from pipeline.mirror.alignment import CopiedStretch, list_stretches
 from pipeline.mirror.logs import HashedLog, Outcome
-from pipeline.mirror.matching import CopyState, Matching, Weighed
-from pipeline.mirror.sequences import ABSENT, fill, find_first, find_last, number, spill, split
+from pipeline.mirror.matching import CopyState, ForwardMatching, Weighed
+from pipeline.mirror.sequences import (
+    ABSENT,
+    Hashes,
+    fill,
+    find_first,
+    find_last,
+    number,
+    spill,
+    split,
+)
 from pipeline.model.assumptions import Assumption
 from pipeline.wire.arrays import Array
 from schemas.mirror import Placement
@@ -27,7 +36,7 @@ _MIN_ANCHORED = 4
 _SAMPLES = 8
 
 
-class OrderMatching(Matching):
+class OrderMatching(ForwardMatching):
     def __init__(self, source: HashedLog, target: HashedLog, *, is_source_current: bool) -> None:
         super().__init__(source, target, is_source_current=is_source_current)
         self._stretches: list[CopiedStretch] = []
@@ -82,16 +91,15 @@ class OrderMatching(Matching):
             return True
         if len(values) < _TELLING_LENGTH:
             return False
-        half = values[: len(values) // 2]
-        first_at, _ = hashes.find_longest(half, near=0)
-        _, later_length = hashes.find_longest(half, first_at, first_at + 1)
-        return first_at == stretch.view_at and later_length < len(half)
+        return _occurs_once(hashes, stretch.view_at, len(values) // 2)
 
     def _classify_source(self, block: slice) -> Array:
         is_unknown = self.is_unmatched or not self.is_complete
         states = np.full(block.stop - block.start, CopyState.LOST, np.int8)
         states[number(block) < self._begun] = CopyState.OLDER
         states[number(block) >= self.reached] = CopyState.UNCHECKED if is_unknown else CopyState.LAG
+        if self.has_target_expired:
+            states[:] = CopyState.OLDER
         states[self.last_copies[block] != ABSENT] = CopyState.MIRRORED
         states[self.source.outcomes[block] != Outcome.COMMITTED] = CopyState.UNCOMMITTED
         return states
@@ -196,7 +204,55 @@ class OrderMatching(Matching):
             states = self.target_states
             place = find_first(lambda block: states[block] == CopyState.UNCHECKED, place)
         safe_place = self._step_back(place, position, needed)
-        return safe_place, Placement.EXACT if safe_place == place else Placement.IDENTICAL_RECORDS
+        is_at_edge = place == len(self.target) or not (position or self.source.start_offset)
+        is_exact = safe_place == place and (is_at_edge or self._is_fixed(place))
+        return safe_place, Placement.EXACT if is_exact else Placement.IDENTICAL_RECORDS
+
+    def _is_fixed(self, place: int) -> bool:
+        """Whether the record before a place, or a later one of its stretch, can have only one origin.
+
+        Otherwise the mirror may have repeated identical records before the place, and lag by as many.
+        """
+        for stretch in self._stretches:
+            if stretch.target_at <= place <= stretch.target_end:
+                skipped = max(place - 1 - stretch.target_at, 0)
+                rest = stretch._replace(
+                    view_at=stretch.view_at + skipped, length=stretch.length - skipped
+                )
+                if self._fits_only_once(rest) or _begins_with_unique_change(rest):
+                    return True
+        return False
+
+    def find_first_copies(self) -> Array:
+        return self._first_copies
+
+    def translate_back(self, place: int) -> tuple[int, Placement]:
+        source = self.source
+        if (
+            self.is_guessed
+            or self.may_match_by_chance
+            or not (self.is_source_current or self._is_anchored)
+        ):
+            return 0, Placement.IDENTICAL_RECORDS
+
+        def is_needed(block: slice) -> Array:
+            copies = self._first_copies[block]
+            is_uncopied = (copies == ABSENT) & (number(block) >= self._begun)
+            return np.asarray(
+                (source.outcomes[block] != Outcome.ABORTED) & (is_uncopied | (copies >= place))
+            )
+
+        def is_distinct(block: slice) -> Array:
+            is_unique = source.hashes.is_unique(source.hashes.values[block])
+            return np.asarray(is_unique & (source.outcomes[block] != Outcome.ABORTED))
+
+        position = find_first(is_needed, len(source))
+        if len(self._stretches) == 1 and self._is_fixed(place):
+            return position, Placement.EXACT
+        safe_position = find_last(is_distinct, position) + 1
+        if source.unaborted.locate(safe_position) == source.unaborted.locate(position):
+            return position, Placement.EXACT
+        return safe_position, Placement.IDENTICAL_RECORDS
 
     def _find_earliest(self, copies: Array, needed: Array) -> int:
         earliest = len(self.target)
@@ -223,6 +279,10 @@ class OrderMatching(Matching):
         )
         if last_distinct != ABSENT:
             return place
+        if (
+            missing < self.reached
+        ):  # What looks like an earlier copy of its neighbour may be its own.
+            place = min(place, self._find_earliest(self._first_copies, needed))
 
         def may_be_needed(block: slice) -> Array:
             return source.contains(target[block], position)
@@ -240,3 +300,21 @@ class OrderMatching(Matching):
         _, length = view.hashes.find_longest(view.hashes.values[recent], start, start + 1)
         earliest = int(self._first_copies[view.positions[recent]].min())
         return max(earliest, 0) if length < _TELLING_LENGTH else 0
+
+
+def _begins_with_unique_change(stretch: CopiedStretch) -> bool:
+    """Whether its first two records differ, and follow each other nowhere else: `a b` in `a a a b b`."""
+    hashes = stretch.view.hashes
+    at = stretch.view_at
+    return (
+        stretch.length > 1
+        and hashes.values[at] != hashes.values[at + 1]
+        and _occurs_once(hashes, at, 2)
+    )
+
+
+def _occurs_once(hashes: Hashes, start: int, length: int) -> bool:
+    pattern = hashes.values[start : start + length]
+    first_at, _ = hashes.find_longest(pattern, near=0)
+    _, later_length = hashes.find_longest(pattern, first_at, first_at + 1)
+    return first_at == start and later_length < length

@@ -7,40 +7,27 @@ and no record or hash is shuffled.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from typing import NamedTuple
 
-from pipeline.coverage.fetched_copies import list_notes
-from pipeline.inputs.served_offsets import NO_OFFSET
-from pipeline.mirror.groups import MirrorGroup, read_groups
-from pipeline.mirror.logs import MirrorLog, UnreadableLog
+from pipeline.mirror.groups import SideGroups, read_side_groups
+from pipeline.mirror.logs import MirrorLog
 from pipeline.mirror.matching import CopyState
-from pipeline.mirror.partitions import GroupOffsets, LogPair, PairOptions, PairResult, compare_pair
+from pipeline.mirror.pairs import LogPair, PairOptions
+from pipeline.mirror.partitions import PairResult, compare_pair
+from pipeline.mirror.resumes import GroupOffsets
 from pipeline.mirror.sides import MirrorSide
+from pipeline.mirror.tasks import run_balanced
 from pipeline.mirror.topics import TopicPairs
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise
-from pipeline.settings.patterns import find_unmatched, fits, suggest
+from pipeline.replay.application import has_repartition_name
+from pipeline.settings.patterns import find_unmatched, suggest
 from pipeline.silver.record_reader import make_hash_key
-from pipeline.storage import workers
-from pipeline.storage.workers import Item, Result
-from schemas.codes import OFFSETS_TOPIC
 
-_SHARES_PER_CORE = 3
 _RANGES_IN_ALL = 200_000
 _MIN_RANGES = 20
-
-
-class SideGroups(NamedTuple):
-    """`failures` says why groups, offsets or members may be missing."""
-
-    by_id: dict[str, MirrorGroup]
-    failures: list[str]
-
-    def get(self, group_id: str) -> MirrorGroup:
-        return self.by_id.get(group_id) or MirrorGroup()
 
 
 @dataclass(frozen=True)
@@ -53,14 +40,31 @@ class MirrorComparison:
     source_groups: SideGroups
     target_groups: SideGroups
     results: list[PairResult]
+    group_patterns: str | None
     vanished_topics: set[str] = field(default_factory=set)
 
     @cached_property
     def foreign_topics(self) -> set[str]:
         """The target topics that have other writers."""
         return {
-            row.pair.target.topic for row in self.results if row.target_counts[CopyState.FOREIGN]
+            row.pair.target.topic
+            for row in self.results
+            if row.target_counts[CopyState.FOREIGN] and not row.pair.is_reversed
         }
+
+    @cached_property
+    def selected_groups(self) -> list[str]:
+        return self.source_groups.select(self.group_patterns)
+
+    @property
+    def share_groups(self) -> list[str]:
+        return [
+            name for name in self.selected_groups if self.source_groups.get(name).is_share_group
+        ]
+
+    @property
+    def consumer_groups(self) -> list[str]:
+        return [name for name in self.selected_groups if self.source_groups.get(name).offsets]
 
 
 def is_source_current(source: MirrorSide, target: MirrorSide) -> bool:
@@ -74,46 +78,65 @@ def compare_sides(
     source: MirrorSide, target: MirrorSide, topics: TopicPairs, groups: str | None, core_count: int
 ) -> MirrorComparison:
     """`groups` are the patterns of `--group`."""
-    source_groups = _read_side_groups(source, core_count)
-    target_groups = _read_side_groups(target, core_count)
+    source_groups = read_side_groups(source, core_count)
+    target_groups = read_side_groups(target, core_count)
     names = source_groups.by_id.keys()
-    if groups and not source_groups.failures and (unmatched := find_unmatched(groups, names)):
+    if groups and source_groups.is_complete and (unmatched := find_unmatched(groups, names)):
         problem = f"--group {unmatched} matches no group of the source{suggest(unmatched, names)}"
         raise UsageError(sanitise(problem))
-    offsets: dict[tuple[str, int], dict[str, GroupOffsets]] = defaultdict(dict)
-    for group_id in sorted(name for name in names if fits(name, groups or "*")):
-        on_target = target_groups.get(group_id)
-        for (topic, partition), offset in source_groups.by_id[group_id].offsets.items():
-            there = on_target.offsets.get((topics.targets.get(topic, ""), partition))
-            offsets[topic, partition][group_id] = GroupOffsets(offset, there, on_target.has_members)
-    pairs = list(_list_pairs(source, target, topics, offsets))
+    readers = defaultdict(list)
+    for group_id in source_groups.select(groups):
+        for topic in source_groups.get(group_id).topics:
+            readers[topic].append(group_id)
+    pairs = [
+        _add_groups(pair, readers[pair.source.topic], source_groups, target_groups)
+        for pair in _list_pairs(source, target, topics)
+    ]
     options = PairOptions(
         hash_key=make_hash_key(),
         is_source_current=is_source_current(source, target),
         max_ranges=max(_RANGES_IN_ALL // len(pairs), _MIN_RANGES),
     )
     costs = [pair.source.cost + pair.target.cost for pair in pairs]
-    results = _run_tasks(partial(compare_pair, options=options), pairs, costs, core_count)
+    results = run_balanced(partial(compare_pair, options=options), pairs, costs, core_count)
     results.sort(key=lambda result: (result.pair.source.topic, result.pair.source.partition))
-    return MirrorComparison(source, target, topics, source_groups, target_groups, results)
+    topics = topics.drop_guesses(
+        {row.pair.source.topic for row in results if row.has_match or row.failure}
+    )
+    results = [row for row in results if row.pair.source.topic in topics.targets]
+    return MirrorComparison(
+        source=source,
+        target=target,
+        topics=topics,
+        source_groups=source_groups,
+        target_groups=target_groups,
+        results=results,
+        group_patterns=groups,
+    )
 
 
-def _run_tasks(
-    function: Callable[[Item], Result], items: Sequence[Item], costs: Sequence[int], core_count: int
-) -> list[Result]:
-    shares = workers.balance(items, costs, core_count * _SHARES_PER_CORE)
-    if len(shares) == 1:
-        shares.append([])  # A single share would stay in the driver.
-    by_share = workers.run_tasks(lambda share: list(map(function, share)), shares)
-    return [result for results in by_share for result in results]
+def _add_groups(
+    pair: LogPair, group_ids: Sequence[str], source_groups: SideGroups, target_groups: SideGroups
+) -> LogPair:
+    """A group reads each partition of its topics on the target, even if it has no offset for it on the source."""
+    groups = {}
+    key = pair.source.topic, pair.source.partition
+    for group_id in group_ids:
+        on_source = source_groups.get(group_id)
+        on_target = target_groups.get(group_id)
+        if key in on_source.offsets or pair.failure or not pair.is_target_missing:
+            groups[group_id] = GroupOffsets(
+                source=on_source.offsets.get(key, 0),
+                target=on_target.offsets.get((pair.target.topic, pair.target.partition)),
+                is_committed=key in on_source.offsets,
+                has_moved=on_target.has_members,
+                has_run_on_target=target_groups.has_run(group_id),
+                is_repartition=has_repartition_name(group_id, pair.source.topic),
+            )
+    return pair._replace(groups=groups)
 
 
-def _list_pairs(
-    source: MirrorSide,
-    target: MirrorSide,
-    topics: TopicPairs,
-    offsets: Mapping[tuple[str, int], Mapping[str, GroupOffsets]],
-) -> Iterator[LogPair]:
+def _list_pairs(source: MirrorSide, target: MirrorSide, topics: TopicPairs) -> Iterator[LogPair]:
     """A partition that only the target has is compared with an empty log, so its records are foreign."""
     for topic, name in topics.targets.items():
         count = max(source.partition_counts.get(topic, 1), target.partition_counts.get(name, 0))
@@ -128,44 +151,8 @@ def _list_pairs(
             yield LogPair(
                 source=original or MirrorLog(topic, partition),
                 target=copy or MirrorLog(name, partition),
-                groups=offsets.get((topic, partition), {}),
+                groups={},
                 is_target_missing=copy is None,
                 failure=next(failures, None),
+                is_reversed=topic in topics.reversed_topics,
             )
-
-
-def _read_side_groups(side: MirrorSide, core_count: int) -> SideGroups:
-    groups = SideGroups({}, [])
-    logs = []
-    for partition in range(side.partition_counts.get(OFFSETS_TOPIC, 0)):
-        if (log := side.find_log(OFFSETS_TOPIC, partition)) is None:
-            groups.failures.append(side.explain_absence(OFFSETS_TOPIC, partition))
-        elif any(task.size for task in log.tasks):
-            logs.append(log._replace(is_compacted=True))
-    for log_groups in _run_tasks(_try_groups, logs, [log.cost for log in logs], core_count):
-        groups.by_id.update(log_groups.by_id)
-        groups.failures.extend(log_groups.failures)
-    _add_served_offsets(side, groups.by_id)
-    return groups
-
-
-def _try_groups(log: MirrorLog) -> SideGroups:
-    try:
-        return SideGroups(read_groups(log), [])
-    except UnreadableLog as error:
-        return SideGroups({}, [str(error)])
-
-
-def _add_served_offsets(side: MirrorSide, groups: dict[str, MirrorGroup]) -> None:
-    """During a fetch, the cleaner can remove a commit for one beyond the end. The coordinator had served it before."""
-    served = (
-        (group_id, (topic, partition), answers.first if answers.second is None else answers.second)
-        for notes in list_notes(side.plan)
-        for coordinator in notes.served_offsets.values()
-        for group_id, topics in coordinator.groups.items()
-        for topic, partitions in topics.items()
-        for partition, answers in partitions.items()
-    )
-    for group_id, key, offset in served:
-        if offset != NO_OFFSET:
-            groups.setdefault(group_id, MirrorGroup()).offsets.setdefault(key, offset)

@@ -9,7 +9,8 @@ from pipeline.detect import mirror as classes
 from pipeline.gold.findings import complete_finding, sort_by_severity
 from pipeline.mirror.comparison import MirrorComparison, is_source_current
 from pipeline.mirror.matching import CopyState
-from pipeline.mirror.partitions import PairResult, RangesByAssumptions
+from pipeline.mirror.partitions import PairResult
+from pipeline.mirror.ranges import RangesByAssumptions
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, MAJOR, MINOR, Finding
@@ -154,6 +155,16 @@ def _find_uncopied(
         return
     if target.has_grown or result.has_advanced:
         return
+    if _may_begin_at_end(result, comparison):
+        for draft, records in _draft(result, lag, [Assumption.MIRROR_COPIES_HISTORY]):
+            yield replace(
+                draft,
+                label=classes.MISSING_START.name,
+                title=f"{target} on the target lacks the first {records} of the source",
+                explanation=f"The mirror has copied other partitions of the topic, but nothing of {source}. It may "
+                "have begun after these records, or its task may have failed. The offsets are those of the source.",
+            )
+        return
     for draft, records in _draft(result, lag, _assume_only_copies(result, comparison)):
         yield replace(
             draft,
@@ -169,17 +180,24 @@ def _find_uncopied(
         )
 
 
+def _may_begin_at_end(result: PairResult, comparison: MirrorComparison) -> bool:
+    """Whether a mirror that began at the latest offset may have had nothing to copy in this partition."""
+    if result.target_offsets.stop or result.has_source_grown:
+        return False
+    return any(
+        row.has_match and row.pair.source.topic == result.pair.source.topic
+        for row in comparison.results
+    )
+
+
 def _find_skips(result: PairResult, comparison: MirrorComparison) -> Iterator[Finding]:
     source, target, groups, *_ = result.pair
     is_current = is_source_current(comparison.source, comparison.target)
     for group_id, resume in result.resumes.items():
         offsets = groups[group_id]
-        has_had_members = comparison.target_groups.get(group_id).has_had_members
         assumes = (
             *Assumption.SOURCE_COPY_IS_CURRENT.unless(is_current),
-            *Assumption.GROUP_HAS_NOT_MOVED.unless(
-                not has_had_members and not comparison.target_groups.failures
-            ),
+            *Assumption.GROUP_HAS_NOT_MOVED.unless(offsets.has_run_on_target is False),
         )
         for draft, records in _draft(result, resume.skipped, assumes):
             yield replace(
@@ -188,7 +206,7 @@ def _find_skips(result: PairResult, comparison: MirrorComparison) -> Iterator[Fi
                 group_id=group_id,
                 title=f"After a failover, group {group_id} would skip {records} of {target}",
                 explanation=f"The group has offset {offsets.source} in {source} on the source. On the target it has "
-                f"offset {offsets.target}, but it must resume at {resume.resume_offset}. The offsets of the affected "
+                f"offset {offsets.target}, which lies after these records. The offsets of the affected "
                 "records are those of the source.",
             )
         for draft, records in _draft(result, {(): resume.older} if resume.older else {}, assumes):

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from enum import IntEnum
+from functools import cached_property
 from typing import NamedTuple
 
+import numpy as np
+
 from pipeline.mirror.logs import HashedLog
+from pipeline.mirror.sequences import ABSENT, find_first, find_last
 from pipeline.model.assumptions import Assumption
 from pipeline.wire.arrays import Array
 from schemas.mirror import Placement
+
+_MIN_MATCHED = 4
 
 
 class CopyState(IntEnum):
@@ -64,13 +70,58 @@ class Matching(ABC):
     @property
     def is_unmatched(self) -> bool:
         """Whether nothing shows how the two logs relate. A target that never had a record just lags."""
+        if self.reached or self.has_target_expired:
+            return False
         has_had_records = len(self.target) or self.target.start_offset
-        return bool(not self.reached and len(self.source.unaborted.hashes) and has_had_records)
+        return bool(len(self.source.unaborted.hashes) and has_had_records)
+
+    @property
+    def has_target_expired(self) -> bool:
+        """Whether the target is empty, and has deleted as many records as the source can ever have had."""
+        most_records = self.source.start_offset + len(self.source.unaborted.hashes)
+        return self.target.is_emptied and self.target.start_offset >= most_records
+
+    @cached_property
+    def copied(self) -> range:
+        """The target positions from the first to the last record that the source has too."""
+
+        def has_origin(block: slice) -> Array:
+            return np.asarray(self.origins[block] != ABSENT)
+
+        count = len(self.target)
+        return range(find_first(has_origin, count), find_last(has_origin, count) + 1)
+
+    @cached_property
+    def first_foreign(self) -> int:
+        """The position of the first record that only the target has, or else the end."""
+        states = self.target_states
+        return find_first(lambda block: states[block] == CopyState.FOREIGN, len(states))
+
+    @property
+    def may_match_by_chance(self) -> bool:
+        """Whether so few records match that they may be copies of identical ones before the start of the source."""
+        return self.source.start_offset > 0 and len(self.copied) < _MIN_MATCHED
+
+    @property
+    def has_foreign_among_copies(self) -> bool:
+        return self.first_foreign < self.copied.stop
+
+    @abstractmethod
+    def translate(self, position: int) -> tuple[int, Placement]:
+        """Returns where a consumer of the target gets each copied record from a source position on."""
+
+
+class ForwardMatching(Matching):
+    """The mirror has copied the source to the target, so a difference can be its fault."""
 
     @abstractmethod
     def weigh(self, state: CopyState, first: int, last: int) -> Weighed:
         """Takes consecutive source records that are lost, or target records that are repeated or aborted."""
 
     @abstractmethod
-    def translate(self, position: int) -> tuple[int, Placement]:
-        """Returns where a consumer of the target gets each copied record from a source position on."""
+    def translate_back(self, place: int) -> tuple[int, Placement]:
+        """Returns where a consumer of the source gets each record that has no copy before a target position."""
+
+    @abstractmethod
+    def find_first_copies(self) -> Array:
+        """Returns for each source record its first copy, or `ABSENT`."""

@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple
 
+from pydantic import ValidationError
+
 from pipeline.cluster.fetch import cluster as fetching
 from pipeline.cluster.fetch.audit_input import FOLDER, offer_payloads
 from pipeline.cluster.fetch.folder import CopyFolder
@@ -17,6 +19,8 @@ from pipeline.cluster.fetch.plan import Planner
 from pipeline.cluster.messages import Unreachable
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER
 from pipeline.inputs.plan import build_plan
+from pipeline.mirror.asked_groups import AskedGroups, ask_groups, list_groups, shows_offsets_topic
+from pipeline.mirror.live_logs import LiveLog
 from pipeline.mirror.sides import MirrorSide
 from pipeline.mirror.topics import TopicPairs, pair_topics
 from pipeline.model.errors import AuditError, UsageError
@@ -24,9 +28,12 @@ from pipeline.model.text import AnnouncedStage
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster, Selection
 from pipeline.storage import store
+from pipeline.storage.files import MARK
 
 SCRATCH = "fetching"
 """Without `--payloads`, this folder of the output holds the batch headers while the run lasts."""
+_GROUPS_SUFFIX = "-groups.json"
+"""Beside a kept copy without `__consumer_offsets`, this file holds the `AskedGroups`."""
 _OPTION_OF_SOURCE = re.compile(r"--(?=bootstrap-server|command-config|map-address|input)")
 BeginStage = Callable[[str, int], None]
 
@@ -49,25 +56,38 @@ class LiveSide:
         self._config = Config(cluster=cluster)
         self._root = _locate_copy(output, FOLDER if cluster.payloads else SCRATCH, role)
         self._topics: set[str] = set()
+        self._asked_groups: AskedGroups | None = None
         self.list_topics(())
 
     def list_topics(self, hidden: Iterable[str]) -> set[str]:
         with _name_side(self._role), fetching.connect(self._config) as client:
             planner = Planner(client, self._config, list(hidden))
+            self.hides_offsets = not shows_offsets_topic(client, planner.metadata)
         self.cluster_id = planner.metadata.cluster_id or UNKNOWN_CLUSTER
         self._topics |= {*planner.partition_counts, *(row.topic for row in planner.failures)}
         return set(self._topics)
 
+    def list_groups(self, patterns: str | None) -> Collection[str]:
+        with _name_side(self._role), fetching.connect(self._config) as client:
+            return list_groups(client, patterns).listed
+
+    def ask_groups(self, patterns: str | None, further_names: Collection[str] = ()) -> None:
+        with _name_side(self._role), fetching.connect(self._config) as client:
+            self._asked_groups = ask_groups(client, patterns, further_names)
+
     def fetch(
         self,
         topics: Collection[str],
+        since_ms: int | None,
         core_count: int,
         begin_stage: BeginStage,
         after_planning: Callable[[], None] = lambda: None,
     ) -> MirrorSide:
         # An empty selection would mean all topics.
         names = sorted(self._topics & set(topics)) or sorted(self._topics)[:1]
-        selection = Selection(topics=",".join(names) or None)
+        selection = Selection(topics=",".join(names) or None).model_copy(
+            update={"since_ms": since_ms}
+        )
         config = self._config.model_copy(update={"selection": selection})
         progress = fetching.FetchProgress(
             lambda stage, size: begin_stage(AnnouncedStage(f"{self._role}: {stage}"), size)
@@ -76,16 +96,42 @@ class LiveSide:
         with _name_side(self._role):
             fetched = fetching.fetch_cluster(config, self._root, progress, after_planning)
         plan = build_plan([self._root])
-        if not config.cluster.payloads:
-            plan = offer_payloads(plan, fetched, fetched.source.divide_rate(core_count))
-        address = fetched.source.connection.bootstrap_server
-        return MirrorSide(self._role, address, plan, started_ms, is_live=True)
+        cluster = fetched.source.divide_rate(core_count)
+        if config.cluster.payloads:
+            self._keep_groups()
+        else:
+            plan = offer_payloads(plan, fetched, cluster)
+        tasks = (log.task for log in fetched.logs)
+        return MirrorSide(
+            role=self._role,
+            name=cluster.connection.bootstrap_server,
+            plan=plan,
+            as_of_ms=started_ms,
+            is_live=True,
+            asked_groups=self._asked_groups,
+            live_logs={
+                task.partition.key: LiveLog(
+                    cluster, task.partition, task.readable_offset, task.may_be_compacted
+                )
+                for task in tasks
+            },
+        )
+
+    def _keep_groups(self) -> None:
+        file = self._root + _GROUPS_SUFFIX
+        if self._asked_groups:
+            store.write_bytes(file, self._asked_groups.model_dump_json().encode())
+        elif store.exists(file):
+            store.remove(file)
 
 
 class OpenedSides(NamedTuple):
+    """`since_ms` is that of `--since`, unless the run reads or keeps a copy."""
+
     source: LiveSide | MirrorSide
     target: LiveSide | MirrorSide
     topics: TopicPairs
+    since_ms: int | None
 
 
 def open_sides(config: Config) -> OpenedSides:
@@ -115,13 +161,18 @@ def open_sides(config: Config) -> OpenedSides:
                 f"the copy of the {side.role} has no payloads of {topic}, so its records cannot be compared. Take "
                 "the copy with fetch --payloads."
             )
-    return OpenedSides(source, target, topics)
+    may_cut = (
+        isinstance(source, LiveSide)
+        and isinstance(target, LiveSide)
+        and not config.cluster.payloads
+    )
+    return OpenedSides(source, target, topics, config.selection.since_ms if may_cut else None)
 
 
 def _are_same(*sides: LiveSide | MirrorSide) -> bool:
     """Copies without a cluster id are the same if they share a file."""
     source_files, target_files = (
-        {os.path.realpath(file.path) for file in side.plan.files}
+        {_resolve_links(file.path) for file in side.plan.files}
         if isinstance(side, MirrorSide)
         else set()
         for side in sides
@@ -129,6 +180,12 @@ def _are_same(*sides: LiveSide | MirrorSide) -> bool:
     return sides[0].cluster_id == sides[1].cluster_id != UNKNOWN_CLUSTER or bool(
         source_files & target_files
     )
+
+
+def _resolve_links(path: str) -> str:
+    """The path of a file in an archive begins with that of the archive."""
+    file, mark, member = path.partition(MARK)
+    return os.path.realpath(file) + mark + member
 
 
 def _open_side(
@@ -161,7 +218,18 @@ def _open_last_copy(output: str, outage: Unreachable) -> MirrorSide:
         # The source went down during a fetch. Each folder still has a whole log, but they end at different times.
         plan = build_plan(sorted(folders), cluster_id=side.cluster_id)
         side = replace(side, plan=plan, as_of_ms=None)
-    return replace(side, outage=str(outage))
+    return replace(side, outage=str(outage), asked_groups=_read_kept_groups(root + _GROUPS_SUFFIX))
+
+
+def _read_kept_groups(file: str) -> AskedGroups | None:
+    if not store.exists(file):
+        return None
+    try:
+        return AskedGroups.model_validate_json(store.read_bytes(file))
+    except ValidationError:
+        raise AuditError(
+            f"{file} is damaged. Remove it to compare the records without the groups."
+        ) from None
 
 
 def _locate_copy(output: str, folder: str, role: str) -> str:
@@ -170,24 +238,33 @@ def _locate_copy(output: str, folder: str, role: str) -> str:
 
 
 def fetch_sides(
-    opened: OpenedSides, core_count: int, begin_stage: BeginStage
+    opened: OpenedSides, groups: str | None, core_count: int, begin_stage: BeginStage
 ) -> tuple[MirrorSide, MirrorSide]:
     """Fixes the target's ends, and right after that the source's.
 
     So the source has the original of each target record, and the time that the reading takes does not count as lag.
+    Groups are asked in the same order, and earlier, so that their offsets lie within the logs.
     """
-    source, target, topics = opened
+    source, target, topics, since_ms = opened
+    if isinstance(target, LiveSide) and target.hides_offsets:
+        target.ask_groups(
+            groups, source.list_groups(groups) if isinstance(source, LiveSide) else ()
+        )
+    if isinstance(source, LiveSide) and source.hides_offsets:
+        source.ask_groups(groups)
 
     def fetch_source() -> None:
         nonlocal source
         if isinstance(source, LiveSide):
             try:
-                source = source.fetch(topics.targets.keys(), core_count, begin_stage)
+                source = source.fetch(topics.targets.keys(), since_ms, core_count, begin_stage)
             except (Unreachable, UsageError) as error:
                 raise AuditError(str(error)) from None  # It must not count as one of the target.
 
     if isinstance(target, LiveSide):
-        target = target.fetch(topics.targets.values(), core_count, begin_stage, fetch_source)
+        target = target.fetch(
+            topics.targets.values(), since_ms, core_count, begin_stage, fetch_source
+        )
     else:
         fetch_source()
     assert isinstance(source, MirrorSide)

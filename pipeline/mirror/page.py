@@ -6,7 +6,7 @@ from operator import itemgetter
 
 from markupsafe import Markup
 
-from pipeline.mirror import texts
+from pipeline.mirror import group_texts, texts
 from pipeline.mirror.stored_runs import StoredMirrorRun
 from pipeline.report.examples import pick_examples
 from pipeline.report.page import load_template, read_assets
@@ -29,6 +29,7 @@ def render_page_files(run: StoredMirrorRun, config: Config) -> dict[str, str]:
         summary=run.summary,
         output=run.output,
         texts=texts,
+        group_texts=group_texts,
         assets={name: Markup(text) for name, text in assets.items() if is_inline},
         offsets=group_rows(run.read(MIRROR_OFFSET), itemgetter("group_id")),
         max_partitions=_MAX_PARTITIONS,

@@ -17,11 +17,14 @@ def note_changes(comparison: MirrorComparison, earlier: Sequence[Row], prefix: s
         if result.status is PairStatus.COMPARED:
             row = rows.get((result.pair.target.topic, result.pair.target.partition))
             result.is_overtaken = row is not None and _is_overtaken(result, row)
+            if row and row["source_end_offset"] is not None:
+                result.has_source_grown = result.source_offsets.stop > row["source_end_offset"]
             _date_lag(result, row, comparison.source.read_by_ms)
     mirrored = {
         row["topic"]
         for row in earlier
         if row["mirrored_count"]
+        and row["target_topic"] not in comparison.topics.on_target
         and prefix in (None, row["target_topic"].removesuffix(row["topic"]))
     }
     comparison.vanished_topics.update(mirrored.intersection(comparison.topics.unmirrored))
@@ -33,6 +36,8 @@ def _is_overtaken(result: PairResult, row: Row) -> bool:
     if (
         result.is_by_key
         or result.is_guessed
+        or result.pair.source.has_unread_start
+        or result.pair.target.has_unread_start
         or row["waiting_offset"] is None
         or row["waiting_offset"] >= start
     ):

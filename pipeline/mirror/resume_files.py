@@ -14,6 +14,8 @@ from pipeline.settings.sections import Mirror
 from pipeline.storage import store
 
 FOLDER = "resume"
+ADMIN_LOGIN = "<admin.properties>"
+"""The audit's own user may not change offsets."""
 _UNSAFE = re.compile(r"[^A-Za-z0-9._-]|^[.-]|^$")
 _MAX_NAME_LENGTH = 150
 
@@ -32,16 +34,21 @@ def name_files(group_ids: Collection[str]) -> dict[str, str]:
 
 def format_lines(rows: Iterable[Row]) -> list[str]:
     """Takes rows of `gold.mirror_offset`. This is the tool's format for one group (Kafka: `CsvRecordNoGroup`)."""
-    return ["{target_topic},{partition},{resume_offset}\n".format_map(row) for row in rows]
+    offsets: dict[str, int] = {}
+    for row in rows:  # The source can have two copies of one original.
+        name = "{target_topic},{partition}".format_map(row)
+        offsets[name] = min(row["resume_offset"], offsets.get(name, row["resume_offset"]))
+    return [f"{name},{offset}\n" for name, offset in offsets.items()]
 
 
 def format_reset(group_id: str, file: str, settings: Mirror) -> str:
     """The tool reads only local files, so a file in an object store is named as it is after a download."""
     path = os.path.basename(file) if store.is_remote(file) else os.path.abspath(file)
+    login = f" --command-config {ADMIN_LOGIN}" if settings.target_command_config else ""
     command = (
-        f"kafka-consumer-groups.sh {ANY_CLUSTER} {format_option('--group', group_id)} --reset-offsets "
+        f"kafka-consumer-groups.sh {ANY_CLUSTER}{login} {format_option('--group', group_id)} --reset-offsets "
         f"{format_option('--from-file', path)} --execute"
     )
     if settings.target_bootstrap_server is None:
         return command.replace(ANY_CLUSTER, "--bootstrap-server <target-host:port>", 1)
-    return fill_command(command, settings.target_bootstrap_server, settings.target_command_config)
+    return fill_command(command, settings.target_bootstrap_server, None)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from pipeline.mirror.comparison import MirrorComparison
 from pipeline.mirror.matching import CopyState
 from pipeline.mirror.partitions import PairResult
 from pipeline.report.words import Row
-from schemas.mirror import PairStatus, Placement
+from schemas.mirror import PairStatus
 
 _OF_SOURCE = {
     "mirrored_count": CopyState.MIRRORED,
@@ -37,7 +37,11 @@ def _locate(result: PairResult) -> Row:
 
 
 def to_partition_row(result: PairResult) -> Row:
-    row = _locate(result) | {"status": result.status.value, "is_by_key": result.is_by_key}
+    row = _locate(result) | {
+        "status": result.status.value,
+        "is_by_key": result.is_by_key,
+        "is_reversed": result.pair.is_reversed,
+    }
     if result.status is PairStatus.UNREAD:
         return row
     return row | {
@@ -56,16 +60,32 @@ def to_partition_row(result: PairResult) -> Row:
 
 def list_offset_rows(comparison: MirrorComparison) -> Iterator[Row]:
     for result in comparison.results:
-        is_safe = result.pair.target.topic not in comparison.foreign_topics
         for group_id, resume in result.resumes.items():
-            yield _locate(result) | {
+            offsets = result.pair.groups[group_id]
+            row = _locate(result) | {
                 "group_id": group_id,
-                "source_offset": result.pair.groups[group_id].source,
-                "target_offset": result.pair.groups[group_id].target,
+                "source_offset": offsets.source if offsets.is_committed else None,
+                "target_offset": offsets.target,
                 "skipped_count": resume.skipped_count,
-                "repeated_count": resume.repeated_count,
-                "resume_offset": resume.resume_offset if is_safe else None,
-                "placement": (resume.placement if is_safe else Placement.UNKNOWN).value,
-                "resume_repeated_count": resume.resume_repeated_count if is_safe else None,
+                "resume_offset": resume.offset,
+                "placement": resume.placement.value,
                 "unavailable_count": resume.unavailable_count,
             }
+            if present := resume.present_repeats:
+                row["repeated_count"] = present.least or present.exact
+                row["max_repeated_count"] = present.most
+            if resume.repeats:
+                row["resume_repeated_count"] = resume.repeats.exact
+                row["resume_max_repeated_count"] = resume.repeats.most
+            yield row
+
+
+Counts = dict[str, int | None]
+"""The sums of a table's columns. A sum is None if no partition has a value."""
+
+
+def add_up(rows: Sequence[Row], names: Sequence[str]) -> Counts:
+    counts_by_column = {
+        name: [row[name] for row in rows if row.get(name) is not None] for name in names
+    }
+    return {name: sum(values) if values else None for name, values in counts_by_column.items()}

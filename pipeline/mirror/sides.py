@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from functools import cached_property
 from operator import attrgetter
 
@@ -12,6 +12,8 @@ from pipeline.coverage.copied_log import find_planned_start
 from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan, Replica
+from pipeline.mirror.asked_groups import AskedGroups
+from pipeline.mirror.live_logs import LiveLog
 from pipeline.mirror.logs import MirrorLog
 from pipeline.silver.facts import group_rows
 
@@ -26,6 +28,7 @@ class MirrorSide:
         role: `source` or `target`.
         as_of_ms: When its ends were fixed, or shortly before. Plain copies of log directories do not say that.
         outage: Why the last copy stands in for the cluster.
+        asked_groups: They stand in for `__consumer_offsets`, if the cluster does not show that.
     """
 
     role: str
@@ -34,6 +37,8 @@ class MirrorSide:
     as_of_ms: int | None
     is_live: bool = False
     outage: str | None = None
+    asked_groups: AskedGroups | None = None
+    live_logs: Mapping[tuple[str, int], LiveLog] = field(default_factory=dict)
 
     @property
     def cluster_id(self) -> str:
@@ -138,6 +143,7 @@ class MirrorSide:
             high_watermark=log_dir.high_watermarks.get((topic, partition), 0),
             is_compacted="compact" in policy or (topic, partition) in log_dir.cleaner_offsets,
             has_retention=not policy or "delete" in policy,
+            live=self.live_logs.get((topic, partition)),
         )
         if not log_dir.fetch or (fetched := log_dir.fetch.get_log(topic, partition)) is None:
             return log._replace(is_fetched=self.outage is not None)

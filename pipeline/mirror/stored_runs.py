@@ -6,7 +6,7 @@ import json
 from dataclasses import dataclass, replace
 from functools import cached_property
 from operator import itemgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from pipeline.gold.findings import sort_by_severity
 from pipeline.model.affected_range import AffectedRange
@@ -18,6 +18,7 @@ from pipeline.silver.facts import group_rows
 from pipeline.storage import store
 from pipeline.tables import stored
 from schemas import gold
+from schemas.mirror import Placement
 from schemas.table import Table
 
 if TYPE_CHECKING:
@@ -61,7 +62,29 @@ class StoredMirrorRun:
 def list_stored_runs(output: str) -> list[StoredMirrorRun]:
     """Returns the completed runs, the oldest first."""
     rows = stored.read_completed_runs(output)
-    return [StoredMirrorRun(output, json.loads(row["summary"])) for row in rows]
+    return [StoredMirrorRun(output, _read_summary(row["summary"])) for row in rows]
+
+
+def _read_summary(text: str) -> MirrorSummary:
+    """Adds the fields that 1.5.0 did not store. Its files get no bound for their repeats, so they are not safe."""
+    summary = {"share_groups": [], "seen_group_count": None, "since_ms": None} | json.loads(text)
+    if summary["failover"]:
+        summary["failover"].setdefault("missing_start", 0)
+    for group in summary["groups"]:
+        if "remedy" not in group:
+            counts = group["counts"]
+            counts.update(
+                max_repeated_count=counts["repeated_count"], resume_max_repeated_count=None
+            )
+            group.update(
+                are_skips_known=not group["unplaced_count"]
+                and Placement.UNKNOWN not in group["placements"],
+                rewound_partitions=[],
+                has_state=False,
+                differing_changelogs=[],
+                remedy=None,
+            )
+    return cast("MirrorSummary", summary)
 
 
 def open_stored_run(output: str, run_id: str | None) -> StoredMirrorRun:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from rich.cells import cell_len, chop_cells
 from rich.console import Console
 
-from pipeline.mirror import texts
+from pipeline.mirror import group_texts, texts
 from pipeline.mirror.stored_runs import StoredMirrorRun
 from pipeline.model.advice import Step
 from pipeline.model.errors import UsageError
@@ -24,7 +24,7 @@ from pipeline.storage import store
 from schemas.mirror import MIRROR_OFFSET, MIRROR_PARTITION
 
 if TYPE_CHECKING:
-    from pipeline.mirror.summary import GroupSummary
+    from pipeline.mirror.group_summary import GroupSummary
 
 MAX_ROWS = 6
 _MIN_ID_LENGTH = 6
@@ -38,9 +38,8 @@ def print_run(target: Console, run: StoredMirrorRun, limit: int = MAX_ROWS) -> N
     print_line(target, f"{verdict.upper()}: {texts.describe_answer(summary)}", COLOURS[verdict])
     print_line(target, " ".join(texts.explain_answer(summary)))
     _print_grid(target, texts.tabulate_topics(summary), limit)
-    groups = texts.sort_groups(summary)
-    notes = (" ".join(texts.list_group_notes(group)) for group in groups)
-    _print_grid(target, texts.tabulate_groups(summary), limit, notes)
+    groups = group_texts.sort_groups(summary)
+    _print_grid(target, group_texts.tabulate_groups(summary), limit)
     _print_findings(target, run, run.findings, limit)
     target.print()
     idle = list(describe_idle_suppressions(summary["suppressions"]))
@@ -69,7 +68,8 @@ def print_answer(target: Console, run: StoredMirrorRun, question: str) -> None:
         row for row in run.findings if is_id and row.finding_id.startswith(question.lower())
     ]
     is_unmirrored = question in run.summary["unmirrored_topics"]
-    if not (groups or partitions or findings or is_unmirrored):
+    is_share_group = question in run.summary["share_groups"]
+    if not (groups or partitions or findings or is_unmirrored or is_share_group):
         names = [row["group_id"] for row in run.summary["groups"]]
         names += [row["topic"] for row in run.summary["topics"]]
         raise UsageError(
@@ -79,6 +79,8 @@ def print_answer(target: Console, run: StoredMirrorRun, question: str) -> None:
     for finding in findings:
         finding_text.print_details(target, finding, run.output, cause=None, pattern=None)
     _print_coverage(target, run, MAX_ROWS)
+    if is_share_group:
+        print_line(target, f"{question} is a share group, so it has no resume file.")
     if is_unmirrored:
         print_line(target, f"No mirror was found for {question}.")
     _print_grid(target, texts.tabulate_partitions(partitions))
@@ -89,9 +91,9 @@ def print_answer(target: Console, run: StoredMirrorRun, question: str) -> None:
     for group in groups:
         offsets = (row for row in run.read(MIRROR_OFFSET) if row["group_id"] == question)
         target.print()
-        print_line(target, texts.describe_offsets(group))
-        _print_grid(target, texts.tabulate_offsets(offsets))
-        print_line(target, " ".join(texts.list_group_notes(group)))
+        print_line(target, group_texts.describe_offsets(group))
+        _print_grid(target, group_texts.tabulate_offsets(offsets))
+        print_line(target, " ".join(group_texts.list_group_notes(group)))
         group_findings = [row for row in run.findings if row.group_id == sanitise(question)]
         _print_findings(target, run, group_findings)
     _print_failover(target, run, groups)
@@ -121,23 +123,23 @@ def _print_findings(
         ]
         for row in findings
     ]
-    grid = texts.Grid(["Problem", "Severity", "Where", "Fails the run"], rows)
-    _print_grid(target, grid, limit, (f"{finding.title}." for finding in findings))
+    titles = [f"{finding.title}." for finding in findings]
+    grid = texts.Grid(["Problem", "Severity", "Where", "Fails the run"], rows, notes=titles)
+    _print_grid(target, grid, limit)
 
 
 def _print_failover(target: Console, run: StoredMirrorRun, groups: Sequence[GroupSummary]) -> None:
     if commands := [group["command"] for group in groups if group["command"]]:
         target.print()
         print_line(target, "To fail a group over:")
-        for step in texts.list_failover_steps(run):
+        for step in group_texts.list_failover_steps(run):
             print_step(target, step, "")
+        target.print()
         for command in commands:
-            print_whole(target, f"     {command}")
+            print_whole(target, f"  {command}")
 
 
-def _print_grid(
-    target: Console, grid: texts.Grid, limit: int | None = None, notes: Iterable[str] = ()
-) -> None:
+def _print_grid(target: Console, grid: texts.Grid, limit: int | None = None) -> None:
     """Prints each note below its row. Names that do not fit continue on the next line, and numbers stay whole."""
     if not grid.rows:
         return
@@ -148,7 +150,7 @@ def _print_grid(
         widest = max(names, key=widths.__getitem__)
         widths[widest] = max(widths[widest] - 1, 2)
     target.print()
-    for row, note in zip_longest(rows, ["", *notes][: len(rows)], fillvalue=""):
+    for row, note in zip_longest(rows, ["", *grid.notes][: len(rows)], fillvalue=""):
         for pieces in zip_longest(*map(chop_cells, row, widths), fillvalue=""):
             cells = (
                 text.rjust(width)

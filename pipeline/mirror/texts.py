@@ -2,32 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pipeline.mirror.resume_files import FOLDER
-from pipeline.mirror.stored_runs import StoredMirrorRun
-from pipeline.model.advice import Step, number_steps
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_count, format_span, format_utc, plural
 from pipeline.report.words import Line, Row, join_some, spell_out
-from pipeline.storage import store
 from schemas.gold import CURRENT
 from schemas.mirror import PairStatus, Placement
 
 if TYPE_CHECKING:
-    from pipeline.mirror.summary import GroupSummary, MirrorSummary
+    from pipeline.mirror.group_summary import GroupSummary
+    from pipeline.mirror.summary import MirrorSummary
 
-PLACEMENTS = {
-    Placement.REPEATED_RECORDS: "The mirror has repeated or reordered records after its place, so it gets some again.",
-    Placement.SOURCE_EMPTY: "Where the source has no record left, it resumes at the end of the target.",
-    Placement.IDENTICAL_RECORDS: "Identical records make its place uncertain, so it resumes before them.",
-    Placement.COMPACTED: "Compaction makes its place uncertain, so it resumes early enough to skip nothing.",
-    Placement.BEFORE_START: "Its place is older than the records that both sides have, so it resumes at the start of "
-    "the target.",
-    Placement.NOT_REACHED: "The mirror has not reached its place. If the mirror goes on, the group gets the records up "
-    "to that place again.",
-}
 _TOPIC_COLUMNS = {
     "Mirrored": "mirrored_count",
     "Lag": "lag_count",
@@ -45,37 +32,64 @@ _FURTHER_COLUMNS = {
 
 
 class Grid(NamedTuple):
-    """A table. `numbers` are the columns that are aligned to the right."""
+    """A table. `numbers` are the columns that are aligned to the right. Each note belongs to a row."""
 
     headings: list[str]
     rows: list[list[str]]
     numbers: range = range(0)
+    notes: Sequence[str] = ()
 
 
 def describe_answer(summary: MirrorSummary) -> str:
+    """The first line. It begins with what it covers, unless that is everything."""
+    bounds = []
+    if (count := summary["seen_group_count"]) is not None:
+        bounds.append(f"with {format_count(count, 'group')} seen")
+    if (since_ms := summary["since_ms"]) is not None:
+        bounds.append(f"by the records since {format_utc(since_ms)}")
+    sentence = ", ".join([*bounds, _describe_cost(summary)])
+    return sentence[0].upper() + sentence[1:]
+
+
+def _describe_cost(summary: MirrorSummary) -> str:
     if (totals := summary["failover"]) is None:
-        return "The audit cannot tell what a failover would lose or repeat."
+        return "the audit cannot tell what a failover would lose or repeat."
     lost = format_count(totals["lost"] + totals["lag"] + totals["missed_by_groups"], "record")
-    is_open = summary["could_not_judge"] or any(map(_may_miss_more, summary["groups"]))
+    is_open = (
+        summary["could_not_judge"]
+        or summary["share_groups"]
+        or any(map(_may_miss_more, summary["groups"]))
+    )
     when = " now" if summary["source"]["is_live"] and summary["target"]["is_live"] else ""
     rest = ", or more" if is_open else ""
     verb = "may" if summary["has_unproven"] else "would"
-    return f"A failover{when} {verb} lose {lost} and repeat {totals['repeated']:,}{rest}."
+    return f"a failover{when} {verb} lose {lost} and repeat {totals['repeated']:,}{rest}."
 
 
 def _may_miss_more(group: GroupSummary) -> bool:
-    is_left_out = (
-        group["unplaced_count"] or group["unmirrored_topics"] or group["unused_partitions"]
+    counts = group["counts"]
+    return (
+        not group["are_skips_known"]
+        or counts["repeated_count"] != counts["max_repeated_count"]
+        or bool(group["unmirrored_topics"] or group["unused_partitions"])
+        or Placement.BEFORE_START in group["placements"]
     )
-    return bool(is_left_out) or Placement.BEFORE_START in group["placements"]
 
 
 def explain_answer(summary: MirrorSummary) -> Iterator[str]:
     totals: Mapping[str, Any] = summary["failover"] or {}
     if totals and (unmirrored := summary["unmirrored_topics"]):
         yield f"That leaves out {format_count(len(unmirrored), 'topic')} without a mirror."
+    if names := summary["share_groups"]:
+        yield f"It does not cover {format_count(len(names), 'share group')}: {join_some(names)}."
+    if totals and (count := totals["lost"] - totals["missing_start"]):
+        verb = "seems to have" if summary["has_unproven"] else "has"
+        yield f"The target {verb} no copy of {format_count(count, 'record')} that the mirror has passed."
     for name, sentence in (
-        ("lost", "The target has no copy of {} that the mirror has passed."),
+        (
+            "missing_start",
+            "The target lacks {} from before the first copy. The column Lost leaves them out.",
+        ),
         ("lag", "The mirror has not reached {} yet."),
         ("missed_by_groups", "Groups would miss {} because of their offsets."),
         ("aborted", "The target also has {} that the source has aborted."),
@@ -115,7 +129,7 @@ def describe_failing(summary: MirrorSummary, finding: Finding) -> str:
     return "no (unproven)" if finding.assumes else "no"
 
 
-def _format_counts(
+def format_counts(
     counts: Mapping[str, Any], names: Iterable[str], *, is_complete: bool = True
 ) -> list[str]:
     """A count of only some partitions is a lower bound."""
@@ -137,7 +151,7 @@ def tabulate_topics(summary: MirrorSummary, *, is_wide: bool = False) -> Grid:
         [
             row["topic"] + (" (by key)" if row["is_by_key"] else ""),
             row["target_topic"],
-            *_format_counts(row["counts"], columns.values(), is_complete=row["is_complete"]),
+            *format_counts(row["counts"], columns.values(), is_complete=row["is_complete"]),
         ]
         for row in topics
     ]
@@ -148,99 +162,6 @@ def tabulate_partitions(partitions: Iterable[Row]) -> Grid:
     rows = []
     for row in partitions:
         is_complete = row["status"] in (PairStatus.COMPARED, PairStatus.MISSING)
-        counts = _format_counts(row, _TOPIC_COLUMNS.values(), is_complete=is_complete)
+        counts = format_counts(row, _TOPIC_COLUMNS.values(), is_complete=is_complete)
         rows.append([f"{row['topic']}-{row['partition']}", spell_out(row["status"]), *counts])
     return Grid(["Partition", "Status", *_TOPIC_COLUMNS], rows, range(2, 7))
-
-
-def sort_groups(summary: MirrorSummary) -> list[GroupSummary]:
-    return sorted(
-        summary["groups"],
-        key=lambda row: (-(row["counts"]["skipped_count"] or 0), bool(row["file"])),
-    )
-
-
-def tabulate_groups(summary: MirrorSummary) -> Grid:
-    rows = []
-    for group in sort_groups(summary):
-        counts = group["counts"]
-        placements = group["placements"]
-        is_complete = not group["unplaced_count"] and Placement.UNKNOWN not in placements
-        now = _format_counts(counts, ("skipped_count", "repeated_count"), is_complete=is_complete)
-        if group["file"]:
-            kind = "exact" if placements == [Placement.EXACT] else "not exact"
-            outcome = f"{kind}: skips 0, repeats {counts['resume_repeated_count']:,}"
-            if not summary["source"]["is_live"]:
-                outcome += " (as of the copy)"
-        else:
-            outcome = "no file"
-        rows.append([group["group_id"], *now, outcome])
-    return Grid(["Group", "Would skip", "Would repeat", "With its resume file"], rows, range(1, 3))
-
-
-def tabulate_offsets(offsets: Iterable[Row]) -> Grid:
-    def format_offset(offset: int | None) -> str:
-        return "none" if offset is None else str(offset)
-
-    rows = [
-        [
-            f"{row['target_topic']}-{row['partition']}",
-            format_offset(row["source_offset"]),
-            format_offset(row["target_offset"]),
-            *_format_counts(row, ("skipped_count", "repeated_count")),
-            format_offset(row["resume_offset"]),
-            spell_out(row["placement"]),
-        ]
-        for row in offsets
-    ]
-    headings = ["Partition", "Source", "Target", "Skips", "Repeats", "Resume at", "Place"]
-    return Grid(headings, rows, range(1, 6))
-
-
-def describe_offsets(group: GroupSummary) -> str:
-    """Introduces the table of `tabulate_offsets`."""
-    text = (
-        "Source and Target are the group's committed offsets. It would skip and repeat these records from its present "
-        "offsets on the target."
-    )
-    if not group["file"]:
-        return text
-    return f"{text} With its resume file, it skips none and repeats {group['counts']['resume_repeated_count']:,}."
-
-
-def list_group_notes(group: GroupSummary) -> Iterator[str]:
-    if group["why_no_file"]:
-        yield f"It has no resume file, because {group['why_no_file']}."
-        return
-    yield from (text for placement, text in PLACEMENTS.items() if placement in group["placements"])
-    if count := group["counts"]["unavailable_count"]:
-        yield f"The target lacks {format_count(count, 'record')} that it has not processed."
-    if not group["are_members_known"]:
-        yield "Whether it has members on the target could not be checked. Make sure that it has never run there."
-    if partitions := group["unused_partitions"]:
-        yield f"Its file leaves out {join_some(partitions)}, where it has no offset on the source."
-    if topics := group["unmirrored_topics"]:
-        yield f"Its file leaves out topics that were not compared: {join_some(topics)}."
-
-
-def list_failover_steps(run: StoredMirrorRun) -> list[Step]:
-    steps = [
-        Step(
-            "Stop the group's consumers on both clusters. If the group has already run on the target, do not go on."
-        ),
-        Step(
-            "Stop whatever copies its offsets to the target, such as MirrorMaker's sync.group.offsets.enabled."
-        ),
-        Step(
-            "If the source is up, let the mirror catch up. Then run mirror again, and use its new command."
-        ),
-    ]
-    if store.is_remote(run.output):
-        steps.append(Step(f"Download the group's file from {store.join(run.folder, FOLDER)}."))
-    steps.append(
-        Step(
-            "Run the group's command, first with --dry-run in place of --execute. Then start the consumers on the "
-            "target, with its topic names and isolation.level=read_committed."
-        )
-    )
-    return list(number_steps(steps))

@@ -12,19 +12,43 @@ from pipeline.settings.config import Config
 from pipeline.settings.patterns import find_unmatched, fits, split, suggest
 from schemas.codes import INTERNAL_TOPICS
 
-_INTERNAL = "__*,mm2-*.internal,*.checkpoints.internal,heartbeats,*.heartbeats"
+_INTERNAL = "__*,mm2-*.internal,*.checkpoints.internal,heartbeats"
 """Each cluster has its own topics of these names (Kafka: `ReplicationPolicy`)."""
-_SIGNS = ("{}.checkpoints.internal", "{}.heartbeats", "mm2-offsets.{}.internal")
+_HEARTBEATS = ".heartbeats"
+_SIGNS = ("{}.checkpoints.internal", "mm2-offsets.{}.internal")
 
 ListTopics = Callable[[Iterable[str]], set[str]]
 """Returns the topics of a side, and those of the given names that an ACL may hide."""
 
 
 class TopicPairs(NamedTuple):
-    """`targets` also has the name that the mirror of a named topic should have, even if the target lacks it."""
+    """The topics of the source.
+
+    Attributes:
+        targets: The name on the target. A topic that `--topics` names has one, even if the target lacks it.
+        internal: Left out, because each cluster has its own.
+        reversed_topics: They are copies, and the target has the original.
+        guesses: Only their name suggests that they are reversed. `dlq.orders` is no copy of `orders`.
+        on_source, on_target: All topics of each side.
+    """
 
     targets: dict[str, str]
     unmirrored: list[str]
+    internal: list[str]
+    reversed_topics: set[str]
+    guesses: set[str]
+    on_source: set[str]
+    on_target: set[str]
+
+    @property
+    def namesakes(self) -> list[str]:
+        """The topics without a mirror whose name the target has too."""
+        return [topic for topic in self.unmirrored if topic in self.on_target]
+
+    def drop_guesses(self, confirmed: Collection[str]) -> TopicPairs:
+        wrong = self.guesses.difference(confirmed)
+        targets = {topic: name for topic, name in self.targets.items() if topic not in wrong}
+        return self._replace(targets=targets, unmirrored=sorted({*self.unmirrored, *wrong}))
 
 
 def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics) -> TopicPairs:
@@ -35,7 +59,9 @@ def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics
 
     def select(topics: Iterable[str]) -> list[str]:
         candidates = (
-            topic for topic in topics if topic in explicit_topics or not fits(topic, _INTERNAL)
+            topic
+            for topic in topics
+            if topic in explicit_topics or not _is_internal(topic, on_source)
         )
         return sorted(
             name for name in candidates if fits(name, patterns) and name not in INTERNAL_TOPICS
@@ -43,8 +69,12 @@ def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics
 
     on_source = list_source(explicit_topics)
     on_target = list_target(())
-    visible = _match_names(select(on_source), on_source, on_target, given_prefix)
-    prefixes = {name.removesuffix(topic) for topic, name in visible.items()} or {given_prefix or ""}
+    visible = _match_names(select(on_source), on_source, on_target, given_prefix, explicit_topics)
+    prefixes = {
+        name.removesuffix(topic)
+        for topic, name in visible.items()
+        if not topic.endswith(_HEARTBEATS)
+    } or {given_prefix or ""}
     # A cluster does not list a topic that is denied. It would look like one without a mirror.
     on_source |= list_source(
         name.removeprefix(prefix)
@@ -60,7 +90,12 @@ def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics
         )
         raise UsageError(sanitise(problem))
     expected = {topic: max(prefixes) + topic for topic in topics if topic in explicit_topics}
-    targets = expected | _match_names(topics, on_source, on_target, given_prefix)
+    mirrors = _match_names(topics, on_source, on_target, given_prefix, explicit_topics)
+    originals = _find_originals(set(topics) - mirrors.keys(), on_source, on_target, given_prefix)
+    # If the source has a copy of a topic, its own topic of that name is another one.
+    local_topics = {name for name in originals.values() if mirrors.get(name) == name}
+    pairs = expected | mirrors | originals
+    targets = {topic: name for topic, name in pairs.items() if topic not in local_topics}
     if not targets:
         lacks_dot = any(f"{given_prefix}.{topic}" in on_target for topic in topics)
         hint = format_suggestion(f"{given_prefix}." if lacks_dot else None)
@@ -70,16 +105,74 @@ def pair_topics(config: Config, list_source: ListTopics, list_target: ListTopics
             f"The source has: {join_some(topics) or 'none'}. The "
             f"target has: {join_some(sorted(name for name in on_target if not fits(name, _INTERNAL))) or 'none'}."
         )
-    return TopicPairs(targets, [topic for topic in topics if topic not in targets])
+    aliases = {topic.partition(".")[0] for topic in originals}
+    return TopicPairs(
+        targets=targets,
+        unmirrored=[topic for topic in topics if topic not in targets],
+        internal=sorted(
+            name for name in on_source - {*topics, *INTERNAL_TOPICS} if fits(name, patterns)
+        ),
+        reversed_topics=set(originals),
+        guesses={
+            topic
+            for topic in originals.keys() - explicit_topics
+            if len(aliases) > 1 or not _is_alias(topic.partition(".")[0], on_source)
+        },
+        on_source=on_source,
+        on_target=on_target,
+    )
+
+
+def _is_internal(topic: str, topics: Collection[str]) -> bool:
+    """`device.heartbeats` is a user's topic, unless MirrorMaker's other topics show that `device` is an alias."""
+    *aliases, _ = topic.split(".")
+    if topic.endswith(_HEARTBEATS) and all(_has_sign(alias, topics) for alias in aliases):
+        return True
+    return fits(topic, _INTERNAL)
+
+
+def _has_sign(alias: str, topics: Collection[str]) -> bool:
+    return any(sign.format(alias) in topics for sign in _SIGNS)
+
+
+def _is_alias(alias: str, topics: Collection[str]) -> bool:
+    """Whether MirrorMaker's own topics show that it copies from a cluster of this name."""
+    return _has_sign(alias, topics) or alias + _HEARTBEATS in topics
+
+
+def _find_originals(
+    topics: Iterable[str], on_source: set[str], on_target: set[str], prefix: str | None
+) -> dict[str, str]:
+    """Returns `orders` for `west.orders`, unless the target's `orders` may be the mirror of the source's."""
+    if prefix == "":
+        return {}
+    mirrored_with_alias = {name.partition(".")[2] for name in on_target - on_source}
+    originals = {}
+    for topic in topics:
+        alias, _, name = topic.partition(".")
+        if name not in on_target or topic in on_target or _is_internal(name, on_target):
+            continue
+        if (
+            prefix
+            or name not in on_source
+            or name in mirrored_with_alias
+            or _is_alias(alias, on_source)
+        ):
+            originals[topic] = name
+    return originals
 
 
 def _match_names(
-    topics: Iterable[str], on_source: set[str], on_target: Collection[str], prefix: str | None
+    topics: Iterable[str],
+    on_source: set[str],
+    on_target: Collection[str],
+    prefix: str | None,
+    explicit_topics: Collection[str],
 ) -> dict[str, str]:
     """Returns the mirror of each topic that has one.
 
     A topic such as `dlq.orders` looks like a mirror too. So if several prefixes fit, each alias needs a sign of
-    MirrorMaker. Then it comes before the equal name, which is a local topic if both clusters are active.
+    MirrorMaker. Then an equal name is that of a local topic, such as `_schemas`, unless `--topics` names it.
     """
     if prefix is not None:
         return {topic: prefix + topic for topic in topics if prefix + topic in on_target}
@@ -89,10 +182,9 @@ def _match_names(
         name for name in set(on_target) - on_source if name.partition(".")[2] in selected_topics
     )
     with_alias = {name.partition(".")[2]: name for name in names}
-    aliases = {name.partition(".")[0] for name in names}
-    are_confirmed = all(
-        any(sign.format(alias) in on_target for sign in _SIGNS) for alias in aliases
-    )
+    # MirrorMaker gives a topic of heartbeats an alias even if it keeps all other names.
+    aliases = {name.partition(".")[0] for name in names if not name.endswith(_HEARTBEATS)}
+    are_confirmed = all(_is_alias(alias, on_target) for alias in aliases)
     if len(with_alias) < len(names) or (len(aliases) + bool(equal) > 1 and not are_confirmed):
         options = [f"--target-prefix {alias}." for alias in sorted(aliases)]
         options += ["--equal-names"] if equal else []
@@ -100,4 +192,6 @@ def _match_names(
             f"the names on the target, such as {join_some(names)}, do not show which topics are mirrors. "
             f"Choose one of: {', '.join(options)}"
         )
+    if aliases:
+        equal = {topic: topic for topic in equal if topic in explicit_topics}
     return equal | with_alias

@@ -26,16 +26,14 @@ _FORWARD = """\
 """
 
 
-def update_latest(output: str, run_id: str, *, with_metrics: bool = True) -> None:
+def update_latest(output: str, run_id: str) -> None:
     """Points `runs/latest` at a completed run, unless there is a newer one."""
     if stored.read_completed_runs(output)[-1]["run_id"] != run_id:
         return
     folder = store.join(output, "runs", FOLDER)
     forward = _FORWARD.format(page=f"../{quote(run_id)}/report.html", run_id=escape(run_id))
-    files = {"index.html": [forward]}
-    if with_metrics:
-        metrics = store.read_text(store.join(output, "runs", run_id, open_metrics.FILE_NAME))
-        files[open_metrics.FILE_NAME] = [metrics]
+    metrics = store.read_text(store.join(output, "runs", run_id, open_metrics.FILE_NAME))
+    files = {"index.html": [forward], open_metrics.FILE_NAME: [metrics]}
     store.write_files(folder, files | {"run_id": [f"{run_id}\n"]})
     if run_id != FOLDER and not store.is_remote(output):
         # Scripts take the folder that changed last for the newest run (`ls -t`). A much older time would invite

@@ -26,11 +26,13 @@ class RecordArrays(NamedTuple):
 
     Attributes:
         batch: The number that the caller gave the record's batch.
+        timestamp_delta: Only its low 31 bits are certain.
         content_at: The position of the key's length. From there to `end` are key, value and headers.
     """
 
     data: bytes
     batch: Array
+    timestamp_delta: Array
     offset_delta: Array
     content_at: Array
     key_at: Array
@@ -43,6 +45,10 @@ class RecordArrays(NamedTuple):
         data, *columns = self
         return RecordArrays(data, *(column[rows] for column in columns))
 
+    @property
+    def headers_at(self) -> Array:
+        return np.asarray(self.value_at + np.maximum(self.value_size, 0))
+
     def list_keys(self) -> list[bytes | None]:
         return self._cut(self.key_at, self.key_size)
 
@@ -54,7 +60,7 @@ class RecordArrays(NamedTuple):
 
     def list_headers(self) -> list[bytes | None]:
         """Returns the headers of each record, for `find_header`."""
-        starts = self.value_at + np.maximum(self.value_size, 0)
+        starts = self.headers_at
         return self._cut(starts, self.end - starts)
 
     def _cut(self, starts: Array, sizes: Array) -> list[bytes | None]:
@@ -128,14 +134,23 @@ def _locate_parts(data: bytes, starts: Array, batch: Array) -> RecordArrays:
     octets = np.frombuffer(data, np.uint8)
     end = np.append(starts[1:], len(data))
     _, at = _read_varints(octets, starts)
-    _, at = _read_varints(octets, at + 1)
+    timestamp_delta, at = _read_varints(octets, at + 1)
     offset_delta, content_at = _read_varints(octets, at)
     key_size, key_at = _read_varints(octets, content_at)
     value_size, value_at = _read_varints(octets, key_at + np.maximum(key_size, 0))
     is_malformed = (key_size < -1) | (value_size < -1) | (offset_delta < 0)
     is_malformed |= value_at + np.maximum(value_size, 0) >= end
     records = RecordArrays(
-        data, batch, offset_delta, content_at, key_at, key_size, value_at, value_size, end
+        data=data,
+        batch=batch,
+        timestamp_delta=timestamp_delta,
+        offset_delta=offset_delta,
+        content_at=content_at,
+        key_at=key_at,
+        key_size=key_size,
+        value_at=value_at,
+        value_size=value_size,
+        end=end,
     )
     return records.select(~np.isin(batch, batch[is_malformed])) if is_malformed.any() else records
 
@@ -154,6 +169,34 @@ def _read_varints(octets: Array, at: Array) -> tuple[Array, Array]:
             break
     values &= 0xFFFFFFFF
     return (values >> 1) ^ -(values & 1), at
+
+
+class HeaderArrays(NamedTuple):
+    """One header of each of some records. `rows` are their numbers in a `RecordArrays`."""
+
+    rows: Array
+    start: Array
+    name_at: Array
+    name_end: Array
+    end: Array
+
+
+def locate_headers(records: RecordArrays) -> Iterator[HeaderArrays]:
+    """Yields the first headers of all records, then the second ones, and so on. Raises `WireError`."""
+    octets = np.frombuffer(records.data, np.uint8)
+    remaining, at = _read_varints(octets, records.headers_at)
+    rows = np.flatnonzero(remaining > 0)
+    while len(rows):
+        name_size, name_at = _read_varints(octets, at[rows])
+        name_end = name_at + np.maximum(name_size, 0)
+        value_size, value_at = _read_varints(octets, name_end)
+        end = value_at + np.maximum(value_size, 0)
+        if (end > records.end[rows]).any():
+            raise WireError("a header is longer than its record")
+        yield HeaderArrays(rows, at[rows], name_at, name_end, end)
+        at[rows] = end
+        remaining[rows] -= 1
+        rows = rows[remaining[rows] > 0]
 
 
 def find_header(headers: bytes, name: bytes) -> bytes | None:

@@ -2,7 +2,7 @@
 
 `a` is a committed record, `-a` an aborted one and `?a` one in an open transaction. `k=a` has a key, and `k=` is a
 tombstone. `.` is an offset that the cleaner has removed, and retention has deleted all before `|`. Markers follow the
-last word, so the number of a word is its offset.
+last word, so the number of a word is its offset. `a@5` has the timestamp 5, and `a+h:1` the header `h`.
 """
 
 import uuid
@@ -12,7 +12,8 @@ from unittest import mock
 from jobs import mirror as mirror_job
 from pipeline.cluster.fetch import audit_input, plan
 from pipeline.cluster.fetch import cluster as fetch
-from pipeline.cluster.messages import Unreachable
+from pipeline.cluster.messages import ListedGroup, Refusal, TopicPartition, Unreachable
+from pipeline.mirror import live_logs
 from pipeline.mirror.audit import audit_mirror
 from pipeline.wire.sidecars.visit_file import Visit
 from schemas.codes import OFFSETS_TOPIC
@@ -45,6 +46,12 @@ class TextCluster(Served):
             log.append(builders.marker(log.end, builders.ABORT, producer_id=_PRODUCERS["-"]))
         return self
 
+    def describe_producers(self, broker, partitions):
+        return {partition.key: [] for partition in partitions}
+
+    def list_groups(self, broker):
+        return {}
+
     def commit(self, group_id, topic, offset, partition=0, **batch_options):
         key = builders.offset_key(group_id, topic, partition)
         self._note(builders.Rec(key, builders.offset_value(offset)), **batch_options)
@@ -60,9 +67,42 @@ class TextCluster(Served):
         log.append(builders.batch(log.end, [record], **batch_options))
 
 
+class HidingCluster(TextCluster):
+    """It shows no `__consumer_offsets`, and answers for its groups instead."""
+
+    def __init__(self, cluster_id):
+        super().__init__(cluster_id)
+        del self[OFFSETS_TOPIC, 0]
+        self.offsets = {}
+        self.listed = {}
+        self.denied_groups = set()
+
+    def commit(self, group_id, topic, offset, partition=0):
+        self.offsets.setdefault(group_id, {})[TopicPartition(topic, partition)] = offset
+        self.listed.setdefault(group_id, ListedGroup("", "Empty"))
+
+    def join(self, group_id):
+        self.listed[group_id] = ListedGroup("consumer", "Stable")
+
+    def list_groups(self, broker):
+        return {name: row for name, row in self.listed.items() if name not in self.denied_groups}
+
+    def fetch_group_offsets(self, broker, groups):
+        refusal = Refusal("GROUP_AUTHORIZATION_FAILED", False)
+        return {
+            name: refusal if name in self.denied_groups else self.offsets.get(name, {})
+            for name in groups
+        }
+
+
 def _encode(word, offset, options):
+    word, *headers = word.split("+")
+    word, _, timestamp_ms = word.partition("@")
+    if timestamp_ms:
+        options = options | {"timestamp_ms": builders.NOW_MS + int(timestamp_ms)}
+    pairs = tuple((name, text.encode()) for name, text in (header.split(":") for header in headers))
     key, _, value = word.lstrip("-?").rpartition("=")
-    record = builders.Rec(key.encode() or None, value.encode() or None)
+    record = builders.Rec(key.encode() or None, value.encode() or None, headers=pairs)
     if producer_id := _PRODUCERS.get(word[0]):
         options = options | {"producer_id": producer_id, "producer_epoch": 0, "transactional": True}
     return builders.batch(offset, [record], **options)
@@ -92,7 +132,10 @@ def serve(clusters):
     with (
         mock.patch.multiple(fetch, Client=connect, QUIET_S=0),
         mock.patch.object(audit_input, "Client", connect),
-        mock.patch.object(plan, "visit_cluster", lambda client, *_: Visit(client.cluster_id, (1,))),
+        mock.patch.object(live_logs, "Client", connect),
+        mock.patch.object(
+            plan, "visit_cluster", lambda client, *_, **__: Visit(client.cluster_id, (1,))
+        ),
         mock.patch("os.fsync"),
     ):
         yield

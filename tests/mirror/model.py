@@ -1,6 +1,7 @@
 """A plain model of a mirror, which remembers the original of each copy. Logs are words, as in `clusters.py`."""
 
 import random
+from collections import Counter
 from itertools import count
 
 DISTINCT, RETRIED, NEIGHBOURS, FEW_VALUES = CONTENTS = range(4)
@@ -10,11 +11,14 @@ DISTINCT, RETRIED, NEIGHBOURS, FEW_VALUES = CONTENTS = range(4)
 class Case:
     """`origins` has the source offset of each target offset, or None for what the mirror did not commit."""
 
-    def __init__(self, seed, *, is_source_older=False):
+    def __init__(
+        self, seed, *, is_source_older=False, is_compacted=None, may_have_other_writer=True
+    ):
         self.random = random.Random(seed)
         self.topic = f"case{seed}"
         self.contents = self.random.choice([DISTINCT, *CONTENTS])
-        self.is_compacted = self._happens(0.25)
+        self.is_compacted = self._happens(0.25) if is_compacted is None else is_compacted
+        self._may_have_other_writer = may_have_other_writer
         self.source = []
         self.target = []
         self.origins = []
@@ -63,6 +67,7 @@ class Case:
     def _mirror(self):
         self.reads_aborted = self._happens(0.4)
         self.restarts, self.loses, self.has_other_writer = map(self._happens, (0.4, 0.3, 0.1))
+        self.has_other_writer &= self._may_have_other_writer
         end = len(self.source) - self.random.choice([0, 0, 1, 4])
         at = 0
         while at < end and (self.reads_aborted or self.source[at][0] != "?"):
@@ -130,3 +135,148 @@ class Case:
             f"{self.topic}: source from {self.source_start}: {' '.join(self.source)}\n"
             f"target from {self.target_start}: {' '.join(self.target)}\norigins: {self.origins}\n{self.groups}"
         )
+
+
+class EventfulCase(Case):
+    """A partition with the events of a migration, and one group.
+
+    Attributes:
+        is_reversed: The group reads the copies, and moves to the originals.
+        offset: What the group had committed when its cluster was read.
+        processed: How far it has come since.
+    """
+
+    def __init__(self, seed, *, is_source_older, is_reversed, is_repartition, is_compacted):
+        super().__init__(
+            seed,
+            is_source_older=is_source_older and not is_reversed,
+            is_compacted=is_compacted,
+            may_have_other_writer=not is_repartition,
+        )
+        self.is_reversed = is_reversed
+        self.keeps_timestamps = self._happens(0.5)
+        self.header = "+origin:east" if self._happens(0.2) else ""
+        self.moved_from = len(self.target)
+        if not (is_reversed or is_repartition) and self._happens(0.3):  # The producers move first.
+            for _ in range(self.random.randint(1, 5)):
+                self._append(f"moved{next(self._numbers)}=new", None)
+        end = len(self.target if is_reversed else self.source)
+        self.offset = self.processed = self.random.choice([end, self.random.randint(0, end)])
+        if is_source_older and not is_reversed:
+            self.processed = self.random.randint(self.offset, len(self.words))
+        if is_repartition:  # Streams purges what it has processed, and nothing purges the target.
+            self.source_start = self.random.choice(
+                [self.offset, self.random.randint(0, self.offset)]
+            )
+        elif self._happens(0.1):
+            self.source_start = len(self.source)
+        elif self._happens(0.1):
+            self.target_start = len(self.target)
+
+    def format_logs(self):
+        """Returns the texts of the originals and of the copies."""
+
+        def stamp(word, time, header=""):
+            return word if word == "." else f"{word}@{time}{header}"
+
+        originals = [stamp(word, 10 * offset) for offset, word in enumerate(self.source)]
+        copies = [
+            stamp(
+                word,
+                10 * origin if self.keeps_timestamps and origin is not None else 10 * offset + 5,
+                self.header,
+            )
+            for offset, (word, origin) in enumerate(zip(self.target, self.origins))
+        ]
+        originals.insert(self.source_start, "|")
+        copies.insert(self.target_start, "|")
+        return " ".join(originals), " ".join(copies)
+
+    def fail_over(self, offset):
+        """Consumes from an offset of the file, with auto.offset.reset=latest. Returns skips and repeats."""
+        log, start = (
+            (self.source, self.source_start)
+            if self.is_reversed
+            else (self.target, self.target_start)
+        )
+        if offset is None or offset < start:
+            offset = len(log)
+        return self._fail_back(offset) if self.is_reversed else self._fail_forward(offset)
+
+    def _fail_forward(self, offset):
+        """A record may stand in for an identical one. Of a compacted topic, the group needs what the source has."""
+        words = self.source + self.words[len(self.source) :]
+        needed = Counter(
+            words[at]
+            for at in set(self.list_copied())
+            if at >= self.processed and words[at][0] not in "-?."
+        )
+        needed.update(self.target[at] for at in self.consume(self.moved_from))
+        if (
+            not self.source_start and not self.is_compacted
+        ):  # Otherwise they may look like copies of removed records.
+            needed.update(
+                self.target[at]
+                for at in self.consume()
+                if self.origins[at] is None and at < self.moved_from
+            )
+        received = [at for at in self.list_copied(offset) if self.words[at][0] not in "-?"]
+        repeat_count = len(received) - len({at for at in received if at >= self.processed})
+        return needed - Counter(self.target[at] for at in self.consume(offset)), repeat_count
+
+    def _fail_back(self, offset):
+        """The group needs the originals after the last one that it has processed."""
+        processed = {at for at in self.origins[: self.processed] if at is not None}
+        needed = Counter(
+            self.source[at] for at in self.committed if at > max(processed, default=-1)
+        )
+        received = [at for at in self.committed if at >= offset]
+        return needed - Counter(self.source[at] for at in received), len(
+            processed.intersection(received)
+        )
+
+    def __repr__(self):
+        return "\n".join(
+            [
+                *self.format_logs(),
+                f"{self.origins=} {self.offset=} {self.processed=} {self.is_reversed=}",
+            ]
+        )
+
+
+class Migration:
+    """A group with one topic. It has no offset for a second partition, which an older copy of the source lacks."""
+
+    def __init__(self, seed, *, is_source_older):
+        chance = random.Random(-seed - 1000)
+        kind = chance.choice(["plain", "plain", "reversed", "repartition"])
+        self.group_id = f"app{seed}"
+        self.is_repartition = kind == "repartition"
+        self.is_source_older = is_source_older
+        self.case = EventfulCase(
+            seed,
+            is_source_older=is_source_older,
+            is_reversed=kind == "reversed",
+            is_repartition=self.is_repartition,
+            is_compacted=not self.is_repartition and chance.random() < 0.2,
+        )
+        name = f"{self.group_id}-{kind}"
+        self.topic, self.target_topic = (
+            (f"west.{name}", name) if kind == "reversed" else (name, f"east.{name}")
+        )
+        self.has_added_partition = kind == "plain" and chance.random() < 0.2
+
+    def write(self, source, target):
+        case = self.case
+        texts = case.format_logs()
+        source_text, target_text = reversed(texts) if case.is_reversed else texts
+        source.write(self.topic, source_text, is_compacted=case.is_compacted)
+        target.write(self.target_topic, target_text, is_compacted=case.is_compacted)
+        source.commit(self.group_id, self.topic, case.offset)
+        if self.has_added_partition:
+            target.write(self.target_topic, "p=1 q=1", 1, is_compacted=case.is_compacted)
+            if not self.is_source_older:
+                source.write(self.topic, "p=1 q=1", 1, is_compacted=case.is_compacted)
+
+    def __repr__(self):
+        return f"{self.topic}\n{self.case!r}"

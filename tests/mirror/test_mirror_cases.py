@@ -31,6 +31,10 @@ FAULTS = {
     "aborted-or-repeated": ("a -b b c", "a b b c", "aborted 1-1?"),
     "isolation-changed": ("a -b c -d d e", "a b c d e", "aborted 1-1"),
     "changed-record": ("a b c", "a B c", "lost 1-1?, unexpected 1-1"),
+    "changed-header": ("a b+id:1 c", "a b+id:2 c", "lost 1-1?, unexpected 1-1"),
+    "timed-loss": ("x@1 x@2 x@3", "x@1 x@3", "lost 1-1"),
+    "own-timestamps": ("a@1 b@2 c@3", "a@1 b@3 c@3", ""),
+    "key-new-writer": ("j=1 k=1 m=1", "j=1 k=1 m=1 k=2", "unexpected 3-3"),
     "gone-back": ("a b c d e f", "a b c d | e f a b", ""),
     "begun-late": ("a b c d", "c d", "at_risk 0-1?"),
     "key-begun-late": ("a=1 b=1 c=1", "z=1 | b=1 c=1", "at_risk 0-0?"),
@@ -59,14 +63,30 @@ PLACES = {
     "two-values": (" ".join(_BITS), " ".join([*_BITS[:20], "|", *_BITS[20:290]]), 99, 99, "exact"),
     "all-alike": ("x x x x | x x x x", "x x x x x x", 5, 0, "identical_records"),
     "periodic": ("x y | " + "x y " * 40, "x y " * 40, 9, 0, "identical_records"),
-    "expired": ("a b |", "A B", 2, 2, "source_empty"),
+    "expired": ("a b |", "A B", 2, 0, "source_empty"),
+    "target-expired": ("a b", "a b |", 2, 2, "exact"),
+    "target-expired-early": ("a b", "a |", 2, 1, "target_empty"),
+    "producers-first": ("a b c", "a b c y z", 2, 2, "exact"),
+    "key-producers-first": ("j=1 k=1 m=1", "j=1 k=1 m=1 k=2", 2, 2, "exact"),
+    "writer-before": ("a b c", "a z b c", 2, 1, "foreign_records"),
+    "header": ("a+id:1 a+id:2", "a+id:1+by:m a+id:2+by:m", 1, 1, "exact"),
+    "header-both-ways": ("a+__mskmr:w b c", "a b+__mskmr:e c+__mskmr:e", 2, 2, "exact"),
+    "header-dropped": ("a+id:1 b+id:2", "a b", 1, None, "unknown"),
+    "between-beats": ("x x y y", "x x y y", 2, 2, "exact"),
+    "neighbour-before-replay": ("a x x x b", "a x a x x b", 1, 1, "identical_records"),
+    "beats": ("x x x x", "x x x x", 2, 2, "identical_records"),
+    "timed-beats": ("x@1 x@2 x@3 x@4", "x@1 x@2 x@1 x@2 x@3", 2, 4, "exact"),
+    "purged-repartition": ("a b |", "a b", 2, 2, "exact"),
+    "running-repartition": ("a b | c", "a b c", 1, None, "before_start"),
+    "lagging-repartition": ("a b c", "a", 2, None, "not_reached"),
+    "repeated-repartition": ("a b c d", "a b c d a b c", 2, None, "repeated_records"),
     "before-source": ("a b | c", "a b c", 1, 0, "before_start"),
     "before-target": ("a b c", "a b | c", 1, 2, "before_start"),
     "key-in-tail": (". j=1 k=2 m=1", "k=1 j=1 k=2 m=1", 3, 3, "exact"),
     "key-in-hole": ("j=1 . . k=3", "j=1 k=1 k=2 k=3", 2, 1, "compacted"),
     "beyond-source": ("a b", "a b", 9, None, "unknown"),
     "transformed": ("a b", "A B", 1, None, "unknown"),
-    "other-writer": ("a b", "a z b", 1, None, "unknown"),
+    "other-writer": ("a b", "a z b", 1, 1, "foreign_records"),
     "too-different": ("a b c d e f g h i j k", "a c e g i k", 1, None, "unknown"),
 }
 """The source, the target, a group's offset on the source, and where it resumes."""
@@ -81,7 +101,7 @@ def run(tmp_path_factory):
         source.write(topic, originals, is_compacted=topic.startswith("key"))
         target.write(f"east.{topic}", copies, is_compacted=topic.startswith("key"))
     for topic, (_, _, offset, *_) in PLACES.items():
-        source.commit(topic, topic, offset)
+        source.commit(topic.removesuffix("-repartition"), topic, offset)
     with (
         run_tasks_here(),
         mock.patch.object(sequences, "BLOCK", 3),
@@ -106,7 +126,7 @@ def test_the_faults(run, topic):
 def test_the_places(run, topic):
     (row,) = run.offsets[run.offsets.topic == topic].to_dict("records")
     assert (row["resume_offset"], row["placement"]) == PLACES[topic][3:]
-    assert (topic in run.resume_files) == (row["placement"] not in ("unknown", "source_empty"))
+    assert (row["group_id"] in run.resume_files) == (row["resume_offset"] is not None)
 
 
 def test_hashes_that_share_their_entry_in_the_index_are_told_apart():

@@ -1,62 +1,24 @@
 """The command `mirror` between two served clusters: verdicts, files, errors, and the output that it leaves."""
 
 import json
+import re
 import shlex
+import shutil
 import time
 from pathlib import Path
 from unittest import mock
 
 import pytest
 
-from jobs import cli, lock
+from jobs import lock
 from pipeline.mirror import audit
-from pipeline.mirror.stored_runs import list_stored_runs, open_stored_run
+from pipeline.mirror.stored_runs import list_stored_runs
 from pipeline.model.assumptions import Assumption
-from tests.mirror.clusters import TextCluster, copy_both, run_tasks_here, serve
+from tests.mirror.clusters import copy_both
+from tests.mirror.world import SOURCE, TARGET
 from tests.support import builders
 
-SOURCE = ("--bootstrap-server", "east.invalid:1")
-TARGET = ("--target-bootstrap-server", "west.invalid:1")
 slow = pytest.mark.slow
-
-
-class World:
-    """Both sides begin with the same three records, of which billing has processed one."""
-
-    def __init__(self, folder, capsys):
-        self.east = TextCluster("east").write("orders", "secret-a b c")
-        self.west = TextCluster("west").write("east.orders", "secret-a b c")
-        self.east.commit("billing", "orders", 1)
-        self.running = [self.east, self.west]
-        self.output = folder / "output"
-        self._capsys = capsys
-
-    def call(self, command, *arguments):
-        code = cli.run([command, "--output", str(self.output), *map(str, arguments)])
-        self.screen, self.errors = self._capsys.readouterr()
-        return code
-
-    def compare(self, *options):
-        return self.call("mirror", *SOURCE, *TARGET, *options)
-
-    @property
-    def run(self):
-        return open_stored_run(str(self.output), None)
-
-    @property
-    def findings(self):
-        return [(row.label, row.record_count, *row.assumes) for row in self.run.findings]
-
-    @property
-    def files(self):
-        return {file.name: file.read_text() for file in Path(self.run.folder).glob("resume/*")}
-
-
-@pytest.fixture
-def world(tmp_path, capsys):
-    world = World(tmp_path, capsys)
-    with run_tasks_here(), serve(world.running):
-        yield world
 
 
 def test_a_sound_mirror_passes_and_keeps_no_payload(world, tmp_path):
@@ -68,7 +30,7 @@ def test_a_sound_mirror_passes_and_keeps_no_payload(world, tmp_path):
     assert world.compare("--target-command-config", login) == 0
     assert world.screen.startswith("PASSED: A failover now would lose 2 records and repeat 1.\n")
     assert world.files == {"billing.csv": "east.orders,0,1\n"}
-    assert f"west.invalid:1 --command-config {login} --group billing" in world.screen
+    assert "west.invalid:1 --command-config <admin.properties> --group billing" in world.screen
     assert world.west.connection.client_id == "of-west" != world.east.connection.client_id
     assert world.run.summary["unmirrored_topics"] == ["local"]
     assert {path.name for path in world.output.iterdir() if path.is_dir()} == {"gold", "runs"}
@@ -154,17 +116,27 @@ def test_an_offset_beyond_the_target_depends_on_the_consumer(world):
 
 
 @slow
-def test_a_value_that_the_cleaner_replaces_during_the_run_is_no_proven_loss(world):
-    world.east.write("prices", "j=1 k=1 m=1", is_compacted=True)
-    world.west.write("east.prices", "j=1 . m=1", is_compacted=True)
+@pytest.mark.parametrize(
+    ("originals", "copies", "later", "findings"),
+    [
+        ("j=1 k=1 m=1", "j=1 . m=1", "k=2", []),
+        ("j=1 . m=1", "j=1 k=1 m=1", "k=2", []),
+        ("j=1 k=1 m=1", "j=1 . m=1", "other=2", [("lost_records", 1)]),
+    ],
+)
+def test_a_value_that_a_cleaner_replaces_during_the_run_is_no_fault(
+    world, originals, copies, later, findings
+):
+    world.east.write("prices", originals, is_compacted=True).commit("billing", "prices", 3)
+    world.west.write("east.prices", copies, is_compacted=True)
 
     def update(key, offset):
-        world.east.write("prices", "k=2", is_compacted=True)
-        world.west.write("east.prices", "k=2", is_compacted=True)
+        world.east.write("prices", later, is_compacted=True)
+        world.west.write("east.prices", later, is_compacted=True)
 
     world.east.before_fetch = update
-    assert world.compare("--topics", "prices") == 3
-    assert world.findings == [("lost_records", 1, Assumption.NO_NEWER_VALUE)]
+    assert (world.compare("--topics", "prices"), world.findings) == (len(findings), findings)
+    assert world.files == {"billing.csv": "east.prices,0,3\n"}
 
 
 def test_names_stay_text(world):
@@ -349,3 +321,92 @@ def test_audits_and_mirrors_do_not_share_tables(world):
     world.east.cluster_id = "north"
     assert world.call("mirror", SOURCE[0], "north.invalid:1", *TARGET) == 2
     assert len(list_stored_runs(str(world.output))) == 1
+
+
+def test_archives_are_compared_like_folders(world, tmp_path):
+    source, target = (
+        shutil.make_archive(copy, "gztar", copy)
+        for copy in copy_both(tmp_path, world.east, world.west)
+    )
+    assert world.call("mirror", "--input", source, "--target-input", target) == 0
+    assert world.files == {"billing.csv": "east.orders,0,1\n"}
+
+
+@slow
+@pytest.mark.parametrize("is_copy_of_release", [False, True])
+def test_the_kept_copy_notices_a_tombstone_that_it_has_missed(world, is_copy_of_release):
+    world.east.write("users", "k=1 j=1", is_compacted=True)
+    world.west.write("east.users", "k=1 j=1", is_compacted=True)
+    assert world.compare("--payloads") == 0
+    world.east.write("users", "m=1 k= n=1", is_compacted=True)
+    log = world.west["east.users", 0]
+    del log.batches[0]
+    log.append(
+        builders.batch(2, [builders.Rec(b"m", b"1"), builders.Rec(b"n", b"1", offset_delta=2)])
+    )
+    if is_copy_of_release:
+        with mock.patch("pipeline.cluster.fetch.log._LogWriter._check_records"):
+            assert world.compare("--payloads") == 1
+        (file,) = world.output.glob("fetched/target/*/east.users-0/fetched.json")
+        state = json.loads(file.read_text())
+        del state["may_miss_tombstones"]
+        file.write_text(json.dumps(state))
+    assert (world.compare("--payloads"), world.findings) == (0, [])
+
+
+def test_records_before_an_emptied_marker_do_not_take_the_next_outcome(world):
+    log = world.east.write("orders", "?d")["orders", 0]
+    log.append(
+        builders.batch(
+            4,
+            [],
+            producer_id=2,
+            producer_epoch=0,
+            transactional=True,
+            control=True,
+            last_offset_delta=0,
+        )
+    )
+    log.append(builders.marker(5, builders.ABORT, producer_id=2))
+    world.west.write("east.orders", "d")
+    assert (world.compare(), world.findings, world.files) == (3, [], {})
+    assert "offset 4" in world.run.summary["could_not_judge"][0]
+
+
+@slow
+def test_a_mirror_that_began_at_the_end_is_stopped_only_if_new_records_wait(world):
+    old = {"timestamp_ms": 1000, "log_append_time": True}
+    world.east.write("orders", "p q", partition=1, **old)
+    world.west.write("east.orders", "", partition=1)
+    assert (world.compare(), world.findings) == (
+        3,
+        [("missing_start", 2, Assumption.MIRROR_COPIES_HISTORY)],
+    )
+    world.east.write("orders", "r", partition=1, **old)
+    assert (world.compare(), world.findings) == (1, [("stopped", 3)])
+
+
+def test_the_numbers_of_the_screen_add_up_and_reach_the_metrics(world):
+    world.east.write("pay", "n o p q r s").write("changed", "a")
+    world.west.write("east.pay", "q s").write("east.changed", "A")
+    assert world.compare() == 1
+    assert re.findall(r"(\d+)\srecord", world.screen.partition("TOPIC")[0]) == ["4", "1", "3"]
+    metrics = (world.output / "runs/latest/metrics.prom").read_text()
+    samples = [line for line in metrics.splitlines() if not line.startswith("#")]
+    start = r'kafka_transaction_audit_mirror_\w+\{cluster_id="east",target_cluster_id="west"'
+    assert all(re.match(start, line) for line in samples)
+    assert 'verdict="failed"} 1' in metrics
+    assert 'target_topic="east.pay",outcome="lost"} 1' in metrics
+    assert "east.changed" not in metrics
+
+
+def test_local_and_internal_topics_are_listed_and_a_users_heartbeats_are_compared(world):
+    world.east.write("_schemas", "e").write("heartbeats", "h").write("device.heartbeats", "a b c")
+    world.west.write("_schemas", "w").write("east.heartbeats", "h").write(
+        "east.device.heartbeats", "a c"
+    )
+    assert (world.compare(), world.findings) == (1, [("lost_records", 1)])
+    summary = world.run.summary
+    assert (summary["unmirrored_topics"], summary["could_not_judge"]) == (["_schemas"], [])
+    assert "--equal-names" in world.screen
+    assert " heartbeats" in summary["not_checked"][-1]

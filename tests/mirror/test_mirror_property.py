@@ -125,7 +125,7 @@ def check_distinct_records_give_the_truth(case):
     for name, offsets in (("foreign_records", foreign), ("aborted_records", aborted)):
         assert case.proven[name, None] & set(case.consume()) == offsets
     if foreign:
-        assert not case.resumes
+        assert all(row["resume_offset"] <= min(foreign) for row in case.resumes)
         return
     assert case.proven["lost_records", None] == lost
     assert case.proven["repeated_records", None] & set(case.consume()) == repeated

@@ -37,7 +37,7 @@ def test_the_findings_equal_what_consumers_saw(spark, recording):
     assert "clicks-0" in run.summary["not_checked"][0]
     assert "Unchecked clicks-0" in run.show("clicks").text
     guide = Path(__file__).parents[2].joinpath("docs/guides/mirror.md").read_text()
-    screen = repr(run).partition("\nPROBLEM")[0].replace(" (as of the copy)", "")
+    screen = repr(run).partition("\nPROBLEM")[0].replace("FILE, AS OF THE COPY", "RESUME FILE")
     assert screen in guide.replace("failover now", "failover")
     with pytest.raises(AssertionError, match=r"east\.fares"):
         run.assert_passed()
