@@ -35,7 +35,33 @@ TARGETS = {
 GROUP = "billing"
 PROCESSED = {"rides": 170, "ledger": 90}
 """How many records of each topic the group has processed."""
-_PATIENCE_S = 400
+PATIENCE_S = 400
+REPLICATION = {
+    "emit.heartbeats.enabled": "false",
+    "sync.topic.acls.enabled": "false",
+    "replication.factor": 1,
+    "checkpoints.topic.replication.factor": 1,
+    "heartbeats.topic.replication.factor": 1,
+    "offset-syncs.topic.replication.factor": 1,
+}
+WORKER = {
+    "plugin.discovery": "service_load",
+    "scheduled.rebalance.max.delay.ms": 0,
+    "offset.storage.partitions": 1,
+    "status.storage.partitions": 1,
+    **{f"{kind}.storage.replication.factor": 1 for kind in ("offset", "status", "config")},
+}
+
+
+def make_mirror_maker(version: str, folder: Path, settings: dict[str, object]) -> Program:
+    mirror = Program(
+        artifacts.fetch_mirror_maker(version),
+        folder / "mirror",
+        "org.apache.kafka.connect.mirror.MirrorMaker",
+        write_properties(folder / "mirror.properties", settings),
+    )
+    mirror.heap_mb = 384
+    return mirror
 
 
 class MirrorLab:
@@ -45,13 +71,7 @@ class MirrorLab:
         settings = {"log.cleaner.backoff.ms": 1000}
         self.east = Lab(Cluster(version, folder / "east", settings=settings))
         self.west = Lab(Cluster(version, folder / "west", settings=settings))
-        self.mirror = Program(
-            artifacts.fetch_mirror_maker(version),
-            folder / "mirror",
-            "org.apache.kafka.connect.mirror.MirrorMaker",
-            write_properties(folder / "mirror.properties", self._build_settings()),
-        )
-        self.mirror.heap_mb = 384
+        self.mirror = make_mirror_maker(version, folder, self._build_settings())
         self._numbers = count()
         self._last_values: dict[str, str] = {}
 
@@ -63,25 +83,16 @@ class MirrorLab:
             "exactwest.exactly.once.source.support": "enabled",
             "dedicated.mode.enable.internal.rest": "true",
             "listeners": f"http://{HOST}:{find_free_port()}",
-            "emit.heartbeats.enabled": "false",
-            "sync.topic.acls.enabled": "false",
+            **REPLICATION,
             "sync.group.offsets.enabled": "true",
-            "replication.factor": 1,
-            "checkpoints.topic.replication.factor": 1,
-            "heartbeats.topic.replication.factor": 1,
-            "offset-syncs.topic.replication.factor": 1,
             "sync.group.offsets.interval.seconds": 2,
             "emit.checkpoints.interval.seconds": 2,
             "refresh.groups.interval.seconds": 2,
         }
         worker = {
             "bootstrap.servers": self.west.cluster.bootstrap,
-            "plugin.discovery": "service_load",
-            "scheduled.rebalance.max.delay.ms": 0,
+            **WORKER,
             "offset.flush.interval.ms": 3_600_000,  # So the kill always repeats records.
-            "offset.storage.partitions": 1,
-            "status.storage.partitions": 1,
-            **{f"{kind}.storage.replication.factor": 1 for kind in ("offset", "status", "config")},
         }
         for source, target in (("east", "west"), ("committed", "west"), ("exact", "exactwest")):
             topics = (topic for topic, name in TARGETS.items() if name == f"{source}.{topic}")
@@ -115,7 +126,7 @@ class MirrorLab:
         wait_until(
             lambda: len(self.west.ask.fetch_offsets(GROUP)) == len(PROCESSED),
             [self.mirror],
-            _PATIENCE_S,
+            PATIENCE_S,
         )
         self.mirror.kill()
 
@@ -150,7 +161,7 @@ class MirrorLab:
                 for topic, name in TARGETS.items()
             )
 
-        wait_until(has_arrived, [self.mirror], _PATIENCE_S)
+        wait_until(has_arrived, [self.mirror], PATIENCE_S)
 
     def _commit_group(self) -> None:
         offsets = [
