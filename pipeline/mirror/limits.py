@@ -86,6 +86,8 @@ def _list_partition_doubts(result: PairResult) -> Iterator[str]:
         yield cause
     if result.status is not PairStatus.COMPARED:
         return
+    if _is_all_replaced(result) and not result.pair.target.has_grown:
+        yield "the source has replaced all its values during the run, but the target has not grown"
     if result.is_cut:
         yield "a copy ends below its high watermark, so it lacks records"
     if result.is_overtaken:
@@ -159,6 +161,8 @@ def _list_partition_limits(result: PairResult) -> Iterator[str]:
         yield "headers that only the copies have were ignored"
     if result.is_guessed and not result.is_by_key:
         yield "its records are too alike to tell lag and loss from retention"
+    if _is_all_replaced(result):
+        yield "the source's cleaner has removed all records before they could be compared"
     if result.is_reordered:
         yield "the target has some records in another order, which does not count as a fault"
     if target.is_compacted and not source.is_compacted:
@@ -169,6 +173,11 @@ def _list_partition_limits(result: PairResult) -> Iterator[str]:
         yield "the target has records whose transaction is still open on the source"
     if result.is_lag_undated:
         yield "no broker's time shows the age of the lag. A later run can tell whether the mirror has stopped"
+
+
+def _is_all_replaced(result: PairResult) -> bool:
+    is_cleaned = result.is_by_key and len(result.source_offsets) > 0 and not result.source_counts
+    return is_cleaned and result.pair.source.has_grown
 
 
 def _name_partitions(

@@ -139,6 +139,15 @@ def test_a_value_that_a_cleaner_replaces_during_the_run_is_no_fault(
     assert world.files == {"billing.csv": "east.prices,0,3\n"}
 
 
+@slow
+def test_a_cleaner_that_replaces_all_values_does_not_hide_a_stopped_mirror(world):
+    world.east.write("prices", ". . .", is_compacted=True)
+    world.west.write("east.prices", "k=1", is_compacted=True)
+    world.east.before_fetch = lambda *_: world.east.write("prices", "k=4", is_compacted=True)
+    assert (world.compare("--topics", "prices"), world.findings) == (3, [])
+    assert world.run.summary["topics"][0]["counts"]["target_superseded_count"] == 1
+
+
 def test_names_stay_text(world):
     names = ["../../up", "/etc/x", "..", "-a $(b) <script>", "Billing", "x" * 300]
     for name in names:
