@@ -112,7 +112,7 @@ def test_no_report_names_a_release_without_the_defects_that_it_adds(tmp_path):
         render_markdown(run, [], 10, output),
         render_page(run, [], output),
     ):
-        assert all(word in text for word in ("4.2.2", "4.3.1", "KAFKA-20734"))
+        assert all(word in text for word in ("4.2.2", "4.3.2", "KAFKA-20734"))
         assert not any(release in text for release in ("4.2.0", "4.3.0"))
     assert re.findall(r"\d\.\d\.\d", render_screen(run)) == ["4.1.0"]
 

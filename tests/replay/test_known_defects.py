@@ -136,12 +136,12 @@ def _list_gains(upgrade) -> tuple[str, set[int]]:
 @pytest.mark.parametrize(
     ("origin", "fix", "release", "gained"),
     [
-        ("4.1.0", "4.3.0", "4.3.1", {20734}),
+        ("4.1.0", "4.3.0", "4.3.2", {20734}),
         ("4.1.0", "4.2.0", "4.2.2", set()),
         ("3.9", "4.0.0", "4.0.2", {20090, 20310, 20634}),
         ("3.5.2", "3.6.0", "3.6.2", {19690, 17801}),
         ("3.6.2", "3.9.1", "3.9.2", set()),
-        ("4.3.0", "4.3.1", "4.3.1", set()),
+        ("4.3.0", "4.3.1", "4.3.2", set()),
         ("4.2.2", "9.0.1", "9.0.1", {20734}),
     ],
 )
@@ -154,10 +154,10 @@ def test_an_upgrade_goes_to_the_newest_patch_and_gains_only_new_defects(
 @pytest.mark.parametrize(
     ("issue", "at_least", "upgrades"),
     [
-        (20090, None, {"4.3.1": {20734}}),
+        (20090, None, {"4.3.2": {20734}}),
         (19367, None, {"4.0.2": set()}),
-        (20634, None, {"4.2.2": {20090, 20310}, "4.3.1": set()}),
-        (20634, "4.0", {"4.2.2": set(), "4.3.1": set()}),
+        (20634, None, {"4.2.2": {20090, 20310}, "4.3.2": set()}),
+        (20634, "4.0", {"4.2.2": set(), "4.3.2": set()}),
         (18723, "4.0.0", {"4.0.2": set()}),
         (18943, None, {"3.9.2": {20685}}),
         (14294, None, {"3.4.1": {19012}}),
@@ -179,7 +179,7 @@ def test_no_entry_names_a_release_beyond_the_newest_patches():
 
 
 def test_a_cited_fix_comes_with_its_upgrade():
-    assert re.search("4.3.1.*KAFKA-20734", get_defect(20310).cite())
+    assert re.search("4.3.2.*KAFKA-20734", get_defect(20310).cite())
 
 
 def test_advice_against_late_writes_names_the_defects_of_both_remedies():
