@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, Field, FiniteFloat, model_validator
+from pydantic import AfterValidator, Field, FiniteFloat, field_validator, model_validator
 
 from pipeline.model.text import suggest_nearest
 from pipeline.settings.record_rules import RecordRules
@@ -99,6 +99,16 @@ class Mirror(Strict):
     @property
     def given_prefix(self) -> str | None:
         return "" if self.equal_names else self.target_prefix
+
+    @field_validator("target_prefix", mode="before")
+    @classmethod
+    def _refuse_empty_prefix(cls, prefix: object) -> object:
+        if isinstance(prefix, str) and not prefix.strip():
+            raise ValueError(
+                "the prefix is empty. If the topics have the same names on both sides, use --equal-names "
+                "or equal_names: true instead."
+            )
+        return prefix
 
     @model_validator(mode="after")
     def _check_names(self) -> Mirror:

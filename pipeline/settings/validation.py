@@ -7,10 +7,11 @@ from difflib import get_close_matches
 from typing import Any, get_args
 
 from pydantic import BaseModel, ConfigDict, ValidationError, model_validator
+from pydantic.fields import FieldInfo
 from pydantic_core import ErrorDetails
 
 from pipeline.model.text import sanitise, suggest_nearest
-from pipeline.settings.values import EMPTY, EmptyValue
+from pipeline.settings.values import EMPTY, EmptyValue, Milliseconds
 from pipeline.settings.yaml_file import Blank, YamlFile, describe_missing_space
 
 _MESSAGES = {
@@ -112,20 +113,35 @@ def describe_mistake(
         option = _OPTIONS.get(name, str(keys[-1]).removesuffix("_ms"))
         name = "--" + option.replace("_", "-")
     message = _MESSAGES.get(mistake["type"], "{msg}, not {input!r:.80}").format(**mistake)
-    if isinstance(mistake.get("ctx", {}).get("error"), EmptyValue) and _is_required(model, keys):
+    field = _find_field(model, keys)
+    is_empty = isinstance(mistake.get("ctx", {}).get("error"), EmptyValue)
+    if is_empty and field and field.is_required():
         message = "this setting is required, but it is empty. Give it a value."
+    elif (
+        mistake["type"] in ("greater_than_equal", "less_than_equal")
+        and field
+        and _is_duration(field)
+    ):
+        message += ". These are milliseconds. You can add a unit, as in 15s or 15min."
     elif mistake["type"] == "model_type" or name.endswith(".counts"):
         message = describe_missing_space(mistake["input"]) or message
     return sanitise(f"{place}{name}: {message}")
 
 
-def _is_required(model: type[BaseModel], keys: tuple[int | str, ...]) -> bool:
+def _find_field(model: type[BaseModel], keys: tuple[int | str, ...]) -> FieldInfo | None:
     wanted = ".".join(key for key in keys if isinstance(key, str))
-    return any(
-        field.is_required() and f"{section.replace('[]', '')}.{field.alias or name}" == wanted
+    fields = (
+        field
         for section, inner in list_sections(model)
         for name, field in inner.model_fields.items()
+        if f"{section.replace('[]', '')}.{field.alias or name}" == wanted
     )
+    return next(fields, None)
+
+
+def _is_duration(field: FieldInfo) -> bool:
+    _, parser = get_args(Milliseconds)
+    return parser in field.metadata
 
 
 def _suggest_setting(model: type[BaseModel], keys: tuple[int | str, ...]) -> str:

@@ -78,6 +78,8 @@ def test_the_command_line_overrides_the_file():
         ("gate:\n  rules:\n    - {code: x*}", ":3: gate.rules.0.code: "),
         ("gate:\n  rules:\n    - {codes: x}", ":3: ... gate.rules.0.codes"),
         ("gate:\n  rules:\n    - {severity: all}", ":3: gate.rules.0.severity"),
+        ("mirror: {max_delay: 15}", "mirror.max_delay ... 1000 ... milliseconds"),
+        ('mirror: {target_prefix: ""}', "mirror.target_prefix ... equal_names: true"),
         ("suppressions: [a]", ":1: suppressions: "),
         pytest.param("# " + "x" * (1 << 20), "1,048,576", id="large"),
         pytest.param("[" * 20_000, ":1: ", id="deep"),
