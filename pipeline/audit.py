@@ -15,7 +15,7 @@ from pipeline.run.steps.resume import extract_state, resume_run
 from pipeline.run.steps.step import AuditStep, ReportProgress, ignore_progress, open_step
 from pipeline.run.verdict.conclusion import AuditResult
 from pipeline.settings.config import Config
-from pipeline.silver.run import Run
+from pipeline.silver.run import HiddenNames, Run
 from pipeline.stages.applications import write_ledger
 from pipeline.stages.cluster import write_cluster_tables
 from pipeline.stages.coordinators import replay_coordinators
@@ -67,6 +67,11 @@ def _ingest(step: AuditStep) -> tuple[Run, StepRecord]:
     started = start_run(step)
     ingested, night_reader = ingest_input(step, started)
     run = find_coverage(step, started, ingested, night_reader)
+    if names := started.names:
+        groups = {
+            names.name(entry.group): entry.group for entry in step.config.pipelines if entry.group
+        }
+        run = run._replace(hidden_names=HiddenNames(names, groups))
     return run, write_ingest(started.origin, started.config, extract_state(run))
 
 

@@ -87,7 +87,7 @@ class LetterMatcher(NamedTuple):
 
     def match(self, records: DataFrame | None, hash_key: bytes) -> DeadLetters:
         """`records` are `InputRecords.rows`, if the pipeline has `by`. Raises `NotComparable`."""
-        letters = self._read_letters(hash_key)
+        letters = self._hide_topics(self._read_letters(hash_key))
         recalled = self._recall()
         new_letters = letters.join(recalled, _LETTER, "left_anti")
         if (of_former_logs := self._find_former_letters(new_letters)) is not None:
@@ -144,6 +144,24 @@ class LetterMatcher(NamedTuple):
             .where("is_committed IS NOT FALSE OR letter_offset >= stable_end")
             .localCheckpoint()
         )
+
+    def _hide_topics(self, letters: DataFrame) -> DataFrame:
+        """Gives the inputs in the headers the names that they have in this run."""
+        hidden = self.run.hidden_names
+        private_inputs = {log.topic for log in self.inputs if is_private_topic(log.topic)}
+        if not (hidden and private_inputs):
+            return letters
+        topics = letters.where("has_headers").select("topic").distinct()
+        for (topic,) in topics.toLocalIterator():
+            if (pseudonym := hidden.pseudonyms.topic(topic)) in private_inputs:
+                letters = letters.replace(topic, pseudonym, ["topic"])
+        return letters
+
+    def _name_group(self, connector: str) -> str:
+        """Returns the name that a connector's default group has in this run."""
+        group = _GROUP_PREFIX + connector
+        hidden = self.run.hidden_names
+        return hidden.pseudonyms.name(group) if hidden else group
 
     def _recall(self) -> DataFrame:
         """The letters of a former input stay known, but name no record of the present one."""
@@ -209,14 +227,16 @@ class LetterMatcher(NamedTuple):
         return list(connectors)
 
     def _match_headers(self, letters: DataFrame, connectors: Sequence[str]) -> DataFrame:
-        """A group can have another name than its connector, or a pseudonym. In doubt, a letter stays unmatched."""
+        """A group can have another name than its connector. In doubt, a letter stays unmatched."""
         group = self.entry.name
+        if hidden := self.run.hidden_names:
+            group = hidden.groups.get(group, group)
         own_connectors = [name for name in connectors if _GROUP_PREFIX + name == group]
         other_connectors = [
             name
             for name in connectors
             if name not in own_connectors
-            and (own_connectors or self.graph.get_inputs(_GROUP_PREFIX + name))
+            and (own_connectors or self.graph.get_inputs(self._name_group(name)))
         ]
         if len(connectors) == len(other_connectors) + 1 and not group.startswith(_GROUP_PREFIX):
             own_connectors = [name for name in connectors if name not in other_connectors]
@@ -229,9 +249,7 @@ class LetterMatcher(NamedTuple):
         is_own = F.expr("offset < log_end") & (
             F.col("connector").isNull() | F.col("connector").isin(own_connectors)
         )
-        is_foreign = F.col("connector").isin(other_connectors)
-        if not (self.run.config.redact and any(is_private_topic(log.topic) for log in self.inputs)):
-            is_foreign |= ~self._names_input
+        is_foreign = F.col("connector").isin(other_connectors) | ~self._names_input
         return _keep_places(letters.where(F.col("has_headers") & (is_own | is_foreign)), is_own)
 
     def _match_ids(self, letters: DataFrame, records: DataFrame) -> DataFrame:

@@ -16,6 +16,7 @@ from pipeline.model.query import Query, Select, Span
 from pipeline.model.row_limit import RowCount
 from pipeline.replay.coordinator_activity import CoordinatorActivity
 from pipeline.replay.log_coverage import Coverage
+from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.storage.parquet import Function
@@ -26,12 +27,24 @@ from pipeline.tables.spark_reader import MapPieces, plan_scan_tasks, to_frame
 from schemas.table import Table
 
 
+class HiddenNames(NamedTuple):
+    """Lets a redacted run recognise the real names in payloads. It is never stored.
+
+    Attributes:
+        groups: The real name of each declared group, by its pseudonym.
+    """
+
+    pseudonyms: Pseudonyms
+    groups: Mapping[str, str]
+
+
 class Run(NamedTuple):
     """One execution of the audit, after its input was read. `Facts` describes the attributes that both have.
 
     Attributes:
         counts: The number of partitions of `__transaction_state` in each copy, where it is known.
         earlier_runs: The rows of `gold.run` of the other runs that write names as this one does, oldest first.
+        hidden_names: With `redact`, only the step that has read the input has these, and only it can read payloads.
     """
 
     spark: SparkSession
@@ -47,6 +60,7 @@ class Run(NamedTuple):
     earlier_runs: Sequence[dict[str, Any]] = ()
     night: Night | None = None
     cuts: Mapping[Query[Any], list[RowCount]] = MappingProxyType({})
+    hidden_names: HiddenNames | None = None
 
     @property
     def output(self) -> str:

@@ -65,7 +65,7 @@ class Sink:
         return self
 
     def declare(self, spark, _root):
-        view = f"sink_{self.log[0]}"
+        view = f"sink_{self.log[0]}".replace("-", "_")
         rows = [
             (
                 encode(word).key.decode(),
