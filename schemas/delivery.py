@@ -32,6 +32,7 @@ class MissingCause(StrEnum):
     MAYBE_DUPLICATE = "maybe_duplicate"
     MAYBE_NEWER_ROW = "maybe_newer_row"
     MAYBE_RESENT = "maybe_resent"
+    MAYBE_SUPERSEDED = "maybe_superseded"
     MAYBE_DEAD_LETTER = "maybe_dead_letter"
     KEY_DELETED = "key_deleted"
     DELETED = "deleted"
@@ -308,6 +309,12 @@ DELIVERY = Table(
             True,
         ),
         *_OF_THIS_RUN,
+        Column(
+            "truncate_offset",
+            "long",
+            "With `upserts`, the last TRUNCATE event of Debezium that the pipeline had to apply.",
+            True,
+        ),
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),

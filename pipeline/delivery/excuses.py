@@ -10,8 +10,12 @@ from pyspark.sql import functions as F
 
 from pipeline.delivery import ranges
 from pipeline.delivery.due_offsets import PipelineWindows
-from pipeline.delivery.key_states import ENDS_ROW
+from pipeline.delivery.logs import Log
+from pipeline.delivery.newest_records import ENDS_ROW
 from pipeline.delivery.overlay import Zone, overlay
+from pipeline.delivery.stored_causes import has_losses_by_highest_version
+from pipeline.delivery.upsert_totals import names_log_position
+from pipeline.delivery.upserts import list_unapplied
 from pipeline.silver.run import Run
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.delivery import DELIVERY_RANGE, MissingCause
@@ -24,7 +28,25 @@ _IS_PROVEN = f"cause = '{MissingCause.NEVER_ARRIVED}'"
 
 def may_have_excuses(windows: PipelineWindows) -> bool:
     has_excused = windows.selection is not None and windows.selection.excused is not None
-    return bool(has_excused or windows.dead_letters or _may_apply_deletes(windows))
+    return bool(
+        has_excused
+        or windows.dead_letters
+        or _may_apply_deletes(windows)
+        or _list_misjudged(windows)
+    )
+
+
+def _list_misjudged(windows: PipelineWindows) -> list[Log]:
+    """Returns the inputs in which release 1.5 may have called an outdated change of Debezium lost."""
+    entry = windows.entry
+    if not (windows.selection and (windows.selection.is_debezium or names_log_position(entry))):
+        return []
+    return [
+        log
+        for log in windows.inputs
+        if (row := windows.earlier.inputs.get(log.key))
+        and has_losses_by_highest_version(row, entry)
+    ]
 
 
 def _may_apply_deletes(windows: PipelineWindows) -> bool:
@@ -42,6 +64,10 @@ def excuse_losses(run: Run, windows: PipelineWindows, missing: DataFrame) -> Dat
     # After its record has left Kafka, a dead letter looks like any other gap of the table.
     pieces = overlay(run.spark, layers).where("missing AND NOT dead_letter")
     pieces = pieces.select("*", "missing_note.*")
+    if "misjudged" in layers:
+        is_unconfirmed = f"{_IS_PROVEN} AND misjudged AND NOT unapplied"
+        pieces = pieces.where(f"({is_unconfirmed} AND judged_again) IS NOT TRUE")
+        pieces = _set_cause(pieces, is_unconfirmed, f"'{MissingCause.MAYBE_SUPERSEDED}'")
     if "excused" in layers:
         pieces = _set_cause(
             pieces, f"{_IS_PROVEN} AND excused AND NOT settled", "excused_note.cause"
@@ -64,6 +90,14 @@ def _list_layers(run: Run, windows: PipelineWindows) -> dict[str, DataFrame | Zo
     entry = windows.entry
     earlier = windows.earlier
     layers: dict[str, DataFrame | Zone] = {"dead_letter": {}, "settled": {}}
+    if misjudged := _list_misjudged(windows):
+        assert windows.selection
+        assert windows.selection.keys is not None
+        layers["misjudged"] = {log.key: range(log.end) for log in misjudged}
+        layers["judged_again"] = {
+            log.key: range(log.start, log.end) for log in misjudged if log.is_intact
+        }
+        layers["unapplied"] = list_unapplied(windows.selection.keys)
     if earlier.has_same_rules(entry) and not (windows.formers or earlier.has_truncated_input):
         proven = earlier.read(run, entry, DELIVERY_RANGE).where(_IS_PROVEN)
         layers["settled"] = proven.select(_RANGE)

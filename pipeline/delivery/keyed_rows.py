@@ -11,8 +11,7 @@ from pyspark.sql import functions as F
 
 from pipeline.delivery import tables
 from pipeline.delivery.tables import OpenedTable, TableOffsets
-from pipeline.records.changes import ChangeKind, hash_ids
-from pipeline.records.identity import rank_column
+from pipeline.records.changes import VERSION, ChangeKind, hash_ids, rank_versions
 from pipeline.records.offsets import measure_partitions, reduce_to_blocks
 from pipeline.spark.unions import unite
 
@@ -43,11 +42,14 @@ def infer_offsets(rows: DataFrame, records: DataFrame) -> TableOffsets:
     That shows where the pipeline began, and which records an older version of the table had.
     """
     may_be_source = f"kind != '{ChangeKind.DELETE}' AND (version <= row_version) IS NOT FALSE"
+    # With Debezium, a record with a lower version can be newer than the row.
+    is_source = f"{may_be_source} AND data IS NOT NULL AND version = row_version"
+    offset = f"coalesce(max(if({is_source}, offset, NULL)), max(if({may_be_source}, offset, NULL)), min(offset))"
     places = (
         records.where("is_committed")
         .join(rows.selectExpr("key", "version AS row_version"), "key")
         .groupBy("key", "topic", "partition")
-        .agg(F.expr(f"coalesce(max(if({may_be_source}, offset, NULL)), min(offset)) AS offset"))
+        .agg(F.expr(f"{offset} AS offset"))
     )
     blocks = reduce_to_blocks(places, is_pinned=False)
     extents = tables.list_extents(measure_partitions(blocks).collect())
@@ -58,12 +60,12 @@ def _convert(table: OpenedTable, hash_key: bytes) -> DataFrame:
     """Gives `key` and `version` the form that `ChangeReader` gives those of a record."""
     rows = table.rows
     if not (table.by or table.row_version):
-        return rows.withColumn("version", F.expr("bigint(NULL)"))
+        return rows.withColumn("version", F.lit(None).cast("array<bigint>"))
     types = {name: kind for name, kind in _PLACE_TYPES.items() if name in rows.columns}
     rows = rows.withColumns({name: F.col(name).cast(kind) for name, kind in types.items()})
     if not table.by:
         rows = rows.withColumn("key", F.expr("binary(string(key))"))
-    types |= {"key": "binary", "version": "bigint"}
+    types |= {"key": "binary", "version": "array<bigint>"}
     return rows.mapInArrow(
         partial(_convert_batches, table.by.input if table.by else "", hash_key),
         ", ".join(f"{name} {kind}" for name, kind in types.items()),
@@ -79,8 +81,8 @@ def _convert_batches(
         if identity:
             parts = [batch[name].to_pylist() for name in names if name.startswith("id")]
             columns["key"] = pa.array(hash_ids(parts, identity, hash_key).values, pa.binary())
-        columns["version"] = pa.nulls(len(batch), pa.int64())
-        if "version" in names:
-            ranks = rank_column(batch["version"].to_pylist(), "version").values
-            columns["version"] = pa.array(ranks, pa.int64())
+        columns["version"] = pa.nulls(len(batch), VERSION)
+        fields = [(name, batch[name].to_pylist()) for name in names if name.startswith("version")]
+        if fields:
+            columns["version"] = pa.array(rank_versions(fields).values, VERSION)
         yield pa.record_batch(columns)

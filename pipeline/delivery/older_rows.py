@@ -124,20 +124,20 @@ def _count_ids(
 
 def _count_keys(windows: PipelineWindows, series: Sequence[Removal]) -> int:
     """Counts the keys without a record that have lost their row, or have gone back to an older one."""
+    has_offsets = windows.entry.has_offset_columns
+    age, present_age = ("offset", "row_offset") if has_offsets else ("version", "row_rank")
 
     def read(version: int) -> DataFrame:
         tables = windows.open_version(series[0].table_number, version)
         rows = windows.read_offsets(tables).keyed_rows
         assert rows is not None
-        if windows.entry.has_offset_columns:
+        if has_offsets:
             rows = rows.where("offset IS NOT NULL")
-        return rows.where("key IS NOT NULL").selectExpr("key", "coalesce(offset, version) AS age")
+        return rows.where("key IS NOT NULL").selectExpr("key", f"{age} AS age")
 
     assert windows.selection
     assert windows.selection.keys is not None
-    present = windows.selection.keys.selectExpr(
-        "key", "if(has_record, NULL, coalesce(row_offset, row_rank))"
-    )
+    present = windows.selection.keys.selectExpr("key", f"if(has_record, NULL, {present_age})")
     remaining_rows = read(series[-1].version).union(present).toDF("kept_key", "kept_age")
     is_kept = F.expr("key = kept_key AND (kept_age < age) IS NOT TRUE")
     removed = read(series[0].version - 1).join(remaining_rows, is_kept, "left_anti")

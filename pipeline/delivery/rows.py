@@ -12,7 +12,7 @@ from pipeline.delivery.logs import Log, PipelineLogs
 from pipeline.delivery.older_rows import OlderRows
 from pipeline.delivery.output_counts import count_outputs
 from pipeline.delivery.ranges import FaultKey
-from pipeline.delivery.stored_causes import CAUSE_VERSION
+from pipeline.delivery.stored_causes import CAUSE_VERSION, has_outdated_causes
 from pipeline.delivery.table_zones import divide_log
 from pipeline.delivery.tables import find_written_ms
 from pipeline.delivery.waits import add_wait, find_waits
@@ -220,14 +220,19 @@ def _add_table_state(judgement: Judgement, row: Delivery, log: Log, gap_count: i
         row = former.add_to(row)
     if earlier and earlier.is_log_unread and (row.lost_count or row.removed_count):
         row = row._replace(is_log_unread=True)  # Missing rows keep the causes of that run.
+    truncate_offsets = windows.selection.truncate_offsets if windows.selection else {}
+    lost_truncate = earlier.truncate_offset if earlier and row.lost_count else None
+    # The causes of release 1.4 are decided again only by a run without a doubt.
+    has_old_causes = earlier and judgement.doubt and has_outdated_causes(earlier)
     return row._replace(
+        truncate_offset=truncate_offsets.get(log.key, lost_truncate),
         unchecked_count=unchecked,
         table_versions=versions,
         table_written_ms=find_written_ms(windows.tables),
         decided_start_offset=zones.decided.start,
         decided_end_offset=zones.decided.stop,
         decided_versions=windows.earlier.decided_versions if judgement.doubt else versions,
-        cause_version=earlier.cause_version if earlier and judgement.doubt else CAUSE_VERSION,
+        cause_version=None if has_old_causes else CAUSE_VERSION,
         has_only_records=judgement.has_only_records[log.topic],
         has_merged_updates=row.has_merged_updates or bool(earlier and earlier.has_merged_updates),
     )

@@ -7,7 +7,8 @@ version and a few flags.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 from typing import NamedTuple
 
 from py4j.protocol import Py4JJavaError
@@ -18,6 +19,7 @@ from pyspark.sql import functions as F
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.delivery.tables import hash_kafka_key, name_cause
 from pipeline.model.errors import ConfigError
+from pipeline.model.keys import Partition
 from pipeline.model.text import format_count, sanitise
 from pipeline.records.changes import ChangeKind, ChangeReader
 from pipeline.records.events import is_in_tombstone
@@ -29,7 +31,7 @@ from pipeline.silver.run import Run
 from pipeline.spark_compat import silence_query_log
 from schemas.delivery import DeliveryObstacle, OutputCount
 
-_OF_CHANGE = ("version", "kind", "content", "has_source", "problem")
+_OF_CHANGE = ("version", "kind", "content", "data", "has_source", "source_table", "problem")
 
 
 class Selection(NamedTuple):
@@ -42,6 +44,8 @@ class Selection(NamedTuple):
         keys: With `upserts`, each hashed key with its newest due record and its rows.
         excused: The places of records whose loss would not be proven, each with its `cause`.
         output_counts: With `upserts`, the rows of the table.
+        truncate_offsets: With `upserts`, the last TRUNCATE event that the pipeline has passed in each partition.
+        is_debezium: With `upserts`, the input has changes of Debezium.
     """
 
     needs: DataFrame
@@ -50,6 +54,8 @@ class Selection(NamedTuple):
     keys: DataFrame | None = None
     excused: DataFrame | None = None
     output_counts: Counter[OutputCount] | None = None
+    truncate_offsets: Mapping[Partition, int] = MappingProxyType({})
+    is_debezium: bool = False
 
 
 class InputRecords(NamedTuple):
@@ -108,8 +114,11 @@ def read_input(
     records = read_records(run, windows, with_headers="headers" in where.lower(), changes=reader)
     of_change = [F.lit(None).alias("key")]
     if with_changes:
+        key = hash_kafka_key(hash_key, "change_id" if entry.by else "key")
+        if entry.upserts:
+            key = F.when(F.col("change_kind") != ChangeKind.TRUNCATE.value, key)
         of_change = [
-            hash_kafka_key(hash_key, "change_id" if entry.by else "key").alias("key"),
+            key.alias("key"),
             hash_kafka_key(hash_key).alias("kafka_key"),
             *(F.col(f"change_{name}").alias(name) for name in _OF_CHANGE),
         ]

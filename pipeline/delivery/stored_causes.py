@@ -1,7 +1,8 @@
-"""Says which of the causes that releases up to 1.4 have stored may be wrong. The first later run decides those again.
+"""Says which of the causes that earlier releases have stored may be wrong. The first later run decides those again.
 
-These releases believed the counts of a commit, took a DELETE without a predicate for one of all rows, and ignored gaps
-in the history. They stored operations only as text, so this module has to know their wording.
+Releases up to 1.4 believed the counts of a commit, took a DELETE without a predicate for one of all rows, and ignored
+gaps in the history. They stored operations only as text, so this module has to know their wording.
+Release 1.5 took the change with the highest version for the newest one.
 """
 
 from __future__ import annotations
@@ -11,8 +12,9 @@ from collections.abc import Sequence
 
 from pipeline.delivery.table_history import Removal, TableHistory, Versions
 from pipeline.model.delivery import Delivery
+from pipeline.settings.applications import DeclaredApplication, is_continued_by
 
-CAUSE_VERSION = 1
+CAUSE_VERSION = 2
 _GUESSED = "(?:DELETE without a condition|an unnamed operation) in version "
 
 
@@ -20,6 +22,13 @@ def has_outdated_causes(row: Delivery) -> bool:
     return row.cause_version is None and bool(
         row.lost_count or row.removed_count or row.older_rows_removed
     )
+
+
+def has_losses_by_highest_version(row: Delivery, entry: DeclaredApplication) -> bool:
+    if not (entry.version and row.lost_count) or (row.cause_version or 0) > 1:
+        return False
+    without_version = entry.model_copy(update={"version": None})
+    return not is_continued_by(row.declaration, without_version.format_declaration())
 
 
 def list_overlooked(removals: Sequence[Removal], versions: Versions | None) -> list[Removal]:

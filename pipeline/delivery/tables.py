@@ -169,7 +169,10 @@ def open_table(
             if (name := getattr(output, setting))
         ]
         if row_version:
-            columns.append(select("version", row_version.output, _VERSION).alias("version"))
+            columns += [
+                select("version", name, _VERSION).alias(f"version{at}")
+                for at, name in enumerate(row_version.output.split(","))
+            ]
     return OpenedTable(
         output=output,
         by=by,

@@ -296,6 +296,12 @@ def _describe_ranges(
     if is_former := _is_former(first, rows):
         sentences.append("These are offsets of a former topic of this name.")
         spans = [span._replace(is_readable=False) for span in spans]
+    truncates = [] if is_former else _list_truncates(rows, ranges)
+    sentences += [
+        f"Offset {row.truncate_offset} of {row.topic}-{row.partition} is a TRUNCATE event, and the table has rows of "
+        "keys that it deleted. It counts as one record."
+        for row in truncates
+    ]
     if len(spans) > MAX_RANGES:
         sentences.append("The table silver.delivery_range has all ranges exactly.")
     return replace(
@@ -312,6 +318,7 @@ def _describe_ranges(
             has_merged_updates=any(row.has_merged_updates for row in rows),
             has_history=rows[0].table_written_ms is not None,
             is_former_topic=is_former,
+            has_truncate=bool(truncates),
         ),
         places=[
             Place(first.topic, first.partition, first.first_offset, f"first {first.effect} record")
@@ -319,6 +326,18 @@ def _describe_ranges(
         ranges=spans,
         instance_names=(*finding.instance_names, *variant.list_id_parts()),
     )
+
+
+def _list_truncates(rows: Sequence[Delivery], ranges: Sequence[_Range]) -> list[Delivery]:
+    """Returns the partitions whose TRUNCATE event is in one of the ranges."""
+    return [
+        row
+        for row in rows
+        if row.truncate_offset is not None
+        for span in ranges
+        if (span.topic, span.partition) == (row.topic, row.partition)
+        and span.first_offset <= row.truncate_offset <= span.last_offset
+    ]
 
 
 def _describe_older_rows(entry: DeclaredApplication, row: Delivery) -> Finding:
@@ -422,12 +441,17 @@ def _is_repaired(facts: Facts, finding: Finding) -> bool:
 
 
 def _is_corrected(facts: Facts, finding: Finding) -> bool:
-    """Whether the table still lacks its rows, but for another cause."""
+    """Whether the table still lacks its rows, but for another cause, or its versions no longer prove a loss."""
     entry = _find_entry(facts.config, finding)
     if not (entry and entry.tables and finding.is_of(LOST, REMOVED)):
         return False
+    rows = _list_rows(facts, entry)
     if _OLDER_ROWS in finding.instance_names[1:]:
-        return all(row.older_rows_removed == 0 for row in _list_rows(facts, entry))
+        return all(row.older_rows_removed == 0 for row in rows)
+    # A comparison with a doubt repairs nothing, so only `excuse_losses` can have withdrawn the ranges.
+    is_doubtful = all(row.obstacle and row.lost_count is not None for row in rows)
+    if entry.version and finding.is_of(LOST) and is_doubtful:
+        return True
     missing = group_rows(
         (
             row

@@ -77,6 +77,7 @@ class Delivery(NamedTuple):
     unmatched_dead_letter_count: int | None = None
     expired_letter_count: int | None = None
     expired_letters_end_offset: int | None = None
+    truncate_offset: int | None = None
 
     @property
     def has_faults(self) -> bool:

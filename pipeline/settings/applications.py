@@ -244,7 +244,7 @@ class DeclaredApplication(WithoutBlanks):
         upserts: the table has one row for each key, that of its newest record, and none after a delete. The key is
             what `by` names, or else the Kafka key.
         version: with `upserts`, a whole number or a time of each record, and its column. It is written like `by`.
-            The highest version of a key wins.
+            Of several fields, the first that differs decides. See [Versions](pipeline-tables.md#versions).
         dead_letters: the topics that get the records which it cannot process.
         starts: with `earliest`, it began at the start of its input, so records before its first output are lost too.
         deletes: with `allowed`, rows that a `DELETE` or a `MERGE` has removed from the table are only counted.
@@ -360,8 +360,6 @@ class DeclaredApplication(WithoutBlanks):
             raise ValueError("upserts needs a table, and either by or the name of its column key")
         if any(table.offset for table in self.tables) and not self.has_offset_columns:
             raise ValueError("name the columns partition and offset for all tables, or for none")
-        if self.version and "," in self.version.input:
-            raise ValueError("version must name a single field")
         if any("record" in ids.input.split(",") for ids in (self.by, self.version) if ids):
             raise ValueError(
                 "with upserts, name the key, a field or a header instead of the whole record"

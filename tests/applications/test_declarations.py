@@ -70,7 +70,7 @@ def load_text(tmp_path, text):
         ("group: a, outputs: {table: t, where: offset > 1}, by: key", "beside outputs"),
         ("group: a, outputs: {table: a.b, options: {user: u}}, by: key", "Spark"),
         ("group: a, outputs: {table: t}, by: key, deduplicates: true, version: value.v", "upserts"),
-        ("group: a, outputs: {table: t}, by: key, upserts: true, version: [value.a, value.b]", "single"),
+        ("group: a, outputs: {table: t}, by: key, upserts: true, version: {input: key, output: [a, b]}", "number"),
         ("group: a, outputs: [{table: t}, {table: u, partition: p, offset: o}], by: key, upserts: true", "all tables"),
         ("group: a, outputs: b, by: key, outputs_per_input: 1, dead_letters: b", "dead_letters"),
         ("group: a, outputs: b, outputs_per_input: 1, dead_letters: c", "dead_letters needs by"),

@@ -21,7 +21,7 @@ from tests.lab.connectors.truth import read_truth
 FAULTS = {
     REVIEWS: [{"lost": 6}, {"lost": 8}, {"lost": 8}],
     SCANS: [{"aborted": 4}, {"aborted": 4, "repeated": 10}, {"aborted": 4, "repeated": 10}],
-    ORDERS: [{}, {"lost": 4}, {"lost": 1}],
+    ORDERS: [{}, {"lost": 4}, {"lost": 2}],
 }
 """How many records the scenario has damaged by each night."""
 each_pipeline = pytest.mark.parametrize("pipeline", PIPELINES, ids=lambda pipeline: pipeline.name)
@@ -86,6 +86,13 @@ class ConnectorChecks:
         changes = [json.loads(value)["payload"] for value in values if value]
         copies = Counter((change["op"], change["source"]["lsn"]) for change in changes)
         assert {op for (op, _), count in copies.items() if count > 1} >= {"c", "u", "d"}
+
+    def test_an_update_really_follows_the_snapshot_with_a_lower_lsn(self, nights):
+        values = [record["value"] for record in nights[2].truth[CUSTOMERS].records.values()]
+        changes = [json.loads(value)["payload"] for value in values if value]
+        *_, snapshot, update = (row for row in changes if row["after"] and row["after"]["id"] == 14)
+        assert (snapshot["op"], update["op"]) == ("r", "u")
+        assert update["source"]["lsn"] < snapshot["source"]["lsn"]
 
     @each_pipeline
     def test_the_findings_have_exactly_the_true_records(self, nights, pipeline):

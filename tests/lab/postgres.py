@@ -25,13 +25,28 @@ class Postgres(NamedTuple):
 
     def execute(self, sql: str, database: str = "postgres") -> str:
         """Runs the statements in one transaction, and returns the result of the last."""
-        address = f"postgresql://{USER}:{PASSWORD}@{HOST}:{self.port}/{database}"
-        options = ("--no-psqlrc", "--no-align", "--tuples-only", "--command", sql)
-        done = subprocess.run(
-            [self.programs / "psql", *options, address], capture_output=True, text=True
-        )
+        command = [*self._make_command(database), "--command", sql]
+        done = subprocess.run(command, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
         return done.stdout.strip()
+
+    @contextmanager
+    def keep_open(self, sql: str, database: str) -> Iterator[None]:
+        """Runs statements without a result before the block, and commits them after it."""
+        command = [*self._make_command(database), "--quiet", "--set=ON_ERROR_STOP=1"]
+        pipe = subprocess.PIPE
+        with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as client:
+            assert client.stdout
+            print(f"BEGIN; {sql}; SELECT 'open';", file=client.stdin, flush=True)
+            assert client.stdout.readline() == "open\n"
+            yield
+            client.communicate("COMMIT;")
+        assert client.returncode == 0
+
+    def _make_command(self, database: str) -> list[str]:
+        address = f"postgresql://{USER}:{PASSWORD}@{HOST}:{self.port}/{database}"
+        options = ("--no-psqlrc", "--no-align", "--tuples-only", "--dbname", address)
+        return [str(self.programs / "psql"), *options]
 
     def read_rows(self, table: str, database: str = "postgres") -> list[dict[str, Any]]:
         lines = self.execute(f"SELECT to_json(t) FROM {table} AS t", database).splitlines()

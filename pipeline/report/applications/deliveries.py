@@ -89,6 +89,7 @@ class Delivery(NamedTuple):
         runs: The last is this run.
         due_counts: The records that were due, by input topic.
         gaps: Sentences about what this run has left out.
+        truncates: The places of the last TRUNCATE events in its input.
     """
 
     output: str
@@ -96,6 +97,7 @@ class Delivery(NamedTuple):
     runs: list[DeliveryCount]
     due_counts: Counter[str]
     gaps: Sequence[str] = ()
+    truncates: Sequence[str] = ()
 
     @property
     def latest(self) -> DeliveryCount:
@@ -132,6 +134,8 @@ class Delivery(NamedTuple):
             text += " Unchecked offsets may have been cut by retention or compaction, or used by a former topic."
         if self.latest.not_compared.get(InputCount.REPLACED):
             text += " For a replaced record, another record of its key or id counts."
+        if self.truncates:
+            text += f" The TRUNCATE event at {join_some(self.truncates)} deletes the rows of earlier changes."
         if self.runs[1:] and not all(run.is_complete for run in self.runs[-MAX_LISTED_RUNS:]):
             text += " A run with + or ? did not check everything."
         return text
@@ -176,8 +180,13 @@ def read_deliveries(tables: RunTables) -> dict[str, list[Delivery]]:
         for row in rows:
             due_counts[row["topic"]] += sum(row[f"{name}_count"] or 0 for name in _DUE_OUTCOMES)
         gaps = list(list_gaps([stored.Delivery(**row) for row in rows]))
+        truncates = [
+            f"offset {row['truncate_offset']} of {row['topic']}-{row['partition']}"
+            for row in rows
+            if row["truncate_offset"] is not None
+        ]
         deliveries[sanitise(name)].append(
-            Delivery(output, rows[0]["is_table"], counts[name, output], due_counts, gaps)
+            Delivery(output, rows[0]["is_table"], counts[name, output], due_counts, gaps, truncates)
         )
     return dict(deliveries)
 

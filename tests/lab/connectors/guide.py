@@ -41,6 +41,8 @@ CHANGES = Pipeline("changes", "shop.public.customers", "A log of changes")
 CUSTOMERS = Pipeline("customers", "shop.public.customers", "A copy of a table", ("id",))
 ORDERS = Pipeline("orders", "shop.public.orders", "A copy of a table", ("id",))
 LINES = Pipeline("lines", "shop.public.lines", "A copy without versions", ("order_id", "line"))
+STOCK = Pipeline("stock", "mysql.depot.stock", "A copy of a MySQL table", ("id",))
+"""The scenario has no MySQL, so only a recording has this sink."""
 APPENDING = (CLAIMS, REVIEWS, SCANS, REFUNDS, CHANGES)
 UPSERTING = (CUSTOMERS, ORDERS, LINES)
 PIPELINES = APPENDING + UPSERTING

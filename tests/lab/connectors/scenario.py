@@ -3,7 +3,8 @@
 1. All start. `reviews` drops its first records, and `scans` delivers aborted ones.
 2. The worker is killed, and Debezium sends changes again. Then `scans` is moved back, `orders` is reset to the end,
    and a poison record stops the task of `refunds`.
-3. Debezium loses its offsets and takes a new snapshot, which repairs `orders` except for a delete.
+3. Debezium loses its offsets and takes a new snapshot, which repairs `orders` except for a delete. An update is open
+   during the snapshot, so it has a lower LSN, and `orders` ignores it.
 """
 
 from __future__ import annotations
@@ -186,8 +187,12 @@ class Scenario:
     def _snapshot(self) -> None:
         self._stop(SOURCE)
         self.worker.change(SOURCE, "offsets", method="DELETE")
-        with self._expect_changes(len(self.postgres.read_rows(ORDERS.name, SOURCE))):
-            self.worker.change(SOURCE, "resume")
+        row_count = len(self.postgres.read_rows(ORDERS.name, SOURCE))
+        with self.postgres.keep_open(_write_changes(updates=[14]), SOURCE):
+            # This commit moves the position that the snapshot gets past the open update.
+            self._change_source(updates=[15])
+            with self._expect_changes(row_count):
+                self.worker.change(SOURCE, "resume")
         self._change_source(updates=[2], deletes=[3])
         self._change_source(inserts=[22])
         for pipeline in guide.UPSERTING:
@@ -234,22 +239,8 @@ class Scenario:
             self.postgres.execute(f"CREATE TABLE {pipeline.name} ({columns}, {key})", SOURCE)
             self.postgres.execute(f"CREATE TABLE {pipeline.name} ({columns}, lsn bigint, {key})")
 
-    def _change_source(
-        self, inserts: Iterable[int] = (), updates: Iterable[int] = (), deletes: Iterable[int] = ()
-    ) -> None:
-        """Changes the rows with these numbers in each source table."""
-        statements = []
-        for pipeline in guide.UPSERTING:
-            table, columns = pipeline.name, ", ".join(pipeline.primary_key)
-            for numbers, template in (
-                (inserts, f"INSERT INTO {table} VALUES ({{}}, 0)"),
-                (updates, f"UPDATE {table} SET amount = amount + 1 WHERE ({columns}) = ({{}})"),
-                (deletes, f"DELETE FROM {table} WHERE ({columns}) = ({{}})"),
-            ):
-                for number in numbers:
-                    key = ", ".join(map(str, _make_key(pipeline, number)))
-                    statements.append(template.format(key))
-        self.postgres.execute(";".join(statements), SOURCE)
+    def _change_source(self, **numbers: Iterable[int]) -> None:
+        self.postgres.execute(_write_changes(**numbers), SOURCE)
 
     def _has_change(self, pipeline: Pipeline, number: int) -> bool:
         return _make_key(pipeline, number) in map(read_key, self.consume(pipeline.topic))
@@ -331,6 +322,24 @@ class Scenario:
             assert self.worker.is_running, self.worker.read_output()
             assert time.monotonic() < deadline, self.worker.ask("/connectors?expand=status")
             time.sleep(1)
+
+
+def _write_changes(
+    inserts: Iterable[int] = (), updates: Iterable[int] = (), deletes: Iterable[int] = ()
+) -> str:
+    """Returns the SQL that changes the rows with these numbers in each source table."""
+    statements = []
+    for pipeline in guide.UPSERTING:
+        table, columns = pipeline.name, ", ".join(pipeline.primary_key)
+        for numbers, template in (
+            (inserts, f"INSERT INTO {table} VALUES ({{}}, 0)"),
+            (updates, f"UPDATE {table} SET amount = amount + 1 WHERE ({columns}) = ({{}})"),
+            (deletes, f"DELETE FROM {table} WHERE ({columns}) = ({{}})"),
+        ):
+            for number in numbers:
+                key = ", ".join(map(str, _make_key(pipeline, number)))
+                statements.append(template.format(key))
+    return ";".join(statements)
 
 
 def _make_key(pipeline: Pipeline, number: int) -> tuple[int, ...]:

@@ -7,7 +7,7 @@ from contextlib import closing
 
 from confluent_kafka import Consumer, KafkaError, Message
 
-from tests.lab.connectors.guide import Pipeline
+from tests.lab.connectors.guide import ORDERS, Pipeline
 from tests.lab.postgres import Postgres
 
 
@@ -38,14 +38,15 @@ def apply_changes(bootstrap: str, postgres: Postgres, pipeline: Pipeline) -> Non
 
 
 def _write_statement(pipeline: Pipeline, record: Message) -> str:
-    """The statement ignores a change that is not newer than the row. All columns are numbers."""
+    """Only `orders` ignores a change without a higher LSN than its row. All columns are numbers."""
     key = json.loads(record.key() or b"")["payload"]
     change = json.loads(record.value() or b"")["payload"]
     lsn = change["source"]["lsn"]
     columns, values = ", ".join(key), ", ".join(map(str, key.values()))
+    guard = f"stored.lsn < {lsn}" if pipeline == ORDERS else "true"
     if change["op"] == "d":
-        return f"DELETE FROM {pipeline.name} WHERE ({columns}) = ({values}) AND lsn < {lsn}"
+        return f"DELETE FROM {pipeline.name} AS stored WHERE ({columns}) = ({values}) AND {guard}"
     return f"""
         INSERT INTO {pipeline.name} AS stored VALUES ({values}, {change["after"]["amount"]}, {lsn})
         ON CONFLICT ({columns}) DO UPDATE SET amount = excluded.amount, lsn = excluded.lsn
-        WHERE stored.lsn < excluded.lsn"""
+        WHERE {guard}"""

@@ -24,10 +24,20 @@ APPLY_ERASURES = (
 KEEP_DELETED = "Do not write these records again, because that would bring deleted rows back."
 _SKIP_DELETED = "If the pipeline applies deletes, leave out each key that has been deleted since."
 DO_NOT_REPAIR_YET = "The output may be right, so do not write or delete anything yet."
+DO_NOT_TRUNCATE = (
+    "Do not truncate the table now, because that would also remove the newer rows. Compare its keys with the source "
+    "database. Only the rows that the source no longer has must go."
+)
+_CHECK_VERSION_GUARD = (
+    "If the pipeline ignores lower versions, check that each newer change has a higher one. Debezium's log positions "
+    "do not ensure that: a change after a snapshot can have a lower one. Apply its changes in the order of "
+    "their offsets."
+)
 _MAY_BE_RIGHT = (
     MissingCause.MAYBE_TOMBSTONE,
     MissingCause.MAYBE_NEWER_ROW,
     MissingCause.MAYBE_RESENT,
+    MissingCause.MAYBE_SUPERSEDED,
     MissingCause.MAYBE_DEAD_LETTER,
 )
 _FILE_SINK = (
@@ -53,10 +63,11 @@ def advise(
     has_merged_updates: bool = False,
     has_history: bool = False,
     is_former_topic: bool = False,
+    has_truncate: bool = False,
 ) -> Advice:
     """`has_new_checkpoint` says that a checkpoint began at one of the finding's ranges.
 
-    `has_history` says that all outputs are Delta tables.
+    `has_history` says that all outputs are Delta tables, and `has_truncate` that a TRUNCATE event is among the records.
     """
     lacks_rows = bool(entry.tables) and label in ("lost", "removed")
     never_arrived = {MissingCause.NEVER_ARRIVED, MissingCause.TOPIC_RECREATED}
@@ -64,11 +75,13 @@ def advise(
     warning = MAY_BE_ERASED if lacks_rows and not is_erasure_ruled_out else ""
     if is_former_topic:
         return Advice(warning, _FORMER_TOPIC)
+    truncate_warning = DO_NOT_TRUNCATE if has_truncate else ""
     if MissingCause.KEY_DELETED in causes:
         return _advise_on_deleted_keys()
     if cause := next((cause for cause in _MAY_BE_RIGHT if cause in causes), None):
         return Advice(
             DO_NOT_REPAIR_YET,
+            truncate_warning,
             warning,
             Step(ASSUMPTIONS[cause].value.how_to_settle),
             Step("Only if that confirms the loss, repair it as docs/guides/repair.md shows."),
@@ -93,6 +106,7 @@ def advise(
     if lacks_rows and has_merged_updates and not entry.upserts:
         steps.insert(0, DECLARE_UPSERTS)
     return Advice(
+        truncate_warning,
         warning,
         *map(Step, steps),
         _FILE_SINK if lacks_rows and entry.checkpoint and not has_history else "",
@@ -180,8 +194,8 @@ def _repair_loss(
     if entry.upserts:
         checks.append(
             "Look up some of the keys in the table. Check that the pipeline applies each newer change, and deletes the "
-            "row for a tombstone or a delete event. Keep any condition that ignores older versions"
-            + ("." if entry.version else ", and declare it with `version`.")
+            f"row for a tombstone or a delete event. {_CHECK_VERSION_GUARD}"
+            + ("" if entry.version else " If it rightly ignores older versions, declare `version`.")
         )
     if entry.starts == "earliest":
         checks.append(
@@ -213,8 +227,12 @@ def _repair_loss(
 
 def _describe_merge(entry: DeclaredApplication) -> str:
     guard = "a newer row"
-    if entry.compares_updates:
-        guard = f"a row that has a higher {'version' if entry.version else 'offset'}, unless it is from before a delete"
+    if entry.version:
+        guard = (
+            "the row of a newer change, which with Debezium is the one that was first sent later"
+        )
+    elif entry.has_offset_columns:
+        guard = "a row that has a higher offset, unless it is from before a delete"
     return (
         f"Merge them by key, and never replace {guard}. For a tombstone or a delete event, delete the row. Leave out "
         "each key for which the topic has a newer record by now, including a delete."

@@ -12,6 +12,7 @@ ASSUMPTIONS = {
     MissingCause.MAYBE_TOMBSTONE: Assumption.NO_UNSEEN_TOMBSTONE,
     MissingCause.MAYBE_NEWER_ROW: Assumption.NO_NEWER_ROW,
     MissingCause.MAYBE_RESENT: Assumption.IS_NEW_CHANGE,
+    MissingCause.MAYBE_SUPERSEDED: Assumption.HIGHEST_VERSION_WAS_NEWEST,
     MissingCause.MAYBE_DEAD_LETTER: Assumption.NO_DEAD_LETTER,
     MissingCause.KEY_DELETED: Assumption.KEEPS_DELETED_KEYS,
     MissingCause.MAYBE_DUPLICATE: Assumption.IS_FIRST_OF_ID,
