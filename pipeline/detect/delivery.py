@@ -485,7 +485,7 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
     if count := sum(row.unchecked_count or 0 for row in rows):
         yield (
             f"{format_count(count, 'offset')} that retention or compaction may have cut, that a former topic has "
-            "used, or without an id"
+            "used, or without a usable id or version"
         )
     if count := sum(row.input_before_start_count or 0 for row in rows):
         yield f"{format_count(count, 'record')} before the start of a pipeline"

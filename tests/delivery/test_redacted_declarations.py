@@ -45,7 +45,7 @@ def declare_other_kinds(spark, root, broker):
         Sink(broker, "app-changelog", "a1 b? c2 d3", "a1 d3", OFFSETS).reject("b?"),
         Sink(broker, "bare", "a1 b? c2", "a1", by=BY_VALUE).reject("b?", has_headers=False),
         Sink(broker, "filtered", "a1 b2 c3 d4", "a1 d4", OFFSETS, where="offset != 1"),
-        Sink(broker, "unique", "a1 a2 b3", "a1", by=BY_KEY, deduplicates=True),
+        Sink(broker, "unique", "a1 b2 b3 c4", "a1 b2", by=BY_KEY, deduplicates=True),
         Sink(broker, "versions", "a1 b2 b3", "a1 b2", upserts=True, by=BY_KEY, version=LSN),
         Sink(broker, "keys", "a1 b2 b3", "a1 b2", OFFSETS | {"key": "key"}, upserts=True),
         Sink(broker, "earliest", "a1 b2", "b2", OFFSETS, starts="earliest"),

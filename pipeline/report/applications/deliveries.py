@@ -131,7 +131,10 @@ class Delivery(NamedTuple):
         if "dropped" in self._list_outcomes():
             text += " Dropped records have no output, and the declaration allows that."
         if "unchecked" in self._list_outcomes():
-            text += " Unchecked offsets may have been cut by retention or compaction, or used by a former topic."
+            text += (
+                " Unchecked offsets may have been cut by retention or compaction, or used by a former topic, or may"
+                " lack a usable id or version."
+            )
         if self.latest.not_compared.get(InputCount.REPLACED):
             text += " For a replaced record, another record of its key or id counts."
         if self.truncates:
