@@ -25,6 +25,7 @@ from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector, Ending
 from pipeline.detect.replicas.elections import Elections, find_unclean_elections
 from pipeline.gold.affected_ranges import complete_ranges
+from pipeline.gold.assumed_hangs import share_assumption
 from pipeline.gold.leader_changes import add_leader_changes
 from pipeline.model.advice import Advice
 from pipeline.model.affected_range import join_ranges
@@ -107,7 +108,8 @@ def detect(
     detectors = [detector for detector in DETECTORS if unmet_needs.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
     findings = [finding for of_detector in by_detector for finding in of_detector]
-    findings = name_offset_race(facts, mixed_epochs.drop_explained(facts, findings))
+    findings = share_assumption(facts, mixed_epochs.drop_explained(facts, findings))
+    findings = name_offset_race(facts, findings)
     findings = visibility.name_as_cause(replica_divergence.share_advice(findings))
     return complete_findings(facts, findings, previous)
 

@@ -13,6 +13,7 @@ from tests.property.simulated_client import SimulatedClient
 from tests.support import harness
 from tests.support.counts import choose_count
 from tests.support.doubts import list_doubts, list_unpassed_topics
+from tests.support.score import is_alarm
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
@@ -72,3 +73,25 @@ def audited_fetch(root, seed):
 @pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS, CLUSTERS))
 def test_the_audit_of_a_fetched_copy_tells_the_truth_about_records(audited_fetch):
     report(*audited_fetch)
+
+
+@shared_fixture
+def alarms_about_stale_follower(root, seed):
+    cluster = AgedCluster(seed)
+    findings = harness.find(
+        cluster.write_directories(root), Config(copy_started_ms=cluster.copy_started_ms)
+    )
+    faults = cluster.life.list_faults()
+    return [
+        row
+        for row in findings
+        if is_alarm(row) and row["code"] in ("marker_audit", "hanging_transaction", "lso_pinned")
+        if (row["producer_id"], (row["topic"], row["partition"])) not in faults
+    ]
+
+
+@pytest.mark.parametrize("seed", [233, 248])
+def test_a_stale_follower_proves_nothing(alarms_about_stale_follower):
+    assert {
+        (row["certainty"], *row["open_assumptions"]) for row in alarms_about_stale_follower
+    } == {("consistent_with", "copy_followed_marker")}

@@ -46,8 +46,8 @@ _MOST_MESSAGES = 2**31 - 1
 _WHY_UNKNOWN = {
     Basis.PARTLY_LOST_COMMIT: "A commit lost its marker in {partition}, but some of the {records} may not belong "
     "to that commit.",
-    Basis.PARTLY_COMMITTED_ELSEWHERE: "The epoch of the first {records} has a COMMIT marker in another partition, but "
-    "some or all of them may not belong to that commit.",
+    Basis.PARTLY_COMMITTED_ELSEWHERE: "Another partition has a COMMIT marker for the first epoch, but "
+    "some or all of the {records} may not belong to that commit.",
     Basis.SIGNS_OF_LOST_COMMIT: "A COMMIT marker may have been lost: {owner} committed a transaction "
     "to which the last batch could belong.",
     Basis.MARKERS_UNKNOWN: "The producer has committed to {partition} before, and the logs do not show that each of "

@@ -106,8 +106,11 @@ def describe_vanished(marker: TransactionPartition) -> Finding:
         )
     return replace(
         finding,
-        title=f"A committed transaction is gone from {name}, so any records that it wrote there are lost",
+        title=f"A committed transaction may be gone from {name}"
+        if finding.assumes
+        else f"A committed transaction is gone from {name}, so any records that it wrote there are lost",
         advice=Advice(
+            *(Step(assumption.value.how_to_settle) for assumption in finding.assumes),
             "Each transaction that is gone from this partition has its own finding. Follow these steps for each "
             "committed one.",
             Step(
