@@ -120,8 +120,8 @@ def _describe(txn: PartitionTxn, older: Sequence[EpochRecords]) -> Finding:
         verb = "committed" if txn.marker_type == ControlType.COMMIT else "aborted"
         fate = f"were {verb} by the marker of a later transaction"
         ending = f"The marker at offset {txn.marker_offset}, which belongs to a later epoch, has {verb} them"
-    first = min(span.first_offset for span in ranges)
-    last = max(span.last_offset for span in ranges)
+    first = min((span.first_offset for span in ranges), default=txn.open_offset)
+    last = max((span.last_offset for span in ranges), default=first)
     return txn._replace(first_offset=first, last_offset=last).describe_data(
         label=SHARED_MARKER.name,
         title=f"Records at {format_offsets([(first, last)])} of {txn.name} {fate}",
@@ -178,7 +178,7 @@ def drop_explained(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
 
     def is_explained(finding: Finding) -> bool:
         others = by_writer[_get_writer(finding)]
-        return all(
+        return bool(others) and all(
             any(_explains(other, finding, span, skew_ms) for other in others)
             for span in finding.ranges
         )

@@ -141,4 +141,5 @@ def test_fields_that_a_dump_text_lacks_are_null() -> None:
         "marker_offset": 9, "marker_type": None, "marker_epoch": 0,
         "marker_coordinator_epoch": None, "marker_leader_epoch": None, "marker_ms": None,
         "coordinator_epoch_before": None, "last_irregular_offset": 5,
+        "first_timestamp_ms": None, "first_leader_epoch": None,
     }  # fmt: skip

@@ -40,7 +40,7 @@ class EpochRecords(NamedTuple):
 _EPOCH_RECORDS = Query(
     EpochRecords,
     """SELECT replica_id, txn.txn_offset, producer_epoch, min(base_offset) AS first_offset,
-        max(last_offset) AS last_offset, sum(records_count) AS record_count
+        max(coalesce(last_offset, base_offset)) AS last_offset, sum(records_count) AS record_count
     FROM {placed} WHERE records_count > 0 AND base_offset <= txn.end_offset GROUP BY ALL""",
     views={
         # A join by ranges of offsets would be quadratic for a producer with many such transactions.
