@@ -24,6 +24,7 @@ from pipeline.model.query import RowT, Span, build_row
 from pipeline.model.summary import PartialSummary
 from pipeline.replay.application import IdentifiedApplication
 from pipeline.replay.coordinator.transaction_state import ONGOING
+from pipeline.replay.markers.labels import MarkerAlignment, TxnJudgement
 from pipeline.report.words import Row
 from pipeline.silver.facts import group_rows
 from pipeline.tables.history import TopicPartition
@@ -307,7 +308,7 @@ class CopyTables:
     def left_behind(self) -> dict[str, LeftBehind]:
         """The open transactions that later ones of the same Flink subtask have overtaken, by transactional id."""
         left_behind = find_left_behind(
-            self._read_typed(PartitionTxn, silver.PARTITION_TXN, judgement=["open"]),
+            self._read_typed(PartitionTxn, silver.PARTITION_TXN, judgement=[TxnJudgement.OPEN]),
             lambda: self._read_typed(
                 OngoingTransaction, silver.TRANSACTION, state=[ONGOING], is_ended=[False]
             ),
@@ -407,7 +408,10 @@ class CopyTables:
 
     def find_transaction(self, partition_txn: Row) -> Row | None:
         """Returns the coordinator's transaction that a marker was matched with."""
-        if partition_txn["transaction_offset"] is None or partition_txn["alignment"] == "ambiguous":
+        if (
+            partition_txn["transaction_offset"] is None
+            or partition_txn["alignment"] == MarkerAlignment.AMBIGUOUS
+        ):
             return None
         transactions = self.read(
             silver.TRANSACTION,

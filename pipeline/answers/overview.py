@@ -15,6 +15,7 @@ from pipeline.detect.slow_transaction import LONG_RUNNING
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.summary import Summary, WaitingKind
 from pipeline.model.text import format_count
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.report.words import Row, name_partition
 from pipeline.tables.run_tables import RunTables
 from schemas.codes import INTERNAL_TOPICS, TWO_PHASE_TIMEOUT_MS
@@ -121,7 +122,7 @@ def _classify(
         for row in blockers
     ):
         return WaitingKind.BLOCKED
-    if any(row["judgement"] not in ("open", "in_flight") for row in blockers):
+    if any(row["judgement"] not in (TxnJudgement.OPEN, TxnJudgement.IN_FLIGHT) for row in blockers):
         return WaitingKind.UNKNOWN
     if any(is_flink(copy, row) or _is_two_phase(copy, row) for row in blockers):
         return WaitingKind.EXTERNAL

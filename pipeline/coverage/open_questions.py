@@ -17,6 +17,7 @@ from pipeline.inputs.input_check import join_first
 from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, plural
 from pipeline.replay.coordinator.transaction_state import PREPARE
+from pipeline.replay.markers.labels import MarkerStatus
 from pipeline.settings.patterns import fits
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
@@ -67,7 +68,7 @@ def _describe_incomplete(
         (f"{marker.topic}-{marker.partition}", marker.topic, marker.partition)
         for marker in markers
         if marker.state in PREPARE
-        and marker.status == "not_copied"
+        and marker.status == MarkerStatus.NOT_COPIED
         and (before_ms is None or marker.prepare_ms is None or marker.prepare_ms < before_ms)
     )
     for (name, topic, partition), count in sorted(counts.items()):

@@ -37,10 +37,10 @@ from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_offsets
-from pipeline.replay.log_coverage import ALWAYS, NEVER
+from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.markers.reasons import Reason
-from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.facts import Facts
 from pipeline.silver.totals import HAS_DATA, HAS_LATER_MARKER, HAS_MIXED_EPOCHS, PARTITION_TOTALS
 from schemas.codes import ControlType
 from schemas.gold import Effect
@@ -167,19 +167,34 @@ def _advise(txn: PartitionTxn, records: str) -> Advice:
 
 def drop_explained(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
     """Leaves out the findings about whose records this run or an earlier one has proven more."""
-    proofs = (
-        other
-        for other in (*findings, *facts.earlier_findings)
-        if other.is_of(TORN, MISSING, zombie_write.AFTER_FENCE, zombie_write.EPOCH_REGRESSED)
-        and not other.assumes
+    proofs = [other for other in (*findings, *facts.earlier_findings) if not other.assumes]
+    named_offsets = {
+        (span.topic, span.partition, span.first_offset)
+        for other in proofs
+        if other.is_of(TORN, zombie_write.AFTER_FENCE, zombie_write.EPOCH_REGRESSED)
+        for span in other.ranges
+    }
+    missing = sorted(
+        (other for other in proofs if other.is_of(MISSING)),
+        key=lambda row: row.last_timestamp_ms or 0,
     )
-    by_writer = group_rows(proofs, _get_writer)
-    skew_ms = facts.config.clock_skew_ms
+    last_missing_ms = {
+        (_get_writer(row), row.producer_epoch): row.last_timestamp_ms or 0 for row in missing
+    }
+
+    def has_decision(finding: Finding, span: AffectedRange) -> bool:
+        """Whether a marker is missing that has the epoch of the records, or the next one."""
+        if span.writer is None or (epoch := span.writer.producer_epoch) is None:
+            return False
+        times_ms = (
+            last_missing_ms.get((_get_writer(finding), epoch + step), NEVER) for step in (0, 1)
+        )
+        return max(times_ms) >= (finding.first_timestamp_ms or 0) - facts.config.clock_skew_ms
 
     def is_explained(finding: Finding) -> bool:
-        others = by_writer[_get_writer(finding)]
-        return bool(others) and all(
-            any(_explains(other, finding, span, skew_ms) for other in others)
+        return bool(finding.ranges) and all(
+            (span.topic, span.partition, span.first_offset) in named_offsets
+            or has_decision(finding, span)
             for span in finding.ranges
         )
 
@@ -188,20 +203,6 @@ def drop_explained(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
         for finding in findings
         if not (finding.is_of(SHARED_MARKER) and is_explained(finding))
     ]
-
-
-def _explains(other: Finding, finding: Finding, span: AffectedRange, skew_ms: int) -> bool:
-    """Whether another finding names the records of one epoch, or the decision whose marker they lack."""
-    epoch = span.writer.producer_epoch if span.writer else finding.producer_epoch
-    if not other.is_of(MISSING):
-        is_own_epoch = other.is_of(TORN) or other.producer_epoch == epoch
-        return is_own_epoch and any(
-            part.first_offset <= span.first_offset <= part.last_offset for part in other.ranges
-        )
-    is_later = (other.last_timestamp_ms or ALWAYS) >= (
-        finding.first_timestamp_ms or NEVER
-    ) - skew_ms
-    return is_later and epoch is not None and other.producer_epoch in (epoch, epoch + 1)
 
 
 DETECTOR = Detector(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
 from pipeline.model.keys import Partition
 from pipeline.model.query import Query, Span
+from pipeline.replay.markers.labels import MarkerStatus
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
 
@@ -12,7 +13,7 @@ _MAX_UNNAMED = 1_000
 """Limits the partitions that are inferred from a higher number, because a stray folder can have any number."""
 _NOT_COPIED = Query(
     Partition,
-    "SELECT DISTINCT topic, partition FROM {transaction_partition} WHERE status = 'not_copied'",
+    f"SELECT DISTINCT topic, partition FROM {{transaction_partition}} WHERE status = '{MarkerStatus.NOT_COPIED}'",
     needs=("transaction_partition",),
     span=Span.NIGHTS,
 )

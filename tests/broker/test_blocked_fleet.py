@@ -12,7 +12,7 @@ from kafka.errors import ElectionNotNeededError
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.visit.cluster import visit_cluster
-from pipeline.replay.markers.txn_judgement import UNACCOUNTED
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.wire.log_dir import partition_for
 from schemas.codes import TXN_TOPIC
@@ -125,7 +125,7 @@ def test_no_alarm_under_load_leader_changes_and_a_dying_coordinator(lab):
             changes.result()
     finally:
         workload.finish(workers)
-    assert judgements.result().keys() <= {"open", UNACCOUNTED}
+    assert judgements.result().keys() <= {"open", TxnJudgement.UNACCOUNTED}
     print(counts, judgements.result(), sum((worker.counts for worker in workers), Counter()))
     assert counts["sightings"] > counts["passed"] > 5 * counts["unknown"]
     coordinator = TXN_TOPIC, partition_for("patient", COORDINATORS)

@@ -27,6 +27,7 @@ from pipeline.model.advice import Step
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_count, format_offsets
+from pipeline.replay.markers.labels import MarkerStatus
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from pipeline.silver.facts import group_rows
 from pipeline.silver.totals import OLD_ALIGNMENTS
@@ -122,7 +123,10 @@ def _list_absent(copy: CopyTables, topic: str) -> list[str]:
     known = {max(number - 1, 0) for number in copied}
     known.update(
         copy.count_values(
-            silver.TRANSACTION_PARTITION, "partition", topic=[topic], status=["not_copied"]
+            silver.TRANSACTION_PARTITION,
+            "partition",
+            topic=[topic],
+            status=[MarkerStatus.NOT_COPIED],
         )
     )
     known.update(

@@ -20,6 +20,7 @@ from pipeline.model.advice import Advice, Step, make_command
 from pipeline.model.escaping import quote_words
 from pipeline.model.query import Query, Span
 from pipeline.replay.application import FLINK_SINK_ID, IdentifiedApplication
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
@@ -88,7 +89,7 @@ _LAST_COMMITS = Query(
 
 def select_left_behind(facts: Facts) -> dict[tuple[int, str], LeftBehind]:
     """Applies `find_left_behind` to a run."""
-    txns = [txn for txn in facts.select(UNUSUAL_TXNS) if txn.judgement == "open"]
+    txns = [txn for txn in facts.select(UNUSUAL_TXNS) if txn.judgement == TxnJudgement.OPEN]
     look_up = cache(lambda: select_applications(facts, txns))
     return find_left_behind(
         txns,
@@ -111,7 +112,7 @@ def find_left_behind(
     writes = [
         (txn, txn.transactional_id, txn.last_offset)
         for txn in partition_txns
-        if txn.judgement == "open"
+        if txn.judgement == TxnJudgement.OPEN
         and txn.last_offset is not None
         and txn.transactional_id is not None
         and FLINK_SINK_ID.fullmatch(txn.transactional_id)

@@ -38,7 +38,6 @@ UNLISTED = (
     TxnJudgement.EPOCH_MISMATCH,
 )
 """Judgements of a hanging transaction that its coordinator does not list, and so will never end."""
-UNACCOUNTED = TxnJudgement.UNACCOUNTED
 _NEED_THE_END = (
     *UNLISTED,
     TxnJudgement.PREPARE_STUCK,

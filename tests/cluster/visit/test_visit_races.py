@@ -15,11 +15,12 @@ from pipeline.cluster.messages import (
     Unreachable,
 )
 from pipeline.cluster.visit import cluster as visit
-from pipeline.replay.markers.txn_judgement import UNACCOUNTED
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.visit_judgement import judge_visited
 from schemas.codes import TXN_TOPIC
 
 ORDERS = PartitionInfo("orders", 0, None, 1, 0, (1,), (1,))
+UNACCOUNTED = TxnJudgement.UNACCOUNTED
 LOG = PartitionInfo(TXN_TOPIC, 0, None, 1, 0, (1, 2), (1, 2))
 COMPLETE = Transaction("app", 7, 0, "CompleteCommit", 1000, 60_000, ())
 ONGOING = COMPLETE._replace(state="Ongoing", partitions=(ORDERS.key,))
