@@ -21,7 +21,7 @@ from pipeline.detect.markers.remedies import REMEDIES
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
-from pipeline.model.text import format_value
+from pipeline.model.text import format_offsets, format_value
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC, ControlType
@@ -69,6 +69,8 @@ def _describe(txn: PartitionTxn, torn: Sequence[EpochRecords]) -> Finding:
     else:
         ranges = txn.name_records(effect, is_partial=txn.batch_count != 1 or not is_proven)
         records = f"records of that transaction, from offset {txn.first_offset} on,"
+    first, last = (torn[0], torn[-1]) if torn else (txn, txn)
+    place = format_offsets([(first.first_offset or 0, last.last_offset or first.first_offset or 0)])
     remedy = REMEDIES[is_commit]
     if is_proven:
         opening = Advice(f"The {records} {remedy.fate}.")
@@ -87,7 +89,7 @@ def _describe(txn: PartitionTxn, torn: Sequence[EpochRecords]) -> Finding:
         label=TORN.name,
         assumes=Assumption.TRANSACTION_WROTE_HERE.unless(is_proven),
         title=f"A transaction {'was' if is_proven else 'may have been'} partly committed and partly aborted "
-        f"({txn.name} offset {txn.marker_offset})",
+        f"({txn.name} {place})",
         explanation=f"A transaction of {format_value(txn.transactional_id)} was {decided}, but {txn.name} has no "
         f"marker for it. The next marker of producer {txn.producer_id} is the {marker} at offset {txn.marker_offset}, "
         f"with epoch {txn.marker_epoch}. It ended {'the' if is_proven else 'any'} {records} with the wrong outcome.",
