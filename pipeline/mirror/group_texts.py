@@ -35,6 +35,9 @@ PLACEMENTS = {
     "to that place again.",
 }
 UNSAFE_FILE = "Release 1.5.0 wrote its file, which can skip or repeat records. Run mirror again, and use the new file."
+_BEFORE_SINCE = (
+    "If producers wrote directly to the target before --since, its file can skip those records."
+)
 
 
 def sort_groups(summary: MirrorSummary) -> list[GroupSummary]:
@@ -62,7 +65,10 @@ def tabulate_groups(summary: MirrorSummary) -> Grid:
     file = (
         "With its resume file" if summary["source"]["is_live"] else "With its file, as of the copy"
     )
-    notes = [" ".join(list_group_notes(group)) for group in groups]
+    notes = []
+    for group in groups:
+        is_bounded = group["file"] and summary["since_ms"] is not None
+        notes.append(" ".join([*list_group_notes(group), *([_BEFORE_SINCE] if is_bounded else [])]))
     return Grid(["Group", "Would skip", "Would repeat", file], rows, range(1, 3), notes)
 
 

@@ -92,6 +92,11 @@ def _needs_earlier_records(
         return True
     if matched.is_by_key or matching.has_foreign_among_copies:
         return True
+    # A cut leaves older records on only one side. Otherwise they may be lost, or another writer's.
+    if _has_older(matching.source, matching.source_states, 0) and _has_older(
+        matching.target, matching.target_states, 0
+    ):
+        return True
     if pair.target.can_read_earlier and _has_older(
         matching.source, matching.source_states, source_from
     ):

@@ -22,6 +22,7 @@ _TOPIC_COLUMNS = {
     "Repeated": "repeated_count",
     "Aborted": "aborted_count",
 }
+_CANNOT_TELL = "the audit cannot tell what a failover would lose or repeat."
 _FURTHER_COLUMNS = {
     "Foreign": "foreign_count",
     "Older, only on source": "older_count",
@@ -53,8 +54,9 @@ def describe_answer(summary: MirrorSummary) -> str:
 
 def _describe_cost(summary: MirrorSummary) -> str:
     if (totals := summary["failover"]) is None:
-        return "the audit cannot tell what a failover would lose or repeat."
-    lost = format_count(totals["lost"] + totals["lag"] + totals["missed_by_groups"], "record")
+        return _CANNOT_TELL
+    lost_count = totals["lost"] + totals["lag"] + totals["missed_by_groups"]
+    lost = format_count(lost_count, "record")
     is_open = (
         summary["could_not_judge"]
         or summary["share_groups"]
@@ -62,6 +64,8 @@ def _describe_cost(summary: MirrorSummary) -> str:
     )
     when = " now" if summary["source"]["is_live"] and summary["target"]["is_live"] else ""
     rest = ", or more" if is_open else ""
+    if summary["could_not_judge"] and not (lost_count or totals["repeated"]):
+        return _CANNOT_TELL
     verb = "may" if summary["has_unproven"] else "would"
     return f"a failover{when} {verb} lose {lost} and repeat {totals['repeated']:,}{rest}."
 

@@ -60,3 +60,11 @@ def test_neither_a_compacted_topic_nor_the_kept_copy_is_cut(world, is_compacted)
     options = () if is_compacted else ("--payloads",)
     assert (world.compare(*SINCE, *options), world.findings) == (1, [("lost_records", 1)])
     assert world.run.summary["since_ms"] is None
+
+
+def test_another_writer_across_the_start_of_the_reading_is_found(world, read_offsets):
+    foreign = [f"f{number}=x@288" for number in range(20)]
+    world.east.write("long", " ".join(WORDS)).commit("billing", "long", 295)
+    world.west.write("east.long", " ".join(WORDS[:288] + foreign + WORDS[288:]))
+    world.compare(*SINCE)
+    assert world.files == {"billing.csv": "east.long,0,288\n"}
