@@ -11,6 +11,7 @@ from pipeline.delivery.logs import PipelineLogs
 from pipeline.delivery.progress import Reached
 from pipeline.model.keys import Partition
 from pipeline.silver.run import Run
+from pipeline.storage import parquet
 from schemas.positions import GROUP_POSITION
 
 
@@ -44,7 +45,9 @@ def read_history(run: Run, logs: PipelineLogs, group: str) -> dict[Partition, li
             Reached(row.asked_ms, row.committed_offset)
         )
     for stored in run.earlier_runs:
-        tables = run.tables.open_other(stored["run_id"]).allow_lost()
+        tables = run.tables.open_other(stored["run_id"])
+        if not all(parquet.is_readable(file.address) for file in tables.scan(GROUP_POSITION).files):
+            continue  # As after that run has expired, the later answers decide.
         for values in tables.read(GROUP_POSITION, only={"group_id": [group]}).to_pylist():
             row = AskedPosition(**values)
             key = Partition(row.topic, row.partition)
