@@ -93,6 +93,7 @@ class CopyTables:
             for finding in findings
             if finding.status not in ("resolved", "ended", "not_seen")
         ]
+        self.declarations = summary.get("declared_applications", ())
         self.doubts = read_doubts(summary)
         self.replicas = replicas
         self.partitions = {

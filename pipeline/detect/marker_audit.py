@@ -68,6 +68,7 @@ from pipeline.detect.markers.classes import (
     CLASSES,
     CODE,
     DUPLICATE,
+    FIRST_ENDED,
     MISSING,
     TORN,
     UNEXPECTED,
@@ -111,8 +112,6 @@ _TITLES = {
     "early_completion": "A marker was written after its transaction was recorded as complete",
     "duplicate": "A marker was sent again",
 }
-FIRST_ENDED = "first batch that it ended"
-"""The name of a piece of evidence, by which `show` finds the finding about a record. Stored runs have it too."""
 _EARLY = "A marker ended a part of a transaction that is still open"
 _LEGAL = "There is nothing to do. This is normal after a retry or a coordinator failover."
 _COMPARE = Advice(

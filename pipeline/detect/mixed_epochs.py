@@ -34,9 +34,10 @@ from pipeline.detect.markers.remedies import REMEDIES
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CRITICAL, PROVEN, Finding
-from pipeline.model.query import Query
+from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_offsets
+from pipeline.replay.known_defects import get_defect
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.markers.reasons import Reason
@@ -62,7 +63,8 @@ _MIXED = Query(
     PartitionTxn,
     f"""SELECT {_COLUMNS}, if({HAS_LATER_MARKER}, '{Reason.LATER_EPOCH}', NULL) AS reason_code
     FROM {{partition_txn}}
-    WHERE {HAS_DATA} AND ({HAS_MIXED_EPOCHS}) AND (is_open OR marker_type IS NOT NULL)
+    WHERE {HAS_DATA} AND ({HAS_MIXED_EPOCHS})
+        AND (is_open OR marker_type IN {format_list((ControlType.ABORT, ControlType.COMMIT))})
         AND (min_epoch < max_epoch OR alignment <> '{MarkerAlignment.WRONG_EPOCH}')""",
     needs=("partition_txn",),
     limit=RowLimit(
@@ -141,8 +143,8 @@ def _describe(txn: PartitionTxn, older: Sequence[EpochRecords]) -> Finding:
 
 def _advise(txn: PartitionTxn, records: str) -> Advice:
     question = Step(
-        f"Find out from the application's log whether it committed the records of {records}. Do not repair anything "
-        "before you know that."
+        f"Find out whether the application committed the records of {records}. Use its log, or the coordinator's "
+        "decision if the timeline still has it. Do not repair anything before you know that."
     )
     if txn.is_open:
         return Advice(
@@ -155,13 +157,14 @@ def _advise(txn: PartitionTxn, records: str) -> Advice:
     right, wrong = ("did", "did not") if is_commit else ("did not", "did")
     return Advice(
         f"These records {remedy.fate}.",
+        "If the application has sent them again, consumers got them twice." if is_commit else "",
         question,
         Case(f"If it {right}, they have the right outcome, and need no repair."),
         Case(f"If it {wrong}, and nobody has repaired them yet: {remedy.choose_repair(txn)}"),
         Step("Suppress this finding, because it stays for as long as the records are in the log."),
-        "A marker can be lost in an unclean leader election, or while its partition has no leader. A fenced producer "
-        "can write if the brokers do not verify its transaction, as before Kafka 3.6. A nightly audit can tell these "
-        "apart if it reads __transaction_state before the cleaner does.",
+        "A marker can be lost in an unclean leader election, or while its partition has no leader, which is "
+        f"{get_defect(20734).cite()}. A fenced producer can write if the brokers do not verify its transaction, as "
+        "before Kafka 3.6.",
     )
 
 

@@ -247,7 +247,7 @@ def _read_flattened(fields: Mapping[str, Any]) -> Change:
     kind = ChangeKind.WRITE
     if fields.get("__deleted") in ("true", True) or fields.get("__op") == "d":
         kind = ChangeKind.MARK
-    elif fields.get("__op") == "r" or snapshot != "false":
+    elif fields.get("__op") == "r" or str(snapshot).lower() != "false":
         kind = ChangeKind.SNAPSHOT
     columns = [item for item in fields.items() if not item[0].startswith("__")]
     data = ascii(None if kind is ChangeKind.MARK else columns)

@@ -13,7 +13,8 @@ from pipeline.detect import delivery, get_class, get_detector, hanging_transacti
 from pipeline.detect.applications.classes import REPEATED_OUTPUT
 from pipeline.detect.committed_offset import REGRESSED
 from pipeline.detect.declared_application import EXTRA_OUTPUT
-from pipeline.detect.markers.classes import MISSING
+from pipeline.detect.markers.classes import MISSING, TORN
+from pipeline.detect.mixed_epochs import SHARED_MARKER
 from pipeline.detect.replicas.classes import (
     TRUNCATED_LOG,
 )
@@ -35,6 +36,11 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
         if finding.is_of(REPEATED_OUTPUT, EXTRA_OUTPUT, delivery.REPEATED)
         and finding.severity == MAJOR
     }
+    mixed_by_writer = {
+        (finding.partition_name, finding.producer_id): finding
+        for finding, _ in pairs
+        if finding.is_of(SHARED_MARKER)
+    }
     for finding, cause in pairs:
         if get_detector(finding.code).is_about_applications and finding.severity == MAJOR:
             damage_by_group.setdefault(finding.group_id, finding)
@@ -43,6 +49,9 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
         elif finding.is_of(REGRESSED) and finding.severity == MINOR:
             # A transaction that goes back repeats records, and the other finding counts them.
             cause = cause or repeat_by_group.get(finding.group_id)
+        elif finding.is_of(TORN, MISSING) and finding.assumes:
+            # It suggests the outcome that the other finding leaves open. Two problems would get two repairs.
+            cause = cause or mixed_by_writer.get((finding.partition_name, finding.producer_id))
         key = get_cause_key(finding)
         if finding.is_of(TRUNCATED_LOG):
             if key in truncations:  # Another leader has truncated the log to the same offset.

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from pipeline.detect import get_detector, get_offset_topic, streams_state
 from pipeline.detect.applications.classes import WITHOUT_PLUS_ONE
-from pipeline.detect.marker_audit import FIRST_ENDED
+from pipeline.detect.markers.classes import FIRST_ENDED
 from pipeline.model.finding import INFO, PROVEN, Evidence, Finding
 from pipeline.model.text import format_count
 from pipeline.replay.application import application_name

@@ -10,6 +10,7 @@ from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs.proof import Proof
 from pipeline.model.assumptions import Assumption
 from pipeline.model.text import format_span
+from pipeline.report.causes import find_effects
 from tests.support import harness
 from tests.support.archives import unpack_archive
 from tests.support.doubts import list_unpassed_topics
@@ -124,3 +125,10 @@ def test_new_and_stored_findings_have_the_same_assumptions(
 )
 def test_a_stored_false_proof_ends(copies, name, topic, label):
     assert get_only(copies[name].upgraded, topic, label).end_reason == "rule_corrected"
+
+
+@pytest.mark.parametrize(("name", "topic"), [("compacted", "debits"), ("quiet", "payouts")])
+def test_the_same_records_are_one_problem(copies, name, topic):
+    findings = copies[name].findings
+    torn, mixed = (get_only(findings, topic, label) for label in ("torn", "shared_marker"))
+    assert find_effects(findings)[torn.finding_id] == mixed.finding_id

@@ -84,6 +84,20 @@ def test_a_service_passes_until_a_record_is_lost(audit, kind):
     service.relay("billing", [11, 12])
     second = audit(service, applications=applications)
     assert (second.run.exit_code, second.lost) == (1, {"billing": {offset}})
+    assert cli.run(["gate", "--topics", "billing", "--output", second.run.output]) == 1
+    assert repr(second.run.show("billing-0")).startswith("WARNING")
+
+
+@pytest.mark.full
+def test_damaged_positions_of_an_earlier_run_do_not_stop_the_next(audit, tmp_path):
+    service = SharedKafka()
+    service.relay("billing", WITHOUT_4)
+    applications = [declare_relay("billing", max_delay="5s")]
+    audit(service, applications=applications)
+    (file,) = (tmp_path / "output/silver/group_position").rglob("*.parquet")
+    file.write_bytes(file.read_bytes()[:100])
+    service.wait(60)
+    assert audit(service, applications=applications).lost == {"billing": {4}}
 
 
 @pytest.mark.full

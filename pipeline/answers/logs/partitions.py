@@ -21,8 +21,11 @@ from pipeline.answers.producers.transactions import (
 )
 from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect import get_detector, hanging_transaction
+from pipeline.detect.markers.classes import TORN
+from pipeline.detect.mixed_epochs import SHARED_MARKER
 from pipeline.detect.replica_divergence import is_about_outcomes
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
+from pipeline.gold.declared_outputs import select_by_output
 from pipeline.model.advice import Step
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
@@ -376,8 +379,21 @@ def _describe_state(
     free = [row for row in replicas if (row["topic"], row["partition"]) not in copy.blockers]
     if unread := [*absent, *(name_partition(row) for row in free if is_partly_read(copy, row))]:
         lines.append(_describe_unread(name, unread, is_blocked=bool(blockers or hangs)))
+    lines += _cite_damage(copy, replicas)
     lines += list_objections(copy, replicas)
     return [*(lines or _describe_unhindered(name, replicas)), *_describe_unchecked(copy, replicas)]
+
+
+def _cite_damage(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
+    """Warns of records with the wrong outcome, and of those that a pipeline has not delivered here."""
+    names = set(map(name_partition, replicas))
+    findings = [
+        row
+        for row in copy.findings
+        if row.is_of(TORN, SHARED_MARKER) and row.partition_name in names
+    ]
+    findings += select_by_output(copy.findings, copy.declarations, replicas[0]["topic"])
+    return _shorten_each_kind([cite_finding("WARNING", finding) for finding in findings])
 
 
 def find_unchecked_offsets(copy: CopyTables, replicas: Sequence[Row]) -> dict[str, range]:

@@ -32,9 +32,7 @@ _AGAINST_DECISION = {
     MarkerAlignment.UNEXPECTED: "No coordinator decided that.",
     MarkerAlignment.MANUAL_ABORT: "No coordinator decided that.",
 }
-_MAYBE_MERGED = (
-    "That marker may belong to a later transaction than the first records, and not to their own."
-)
+_MAYBE_MERGED = "That marker may have ended two transactions. Then the records of the first can have the wrong outcome."
 _MERGED = (
     "An earlier marker was lost, so this one may have ended two transactions. The coordinator decided the opposite "
     "for the first of them, but the later records may have the right outcome."

@@ -16,6 +16,8 @@ from pipeline.replay.markers.labels import MarkerStatus
 from schemas import silver
 
 CODE = "marker_audit"
+FIRST_ENDED = "first batch that it ended"
+"""The name of a piece of evidence, by which `show` finds the finding about a record. Stored runs have it too."""
 TORN = FindingClass(
     CODE,
     "torn",

@@ -16,7 +16,7 @@ from pipeline.detect.common.epoch_records import (
 )
 from pipeline.detect.common.rows import PartitionTxn, TransactionPartition
 from pipeline.detect.hangs.open_transactions import WHY_MARKERS_GET_LOST
-from pipeline.detect.markers.classes import TORN
+from pipeline.detect.markers.classes import FIRST_ENDED, TORN
 from pipeline.detect.markers.remedies import REMEDIES
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
@@ -102,6 +102,7 @@ def _describe(txn: PartitionTxn, torn: Sequence[EpochRecords]) -> Finding:
         refuted_by="a record of __transaction_state that is not in the copy and decided otherwise",
         places=[
             txn.cite(txn.marker_offset, "marker"),
+            txn.cite(first.first_offset, FIRST_ENDED),
             *([txn.cite_transaction()] if is_proven else []),
         ],
         ranges=ranges,
@@ -114,8 +115,8 @@ def advise_separating(txn: PartitionTxn) -> Advice:
         return Advice()
     return Advice(
         Step(
-            f"The later records at offsets {txn.first_offset}..{txn.last_offset} of {txn.name} may belong to the "
-            "producer's next transaction, and have the right outcome. So use the application's log to pick only the "
-            "records of the torn transaction."
+            f"Offsets {txn.first_offset}..{txn.last_offset} of {txn.name} may also hold records of the producer's next "
+            "transaction, which have the right outcome. So use the application's log to pick only the records of the "
+            "torn transaction."
         )
     )

@@ -219,6 +219,8 @@ class ApplicationView(NamedTuple):
             return f"It has {' and '.join(parts)}."
         if self.possible_losses:
             return "It may have lost records. The logs do not show whether it did, or whether that was intended."
+        if not all(delivery.latest.is_complete for delivery in self.deliveries):
+            return "The audit could not tell whether all its records have arrived."
         scope = "what could be checked" if self.unchecked else "the logs"
         text = f"Nothing in {scope} shows a fault of this application"
         if count := len(self.topic_findings):

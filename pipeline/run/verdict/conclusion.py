@@ -125,7 +125,7 @@ def conclude(
     `facts` are the parts of the summary that do not depend on the gate, and `suppressions` is the usage of each entry.
     `earlier_checks` are the results of the last judgement, if the run is judged again.
     """
-    shown = select_findings(findings, config.selection)
+    shown = select_findings(findings, config.selection, facts.get("declared_applications", ()))
     doubts = [
         *read_doubts(facts),
         *explain_unproved(shown, facts.get("lost_proofs", {}), config),

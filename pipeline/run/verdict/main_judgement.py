@@ -7,10 +7,12 @@ summary.
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, cast
 
 from pipeline.gold import findings as finding_rows
+from pipeline.gold.declared_outputs import select_by_output
 from pipeline.model.finding import Finding
 from pipeline.model.summary import MainJudgement, Summary
 from pipeline.report.causes import find_consequences
@@ -28,7 +30,9 @@ def read_findings(tables: RunTables) -> list[Finding]:
     return list(map(Finding.from_row, tables.read(gold.FINDING).to_pylist()))
 
 
-def select_findings(findings: list[Finding], selection: Selection) -> list[Finding]:
+def select_findings(
+    findings: list[Finding], selection: Selection, declarations: Sequence[Mapping[str, Any]] = ()
+) -> list[Finding]:
     """Applies a selection. `--since` keeps the faults that have not ended, and their consequences."""
     ongoing_ids = set()
     if selection.since_ms is not None:
@@ -43,19 +47,20 @@ def select_findings(findings: list[Finding], selection: Selection) -> list[Findi
         for consequence_id, cause_id in find_consequences(unresolved).items():
             if cause_id in ongoing_ids:
                 ongoing_ids.add(consequence_id)
-    without_since = selection.model_copy(update={"since_ms": None})
+    losses = select_by_output(findings, declarations, selection.topics) if selection.topics else []
+    wider = dict.fromkeys(ongoing_ids, selection.model_copy(update={"since_ms": None}))
+    wider |= {loss.finding_id: selection.model_copy(update={"topics": None}) for loss in losses}
     return [
         finding
         for finding in findings
-        if finding_rows.is_selected(
-            finding, without_since if finding.finding_id in ongoing_ids else selection
-        )
+        if finding_rows.is_selected(finding, wider.get(finding.finding_id, selection))
     ]
 
 
 def select_judged(findings: list[Finding], summary: Summary) -> list[Finding]:
     """Returns the findings that the verdict of a summary is about."""
-    return select_findings(findings, Selection.model_construct(**summary.get("selection", {})))
+    selection = Selection.model_construct(**summary.get("selection", {}))
+    return select_findings(findings, selection, summary.get("declared_applications", ()))
 
 
 def set_aside(

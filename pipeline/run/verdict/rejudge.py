@@ -101,12 +101,13 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     judged_selection = Selection.model_construct(**summary.get("selection", {}))
     if not summary["shown"]:
         config = config.model_copy(update={"selection": judged_selection})
-    shown = select_findings(run.findings, config.selection)
+    declarations = run.summary.get("declared_applications", ())
+    shown = select_findings(run.findings, config.selection, declarations)
     conclusion.add_overview(run.tables, summary, run.findings, config, summary.get("selection", {}))
     result = AuditResult(run.run_id, verdict, summary["exit_code"], summary, shown, directory)
     gate = {key: value for key, value in run.summary["gate"].items() if key in Gate.model_fields}
     judged_with = Gate.model_validate(gate)
-    judged = select_findings(run.findings, judged_selection)
+    judged = select_findings(run.findings, judged_selection, declarations)
     _add_missing_figures(config.output, run, spark_options)
     earlier_runs = _read_earlier_runs(config.output, run)
     conclusion.render(
