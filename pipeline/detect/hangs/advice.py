@@ -282,7 +282,8 @@ class Hang:
 
     def _resolve_unknown(self, basis: Basis) -> Iterator[Step]:
         records = self._records
-        yield Step(OUTCOME_UNKNOWN.format(records=records), stage=Stage.FACT)
+        unknown = OUTCOME_UNKNOWN.format(records=records)
+        yield Step(f"{unknown} The application's logs may help.", stage=Stage.FACT)
         why = _WHY_UNKNOWN[basis].format(
             records=records, partition=self._partition, owner=self._owner
         )
@@ -302,7 +303,7 @@ class Hang:
             if self.is_offsets
             else "If you commit, consumers see all these records, including any that the application never committed."
         )
-        costs = f"{self._explain_wrong_abort()} {wrong_commit}"
+        costs = f"{self._explain_wrong_abort()} {wrong_commit} An audit may then show mixed_epochs."
         if basis.points_to_commit:
             yield Step(f"Do not abort. {costs}", stage=Stage.COST)
             yield self._finish_commit(
@@ -310,13 +311,8 @@ class Hang:
             )
             return
         yield Step(
-            f"You can commit the {records} or abort them. {costs} The application's logs may help.",
+            f"You can commit the {records} or abort them. {costs}",
             stage=Stage.COST,
-        )
-        yield Step(
-            "After a commit, an audit may report mixed_epochs, because it cannot know that you chose this outcome. "
-            "Suppress that finding.",
-            stage=Stage.PREVENTION,
         )
         yield self._finish_commit("If you choose to commit, this is your last step.")
         yield Step(STOP_BEFORE_ABORT.format(records=records), stage=Stage.STOP_FOR_ABORT)
