@@ -75,12 +75,13 @@ def test_fetched_findings_equal_those_of_the_disks(fetched):
     assert again.fetched_bytes == 0
 
     hangs = {row[-1] for row in whole.alarms if row[0] == "hanging_transaction"}
+    zombies = {("mixed_epochs", *row[1:4]) for row in whole.alarms if row[0] == "zombie_write"}
     for cut, result in zip(cuts, cut_results, strict=True):
         for log in result.logs:
             if log.task.partition.topic in INTERNAL_TOPICS:
                 assert log.task.start_offset == log.task.readable_offset
-        # Without the batches before it, a fault may get another class.
-        assert {row[:4] for row in cut.alarms} <= {row[:4] for row in whole.alarms}
+        # Without the batches before it, a fault may get another class, and a zombie may show only by its epoch.
+        assert {row[:4] for row in cut.alarms} <= {row[:4] for row in whole.alarms} | zombies
         assert hangs <= {row[-1] for row in cut.alarms}
         assert cut.doubts == whole.doubts
         assert cut.remote_partitions <= disks.remote_partitions
