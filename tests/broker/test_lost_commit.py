@@ -243,10 +243,13 @@ def test_before_and_after_compaction(lab):
         assert consume(lab, payer.partition) == payer.values
     assert consume(lab, 4) == [b"first", b"second"]
     known = list_alarms(first_audit + second_audit)
+    third_audit = audit(lab, "third")
+    # A first audit does not know that a commit was a repair. The cleaner decides which trace of the loss remains.
+    traces = [row for row in third_audit if row["class"] in ("missing", "shared_marker")]
+    assert {row["partition"] for row in traces if row["topic"] == TOPIC} == {0, 1, 2, 4}
+    assert {row["topic"] for row in traces} == {TOPIC, OFFSETS_TOPIC}
     # The abort went against the COMMIT marker in receipts, and the logs do not show that the records were sent again.
-    # Each of these audits is a first one, so none knows that the commit by hand was a repair.
-    mixed, torn = (row for row in audit(lab, "third") if list_alarms([row]) - known)
-    assert (mixed["code"], mixed["partition"]) == ("mixed_epochs", committing.partition)
+    (torn,) = (row for row in third_audit if list_alarms([row]) - known - list_alarms(traces))
     assert (torn["class"], torn["topic"], torn["partition"]) == ("torn", TOPIC, aborting.partition)
     assert "already repaired" in torn["advice_steps"][0]["instruction"]
 
