@@ -230,7 +230,7 @@ def test_a_partition_transaction_from_data_to_marker() -> None:
             max_epoch_before=None, first_sequence=0, first_append_ms=None, irregular_count=0,
             marker_offset=15, marker_type=ABORT, marker_epoch=2, marker_coordinator_epoch=6,
             marker_leader_epoch=4, marker_ms=NOW_MS + 9, coordinator_epoch_before=None,
-            last_irregular_offset=None,
+            last_irregular_offset=None, first_timestamp_ms=NOW_MS, first_leader_epoch=0,
         )
     ]  # fmt: skip
 
