@@ -77,9 +77,11 @@ def find_foreign_markers(
             late + skipped, key=lambda entry: entry.reason is not Reason.MAY_BE_SKIPPED
         )
     for find_aborted in (_find_aborted_by_epoch, _find_aborted_by_time):
-        known = {found.marker for found in foreign if found.reason is not Reason.MAY_BE_SKIPPED}
+        explained_markers = {
+            row.marker for row in foreign if row.reason is not Reason.MAY_BE_SKIPPED
+        }
         by_hand = find_aborted(partition, alignments, ends_records)
-        foreign += [found for found in by_hand if found.marker not in known]
+        foreign += [row for row in by_hand if row.marker not in explained_markers]
     return foreign
 
 

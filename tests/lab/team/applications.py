@@ -43,6 +43,7 @@ class Application:
                 self.step()
 
     def step(self) -> None:
+        """Each subclass does one round of its work here."""
         raise NotImplementedError
 
 
@@ -83,6 +84,7 @@ class Reader(Application):
             self._consumer.commit(asynchronous=False)
 
     def write(self, records: list) -> None:
+        """Each subclass writes the records to its own kind of output."""
         raise NotImplementedError
 
 
