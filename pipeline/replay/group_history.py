@@ -9,7 +9,7 @@ but a partition that looks unmoved since some time has not moved. After any othe
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -276,9 +276,46 @@ class HistoryReplay:
         is_transactional: bool,
     ) -> None:
         """Takes a commit that has taken effect."""
+        group, position = self._locate(key, record_offset, time_ms)
+        self._move(group, position, offset, owner, record_offset, time_ms, is_transactional)
+
+    def commit_plain(
+        self,
+        keys: Sequence[tuple[str, str, int]],
+        owners: Sequence[PartitionOwner],
+        commits: Iterable[tuple[int, int, int, int]],
+    ) -> None:
+        """Does what `commit` does for many plain commits, but looks up each key only once.
+
+        Args:
+            keys: The groups, topics and partitions.
+            owners: The owner for each key.
+            commits: The number of the key, the committed offset, the record's offset and its time.
+        """
+        located: dict[int, tuple[GroupHistory, _Position]] = {}
+        for number, offset, record_offset, time_ms in commits:
+            if number not in located:
+                located[number] = self._locate(keys[number], record_offset, time_ms)
+            group, position = located[number]
+            self._move(group, position, offset, owners[number], record_offset, time_ms, False)
+
+    def _locate(
+        self, key: tuple[str, str, int], record_offset: int, time_ms: int
+    ) -> tuple[GroupHistory, _Position]:
         group_id, topic, partition = key
         group = self._get_group(group_id)
-        position = _get_position(group, topic, partition, record_offset, time_ms)
+        return group, _get_position(group, topic, partition, record_offset, time_ms)
+
+    def _move(
+        self,
+        group: GroupHistory,
+        position: _Position,
+        offset: int,
+        owner: PartitionOwner,
+        record_offset: int,
+        time_ms: int,
+        is_transactional: bool,
+    ) -> None:
         is_reset = position.unresolved and IncidentKind.RESET in position.unresolved
         if offset < 0:
             if position.offset is not None and not is_reset:

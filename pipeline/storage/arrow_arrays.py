@@ -48,11 +48,10 @@ def build_batch(schema: pa.Schema, columns: Mapping[str, Any], row_count: int) -
 
 def to_list(column: pa.Array) -> list[Any]:
     """Does what `to_pylist` does for integers, booleans and strings, several times as fast."""
-    if not pa.types.is_integer(column.type):
+    if not column.null_count or not pa.types.is_integer(column.type):
         return list(column.to_numpy(zero_copy_only=False).tolist())
     values = to_longs(column, 0).astype(object)
-    if column.null_count:
-        values[column.is_null().to_numpy(zero_copy_only=False)] = None
+    values[column.is_null().to_numpy(zero_copy_only=False)] = None
     return list(values.tolist())
 
 

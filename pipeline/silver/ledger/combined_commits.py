@@ -7,7 +7,9 @@ takes. So those of one partition travel together in a few rows, as the expected 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import accumulate, pairwise
 
+import numpy as np
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
@@ -37,7 +39,9 @@ def combine_by_partition(described: Iterable[pa.RecordBatch]) -> Iterator[pa.Rec
         ]
         first_rows = [rows[0] for rows in groups]
         columns = {name: commits[name].take(first_rows) for name in _ADDRESS}
-        packed = [_pack(commits.take(rows)) for rows in groups]
+        ordered = commits.take(np.concatenate(groups))
+        bounds = pairwise(accumulate(map(len, groups), initial=0))
+        packed = [_pack(ordered[start:end]) for start, end in bounds]
         columns["commits"], columns["commit_bytes"] = zip(*packed, strict=True)
         yield build_batch(parse_ddl(COMBINED), columns, len(groups))
 

@@ -198,21 +198,14 @@ class CommittedOffsetReplay:
         for record in map(CommitRecord._make, zip(*columns, owners, strict=True)):
             outcomes += self._replay.apply_commit(record)
 
-        for number, offset, record_offset, time_ms in zip(
+        moves = zip(
             commits.key_numbers.tolist(),
             to_list(rows["committed_offset"]),
             to_list(rows["base_offset"]),
             _list_times(rows),
             strict=True,
-        ):
-            self._history.commit(
-                keys[number],
-                offset,
-                owners[number],
-                record_offset=record_offset,
-                time_ms=time_ms,
-                is_transactional=False,
-            )
+        )
+        self._history.commit_plain(keys, owners, moves)
         return commits.expand(self._build_rows(outcomes))
 
     def _apply_each(

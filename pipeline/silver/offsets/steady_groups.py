@@ -1,7 +1,7 @@
-"""Replays the commits of *steady* groups as arrays. In one step of a log, such a group has only plain commits.
+"""Replays the commits of *steady* groups as arrays. In one step of a log, those have no transactions or tombstones.
 
-Each of those counts at once, and has the same owner as the other commits of its key. So the replay needs to take only
-the last one of each key. If offset 4 was committed before the step, that gives one row:
+After the group's last rebalance, each commit counts at once, and has the same owner as the other commits of its key. So
+the replay needs to take only the last one of each key. If offset 4 was committed before, that gives one row:
 
     record_offset   committed_offset   previous_committed_offset   owner
     30              9                  4                           a
@@ -40,17 +40,31 @@ PREVIOUS_COLUMNS = ("committed_offset", "is_transactional", "record_offset")
 
 
 def find_steady_commits(rows: pa.RecordBatch, unsettled_groups: Collection[str]) -> Mask:
-    """Flags the rows of the steady groups. The caller has checked that no record is missing."""
+    """Flags the commits of the steady groups after their last group records. No record may be missing."""
     if "committed_offset" not in rows.schema.names:
         return np.zeros(len(rows), np.bool_)
-    has_offset = rows["committed_offset"].is_valid().to_numpy(zero_copy_only=False)
-    is_plain = has_offset & (to_longs(rows["is_transactional"], 0) == 0)
-    other_groups = rows["group_id"].filter(~is_plain).unique().drop_null().to_pylist()
-    return np.asarray(is_plain & ~has_value(rows["group_id"], *other_groups, *unsettled_groups))
+    group_ids = rows["group_id"]
+    is_plain = _is_set(rows, "committed_offset") & (to_longs(rows["is_transactional"], 0) == 0)
+    is_group_record = _is_set(rows, "value_version") & _is_set(rows, "record_type")
+    other_groups = group_ids.filter(~is_plain & ~is_group_record).unique().drop_null().to_pylist()
+    is_steady = is_plain & ~has_value(group_ids, *other_groups, *unsettled_groups)
+    if is_group_record.any():
+        groups = to_longs(group_ids.dictionary_encode("encode").indices, 0)
+        last_records = np.full(groups.max() + 1, -1)
+        np.maximum.at(last_records, groups[is_group_record], np.flatnonzero(is_group_record))
+        is_steady &= np.arange(len(rows)) > last_records[groups]
+    return np.asarray(is_steady)
+
+
+def _is_set(rows: pa.RecordBatch, name: str) -> Mask:
+    """A step has only the columns of those tables of which it has rows."""
+    if name not in rows.schema.names:
+        return np.zeros(len(rows), np.bool_)
+    return np.asarray(rows[name].is_valid().to_numpy(zero_copy_only=False))
 
 
 class SteadyCommits:
-    """The bronze rows of the steady groups in one step.
+    """The bronze rows that `find_steady_commits` has flagged in one step.
 
     Attributes:
         key_numbers: Numbers the group, topic and partition of each row.
