@@ -1,0 +1,24 @@
+"""A proof that is recovered from an earlier run's finding is still subject to the corrections of later releases."""
+
+from pathlib import Path
+
+from pipeline.model.version import VERSION
+from pipeline.run import recovered_proofs
+from pipeline.tables import stored
+from pipeline.tables.run_tables import RunTables
+from schemas import gold
+from tests.support.archives import unpack_archive
+
+
+def test_a_recovered_proof_has_the_rule_version_that_its_release_stored(tmp_path):
+    unpack_archive(Path(__file__).parents[1] / "delivery" / "changes-1723cb12.tar.xz", tmp_path)
+    output = str(tmp_path / "output")
+    (run,) = stored.read_completed_runs(output)
+    rows = stored.read_small_table(gold.PROOF, output, run["run_id"])
+    proofs = recovered_proofs.recover_proofs([], [run], RunTables(output, "next"))
+    assert {proof.rule_version for proof in proofs} == {row["rule_version"] for row in rows} == {3}
+
+
+def test_the_previous_release_has_its_rule_version():
+    major, minor, _ = map(int, VERSION.split("."))
+    assert (major, minor - 1) in recovered_proofs._RULE_VERSIONS
