@@ -8,6 +8,8 @@ import pyarrow as pa
 import pytest
 
 from pipeline.coverage.nights.night import NightLog
+from pipeline.inputs.fetch_notes import FetchedLog, FetchNotes
+from pipeline.inputs.group_positions import GroupPosition
 from pipeline.run.expiry import list_retained_runs
 from pipeline.run.nights import accepted_gaps
 from pipeline.run.nights.accepted_gaps import RepartitionSigns
@@ -60,6 +62,24 @@ def test_only_a_running_group_may_lag_behind_its_purge(changes, is_still, is_con
     facts.config.copy_started_ms = 501_000
     with mock.patch.object(accepted_gaps, "has_stood_still", return_value=is_still):
         assert accepted_gaps._has_consumed(facts, None, commit, 10, 40) == is_consumed
+
+
+@pytest.mark.parametrize(
+    ("offsets", "has_grown", "has_passed"),
+    [
+        pytest.param((40, 40), False, True, id="committed"),
+        pytest.param((30, 35), False, True, id="reading"),
+        pytest.param((35, 35), True, True, id="writing"),
+        pytest.param((35, 35), False, False, id="stopped"),
+        pytest.param((10, 10), True, False, id="before the gap"),
+    ],
+)
+def test_only_a_running_pipeline_may_lag_behind_its_purge(offsets, has_grown, has_passed):
+    answers = [GroupPosition(asked_ms=0, offsets={"inner": {0: offset}}) for offset in offsets]
+    notes = FetchNotes(logs={"inner": {0: FetchedLog(start_offset=40, has_grown=has_grown)}})
+    facts = mock.Mock()
+    facts.plan.log_dirs = [SimpleNamespace(fetch=notes, copy=0)]
+    assert accepted_gaps._has_passed(facts, answers, "inner", 0, 10, 40) == has_passed
 
 
 class Log(NamedTuple):

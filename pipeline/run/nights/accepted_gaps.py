@@ -10,10 +10,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple
 
+from pipeline.coverage.fetches.fetched_copies import list_notes
 from pipeline.coverage.fetches.fetched_state import build_fetched_states
 from pipeline.coverage.fetches.topic_scope import find_positions
 from pipeline.coverage.nights.night import Night
 from pipeline.coverage.replicas.replica_facts import has_stood_still
+from pipeline.inputs.group_positions import GroupPosition
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Span
 from pipeline.model.summary import AcceptedGap
@@ -85,11 +87,23 @@ def _find_purging_pipelines(
     """`--scope topics` has none of the signs. But a record that is lost inside a pipeline is missing in its output."""
     positions = find_positions(facts.plan)
     for entry in facts.config.pipelines:
-        offsets = positions[entry.name][-1].offsets if entry.name in positions else {}
-        for (topic, partition), (_, end) in gaps.items():
+        if entry.name not in positions:
+            continue
+        for (topic, partition), gap in gaps.items():
             is_inside = has_repartition_name(entry.name, topic) and topic not in entry.inputs
-            if is_inside and offsets.get(topic, {}).get(partition, 0) >= end:
+            if is_inside and _has_passed(facts, positions[entry.name], topic, partition, *gap):
                 yield (topic, partition), entry.name
+
+
+def _has_passed(
+    facts: Facts, answers: Sequence[GroupPosition], topic: str, partition: int, start: int, end: int
+) -> bool:
+    """A fetch asks for the positions before it reads the logs, and a running application purges on in between."""
+    offset = answers[-1].offsets.get(topic, {}).get(partition, 0)
+    logs = (notes.get_log(topic, partition) for notes in list_notes(facts.plan))
+    has_written = any(log and log.has_grown for log in logs)
+    has_moved = offset > answers[0].offsets.get(topic, {}).get(partition, offset)
+    return offset >= end or (offset > start and (has_written or has_moved))
 
 
 def _find_purging_groups(
