@@ -6,6 +6,7 @@ import sys
 from contextlib import nullcontext
 
 import pytest
+from hypothesis import HealthCheck, settings
 
 from tests.support.no_jvm import forbid_jvm, is_fast
 from tests.support.parts import PARTS, find_part, may_hold
@@ -17,6 +18,11 @@ from tests.support.shared_spark import get_spark
 pytest.register_assert_rewrite("tests.lab.lab", "tests.delivery.connector_checks")
 os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
+# A busy machine must not fail a test.
+settings.register_profile(
+    "untimed", settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
+settings.load_profile("untimed")
 
 
 def pytest_addoption(parser):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from pipeline.replay.combined import number_combinations
@@ -18,7 +18,6 @@ def columns(rows: list[tuple[int, int, int]]) -> list[np.ndarray]:
     return list(np.array(rows, np.int64).reshape(-1, 3).T)
 
 
-@settings(suppress_health_check=[HealthCheck.too_slow], deadline=None)
 @given(ROWS, ROWS)
 def test_each_combination_has_one_number_in_order(
     rows: list[tuple[int, int, int]], others: list[tuple[int, int, int]]
