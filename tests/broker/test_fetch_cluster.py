@@ -8,9 +8,11 @@ import pytest
 from kafka import KafkaAdminClient
 from kafka.errors import ElectionNotNeededError
 
+import jobs.fetch
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.fetch.batches import NO_LEADER, explain_error
+from pipeline.cluster.fetch.cluster import fetch_cluster
 from pipeline.coverage.fetches import fetched_copies
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.settings.config import Config
@@ -81,7 +83,20 @@ def test_a_fetch_finds_what_the_disks_of_a_fleet_show(version, tmp_path):
     }
 
 
-def test_load_leader_changes_and_a_dying_broker(version, tmp_path):
+@pytest.fixture
+def fetch_results(monkeypatch):
+    """The results of the test's fetches. Unlike the printed output, they have the bytes of each log."""
+    results = []
+
+    def fetch_and_keep(*arguments):
+        results.append(fetch_cluster(*arguments))
+        return results[-1]
+
+    monkeypatch.setattr(jobs.fetch, "fetch_cluster", fetch_and_keep)
+    return results
+
+
+def test_load_leader_changes_and_a_dying_broker(version, tmp_path, fetch_results):
     settings = {"auto.leader.rebalance.enable": "false", "log.cleaner.backoff.ms": 1000}
     with (
         start_lab(version, tmp_path / "lab", settings, nodes=3) as lab,
@@ -116,7 +131,14 @@ def test_load_leader_changes_and_a_dying_broker(version, tmp_path):
                 time.sleep(1)
                 assert not fetching.done()
                 disturb()
-                assert fetching.result()["fetched_bytes"] < 2 * 150 * 16_000
+                fetching.result()
+                # What the workers add to the other topics depends on how long the last audit took.
+                bulk_bytes = sum(
+                    log.fetched_bytes
+                    for log in fetch_results[-1].logs
+                    if log.task.partition.topic == "bulk"
+                )
+                assert bulk_bytes == pytest.approx(150 * 16_000, rel=0.1)
                 bulk = _audit_without_alarm(copy).list_replayed("bulk")
                 assert [(log.history_start_offset, log.log_end_offset) for log in bulk] == [
                     (0, 800 * night)
