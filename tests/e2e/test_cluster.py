@@ -39,6 +39,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("cluster")
     (folder / "driver" / "events").mkdir(parents=True)
     shutil.copytree(SAMPLE / "logs", folder / "logs")
+    shutil.copytree(SAMPLE / "logs", folder / "driver" / "logs")
     return folder
 
 
@@ -143,7 +144,7 @@ def test_input_and_output_on_azure(
     ("logs", "output", "message"),
     [
         ("../logs", "hidden", "--output ... hidden"),
-        (str(SAMPLE / "logs"), "../refused", f"--input ... logs: {INPUT_UNREADABLE}"),
+        ("logs", "../refused", f"--input ... logs: {INPUT_UNREADABLE}"),
         (
             "../logs",
             "s3://audits/refused",
