@@ -26,7 +26,7 @@ from schemas.table import Table
 
 if TYPE_CHECKING:
     from great_expectations.datasource.fluent.interfaces import Batch
-    from pyspark.sql import DataFrame
+    from pyspark.sql import DataFrame, Row
 
 _COLUMN_ARGUMENTS = ("column", "column_A", "column_B", "column_list")
 _TEXT_ARGUMENTS = re.compile(r"regex|pattern|value_(pairs_)?set|query|row_condition")
@@ -159,11 +159,13 @@ def _validate(batch: Batch, suite: ExpectationSuite, table: Table) -> Iterator[V
             yield {**validation, "rows": [_format_row(row, columns) for row in rows]}
 
 
-def _format_row(row: Mapping[str, object], columns: Container[str] | None) -> str:
+def _format_row(row: Mapping[str, object] | Row, columns: Container[str] | None) -> str:
     """Without `columns`, the text has all of them."""
+    # Older versions of Great Expectations return Spark's own rows.
+    cells = row if isinstance(row, Mapping) else row.asDict()
     return ", ".join(
         f"{name}={_quote(value)}"
-        for name, value in row.items()
+        for name, value in cells.items()
         if columns is None or name in columns
     )
 

@@ -169,7 +169,11 @@ def test_a_running_session_gives_the_same_results(
 def test_the_lowest_versions_pass_the_tests_of_the_gate(platform: Platform, tmp_path: Path) -> None:
     """These include a team's suite and Data Docs. Only what the platform lacks comes from the tests' environment."""
     code = f"import sys; sys.path.append({sysconfig.get_path('purelib')!r}); import pytest; sys.exit(pytest.main())"
-    modules = ("tests/gate/test_checkpoint.py", "tests/gate/test_events.py")
+    modules = (
+        "tests/gate/test_checkpoint.py",
+        "tests/gate/test_events.py",
+        "tests/gate/test_own_suites.py",
+    )
     options = ("-p", "no:kafka_audit", "-m", "not full", "--basetemp", tmp_path / "temp")
     platform.run(ROOT, platform.python, "-c", code, *modules, *options)
 
