@@ -11,7 +11,6 @@ from pipeline.gold.findings import run_detector
 from tests.applications.plain_consumers import CASES, write_consumers
 from tests.support import harness
 from tests.support.shared_fixtures import shared_fixture
-from tests.support.shared_spark import map_together
 
 VARIANTS = {
     "classic": {},
@@ -22,34 +21,34 @@ VARIANTS = {
 
 
 @shared_fixture
-def findings(root):
-    def find(name):
-        audit = harness.read(write_consumers(root / name, **VARIANTS[name]))
-        return list(run_detector(DETECTOR, audit))
-
-    return dict(zip(VARIANTS, map_together(find, list(VARIANTS)), strict=True))
+def findings(root, variant):
+    return list(run_detector(DETECTOR, harness.read(write_consumers(root, **VARIANTS[variant]))))
 
 
-def test_each_history_gets_its_finding_under_both_protocols(findings):
-    for variant in ("classic", "consumer"):
-        assert {
-            name: [(row.label, row.severity) for row in findings[variant] if row.group_id == name]
-            for name in CASES
-        } == {name: wanted for name, (_, wanted) in CASES.items()}
+@pytest.mark.parametrize("variant", ["classic", pytest.param("consumer", marks=pytest.mark.slow)])
+def test_each_history_gets_its_finding(findings):
+    assert {
+        name: [(row.label, row.severity) for row in findings if row.group_id == name]
+        for name in CASES
+    } == {name: wanted for name, (_, wanted) in CASES.items()}
 
 
-def test_compaction_adds_no_alarm(findings):
-    for finding in findings["classic-compacted"] + findings["consumer-compacted"]:
-        if finding.severity != "info":
-            assert (finding.label, finding.severity) in CASES[finding.group_id][1]
-    alarms = [row.group_id for row in findings["classic-compacted"] if row.severity != "info"]
-    assert "stuck" in alarms
+@pytest.mark.slow
+@pytest.mark.parametrize("variant", ["classic-compacted", "consumer-compacted"])
+def test_compaction_adds_no_alarm(findings, variant):
+    alarms = [row for row in findings if row.severity != "info"]
+    for alarm in alarms:
+        assert (alarm.label, alarm.severity) in CASES[alarm.group_id][1]
+    if variant == "classic-compacted":
+        assert "stuck" in [alarm.group_id for alarm in alarms]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("variant", ["classic"])
 def test_findings_name_their_records(findings):
     assert {
         row.group_id: [(*item[1:5], item.is_exact) for item in row.ranges]
-        for row in findings["classic"]
+        for row in findings
         if row.ranges
     } == {
         "reset_to_latest": [(0, 10, 99, "lost", False)],

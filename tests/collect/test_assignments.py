@@ -39,6 +39,7 @@ def stored(tmp_path):
     return tmp_path / "stored"
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("method", ["collected", "fetched"])
 def test_emptied_assignments_are_unknown(method, stored):
@@ -93,6 +94,7 @@ def test_a_fetch_of_either_format_keeps_compacted_history(version, stored, tmp_p
     assert served.fetch_into(copy).fetched_bytes == 0
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_emptied_members_stay_unknown_beside_newer_records(stored, tmp_path):
     served = serve(write_history(tmp_path / "logs", THREE_PROTOCOLS))

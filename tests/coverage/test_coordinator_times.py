@@ -9,7 +9,7 @@ from schemas import bronze
 from tests.support import harness
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 STEPS_MS = {-400_000: 0.001, -5: 0.099, 0: 0.1, 300: 0.3, 2_000: 0.3, 40_000: 0.2}
 

@@ -68,6 +68,7 @@ def snapshot_audit(root, kept):
     return audit, list(damaged_log.find(audit))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kept", "judged"),
     [(BATCHES, (4, 7, 12)), (BATCHES[1:], (7, 12)), (BATCHES[:3], (4, 7)), ([], ())],
@@ -94,6 +95,7 @@ def index_findings(root, outcome, entries, cleaner_offset):
     return list(visibility.find(harness.read(root)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("outcome", "entries", "cleaner_offset", "expected"),
     [
@@ -205,6 +207,7 @@ def explanations_of_regression(root, batch_offset):
     return [finding.explanation for finding in damaged_log.find(harness.read(root))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("batch_offset", "is_twice"), [(2, True), (0, False)])
 def test_a_known_defect_is_named_for_an_offset_that_occurs_twice(
     explanations_of_regression, is_twice

@@ -22,7 +22,7 @@ from tests.support.builders import EMPTY, NOW_MS, ONGOING
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 HANGING = {"hanging_transaction/not_in_transaction", "lso_pinned/pinned"}
 COMMIT = builders.Rec(builders.offset_key("group", TOPIC, 0), builders.offset_value(5))

@@ -13,7 +13,7 @@ from tests.support.following import follow
 from tests.support.score import find_mismatches, read_expectation
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 FAULTS = Path(__file__).parents[1] / "faults"
 CHECK_AND_ABORT = ["describe", "abort", "abort"]
@@ -452,7 +452,6 @@ def nights_of_old_protocol(root):
     return follow(*nights, codes={"hanging_transaction", "marker_audit"})
 
 
-@pytest.mark.slow
 def test_an_abort_after_a_lost_commit_is_reported_although_no_hang_was_proven(
     nights_of_old_protocol,
 ):

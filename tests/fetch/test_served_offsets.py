@@ -238,6 +238,7 @@ def test_a_correct_coordinator_is_quiet(outcome):
     assert outcome == ([], 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "story",
     [
@@ -281,6 +282,7 @@ def on_kafka_4(root, story):
     return detect(read(cluster, root, Config(kafka_version="4.1.0")))[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("story", [replication_timed_out, commit_dropped])
 def test_the_new_coordinator_is_held_to_every_commit_and_has_no_race(on_kafka_4):
     (finding,) = on_kafka_4
@@ -302,6 +304,7 @@ def after_second_fetch(root, story):
     return detect(read(cluster, root))[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("story", "certainties"), [(tombstone_compacted, []), (offset_forgotten, ["consistent_with"])]
 )
@@ -319,6 +322,7 @@ def after_aborted_first_commit(root):
     return detect(read(cluster, root))[0]
 
 
+@pytest.mark.slow
 def test_an_aborted_offset_must_not_be_served_to_a_group_without_one(after_aborted_first_commit):
     (finding,) = after_aborted_first_commit
     assert (finding.label, list_ranges(finding)) == ("ahead", [(0, 4, None)])
@@ -333,6 +337,7 @@ def redacted(root):
     return detect(audit)[0], audit.plan.log_dirs
 
 
+@pytest.mark.slow
 def test_redacted_answers_are_compared(redacted):
     (finding,), log_dirs = redacted
     assert finding.label == "behind"
@@ -350,6 +355,7 @@ def later_nights(root, fault, events):
     return detect(first, read(cluster, root / "second"), read(cluster, root / "third"))[1:]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "events"),
     [
@@ -364,6 +370,7 @@ def test_a_wrong_offset_that_no_member_asked_for_ends_as_repaired(later_nights):
     assert not later_nights[0][0].ranges
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "events", "effects"),
     [
@@ -388,6 +395,7 @@ def test_a_wrong_offset_that_a_member_may_have_used_is_not_repaired(later_nights
     assert [span.effect for span in lasting.ranges] == effects
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "events"),
     [(abort_applied, "leave"), (abort_applied, "deny_group"), (group_forgotten, "leave")],

@@ -22,7 +22,7 @@ from tests.support.log_layout import LogDir, partition_metadata
 from tests.support.recordings import recording
 from tests.support.texts import has_parts
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 SECRET = b"private-payload-"
 APPLICATION = "<b>app</b>"
 

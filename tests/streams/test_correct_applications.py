@@ -23,7 +23,7 @@ from schemas import streams
 from tests.streams import state_recordings
 from tests.streams.test_streams_state import find, read_with_state
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
