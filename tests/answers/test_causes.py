@@ -70,6 +70,7 @@ def _abort(**transaction):
     return rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("transaction", "causes"),
     [
@@ -182,6 +183,7 @@ def test_the_id_in_the_timeout_line_of_a_broker_is_answered(tmp_path):
     assert {"proven:timeout", "Transaction aborted at its timeout"} <= list_codes(*answers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("commits", "causes"),
     [

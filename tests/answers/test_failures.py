@@ -44,6 +44,7 @@ def ask(tmp_path_factory):
     return lambda history, text: answer_text(copies[history], read_paste(text))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("history", "text"),
     [

@@ -56,6 +56,7 @@ def _write(root: Path, changes: dict[str, Row], *other_ids: str) -> str:
     return stored_output.write(root, rows, summary())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("offset", "changes", "label", "code"),
     [

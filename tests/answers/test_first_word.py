@@ -65,6 +65,7 @@ def test_declared_records_are_not_called_unchecked(output):
     assert kinds == ["counted", "declared_output"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("question", "changes", "label"),
     [
@@ -89,6 +90,7 @@ def test_an_open_problem_comes_first_under_each_name(output, question, changes, 
     assert ask(_open(output, TIMEOUT | changes), question).facts[0].label == label
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "label"),
     [

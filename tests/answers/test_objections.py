@@ -39,6 +39,7 @@ def _ask(root, rows, question, findings=(), doubts=()):
     return result.facts[0].label, result
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "label", "code", "numbers"),
     [
@@ -101,6 +102,7 @@ def test_a_marker_that_ends_a_segment_can_stop_a_client(tmp_path):
     assert "2" in re.findall(r"\d+", step.text)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("question", ["orders-0", "orders", "billing"])
 @pytest.mark.parametrize(
     ("findings", "doubt", "label"),

@@ -134,6 +134,7 @@ def test_redaction_hides_ids_and_the_address(planted, tmp_path):
     assert not [name for name in ("payments", "careless", HOST) if name in json.dumps(answer)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rules", "topics", "verdict", "cause"),
     [

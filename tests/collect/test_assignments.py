@@ -25,6 +25,8 @@ from tests.support.owned_commits import (
     write_history,
 )
 
+pytestmark = pytest.mark.slow
+
 STORED = Path(__file__).with_name("groups-version-1.tar.gz")
 """`THREE_PROTOCOLS`, as the last release that wrote format 1 has collected and fetched it."""
 SEGMENT = f"{OFFSETS_TOPIC}-0/{LOG}"
@@ -39,7 +41,6 @@ def stored(tmp_path):
     return tmp_path / "stored"
 
 
-@pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("method", ["collected", "fetched"])
 def test_emptied_assignments_are_unknown(method, stored):
@@ -94,7 +95,6 @@ def test_a_fetch_of_either_format_keeps_compacted_history(version, stored, tmp_p
     assert served.fetch_into(copy).fetched_bytes == 0
 
 
-@pytest.mark.slow
 @pytest.mark.spark
 def test_emptied_members_stay_unknown_beside_newer_records(stored, tmp_path):
     served = serve(write_history(tmp_path / "logs", THREE_PROTOCOLS))

@@ -34,6 +34,7 @@ def test_many_files_are_cut_and_counted() -> None:
     assert "0020" not in line
 
 
+@pytest.mark.slow
 def test_a_leftover_segment_is_a_doubt_unless_the_topic_is_compacted(tmp_path):
     log_dir = log_layout.LogDir(tmp_path)
     log_dir.segment("orders", 0, [builders.batch(offset) for offset in range(3)])

@@ -13,6 +13,7 @@ from tests.support.log_layout import LogDir
 pytestmark = pytest.mark.spark
 
 
+@pytest.mark.slow
 def test_only_empty_segments_give_no_verdict(spark: SparkSession, tmp_path: Path) -> None:
     broker = LogDir(tmp_path / "logs")
     broker.segment("orders", 0, [])

@@ -9,7 +9,7 @@ from tests.support.builders import COMMIT, Rec
 from tests.support.log_layout import LogDir
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 MIN, MAX = -(2**63), 2**63 - 1
 

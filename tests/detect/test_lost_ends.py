@@ -18,6 +18,8 @@ from tests.support.builders import NOW_MS
 from tests.support.recordings import recording
 from tests.support.shared_fixtures import shared_fixture
 
+pytestmark = pytest.mark.slow
+
 BATCHES = [builders.batch(offset) for offset in range(3)]
 WHOLE, SHORT = b"".join(BATCHES), b"".join(BATCHES[:2])
 DAMAGED = flip_bits(WHOLE, -5, 0x01)

@@ -13,7 +13,7 @@ from tests.support import harness
 from tests.support.recordings import recording
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 Damage = Callable[[bytes], bytes]
 SEGMENT = "orders-0/00000000000000000000.log"

@@ -26,7 +26,7 @@ from tests.support.shared_fixtures import shared_fixture
 from tests.support.shared_spark import map_together
 from tests.support.texts import find_numbers
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 ONE, TWO, THREE, FOUR = 1, 2, 3, 4
 Txn = tuple[int, int, int, int]

@@ -87,6 +87,7 @@ def replay(rows, log, step):
     return commits, history, sorted(map(repr, replay.save()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_both_ways_agree(seed):
     chance = random.Random(seed)

@@ -3,8 +3,10 @@
 import re
 
 from pipeline.answers.questions import answer
+from pipeline.storage import commits
 
 
+@commits.remember_listings()  # As in `show`.
 def ask(copies, question):
     (result,) = answer(copies, question)
     return result

@@ -104,6 +104,7 @@ class _Structure(HTMLParser):
         self.tags.append(("comment",))
 
 
+@pytest.mark.slow
 def test_the_page_has_the_same_structure_and_no_control_characters(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

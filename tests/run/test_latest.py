@@ -41,6 +41,7 @@ def judge_run(output: Any, run_id: str, sequence: int, findings: list[Any]) -> N
     assert cli.run(["gate", "--output", str(output), "--run-id", run_id]) == len(findings)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("newest", ["tuesday", "latest"])
 def test_latest_leads_to_the_newest_run_and_is_no_run(tmp_path: Path, newest: str) -> None:
     latest = tmp_path / "runs" / "latest"

@@ -176,6 +176,7 @@ VALUES = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ticket", [ticket[0] for ticket in TICKETS])
 def test_changed_numbers_and_bytes_never_raise(tmp_path: Path, ticket: str) -> None:
     rng = random.Random(ticket)

@@ -14,7 +14,7 @@ from tests.lab.blocked import select_hangs
 from tests.support import builders, harness
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 START_MS = 1_800_000_000_000
 ORPHAN = OpenTransaction("orders", 0, 10, 7, 0, 1, START_MS, -1, 10, 11)
