@@ -155,6 +155,7 @@ def test_a_table_of_find_hanging_is_answered(several: Path) -> None:
     assert f"show {finding_id} --output {several}" in text
 
 
+@pytest.mark.full
 def test_every_report_names_the_timeouts(flink: Path) -> None:
     screen = _read_first_lines(flink, "gate", count=None)
     (summary,) = flink.glob("runs/*/summary.json")
@@ -180,6 +181,7 @@ def test_spark_tasks_count_timeouts_alike(spark, flink, monkeypatch):
         assert timeouts == summary["overview"]["timeouts"]
 
 
+@pytest.mark.full
 def test_a_record_that_a_timeout_aborted(flink: Path) -> None:
     result = ask(_open_copies(flink), "fl-out-0@672")
     assert result.facts[0].label == "ABORTED"
@@ -188,12 +190,14 @@ def test_a_record_that_a_timeout_aborted(flink: Path) -> None:
     assert _read_first_lines(flink, "show", "fl-in-0@0").startswith("WRITTEN")
 
 
+@pytest.mark.full
 def test_the_timeline_of_a_record_has_the_markers_of_its_transaction(flink: Path) -> None:
     text = _read_first_lines(flink, "show", "fl-out-0@672", count=None)
     assert re.search(r"Z ABORT \D*fl-out-0\D+717\b", text)
     assert re.search(r"Z ABORT \D*fl-out-1\D+33\b", text)
 
 
+@pytest.mark.full
 def test_the_log_of_the_flink_job_is_answered(flink: Path) -> None:
     log = json.loads((recording("64a") / "truth.json").read_text())["B"]["log"]
     text = _read_first_lines(flink, "show", "\n".join(log), count=None)

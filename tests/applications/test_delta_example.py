@@ -17,7 +17,7 @@ from pipeline.model.installation import ROOT
 from tests.e2e.processes import run_command
 from tests.support.score import is_alarm, read_findings
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.full]
 EXAMPLE = Path("docs/examples/delta-table")
 
 
@@ -43,7 +43,6 @@ def test_only_the_skipped_orders_are_lost(
     assert all(count in words for count in ("30 arrived", "2 pending", "5 lost")), words
 
 
-@pytest.mark.full
 @pytest.mark.usefixtures("spark")
 def test_three_steps_find_the_loss_and_the_repair_resolves_it(tmp_path: Path) -> None:
     example, output = shutil.copytree(ROOT / EXAMPLE, tmp_path / "example"), str(tmp_path / "out")
@@ -56,7 +55,6 @@ def test_three_steps_find_the_loss_and_the_repair_resolves_it(tmp_path: Path) ->
     assert list(findings[findings["class"] == "lost"]["status"]) == ["resolved"]
 
 
-@pytest.mark.full
 def test_a_dataframe_stands_for_the_table(spark, tmp_path: Path) -> None:
     rows = spark.read.format("delta").load(str(ROOT / EXAMPLE / "table"))
     rows = rows.union(rows.where("offset = 3"))
@@ -71,7 +69,6 @@ def test_a_dataframe_stands_for_the_table(spark, tmp_path: Path) -> None:
         run.assert_passed()
 
 
-@pytest.mark.full
 @pytest.mark.spark
 @pytest.mark.parametrize("is_redacted", [True, False])
 def test_a_failed_task_leaves_neither_sql_nor_a_redacted_path(tmp_path: Path, is_redacted) -> None:

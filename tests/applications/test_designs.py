@@ -11,7 +11,7 @@ from pipeline.settings.config import Config
 from tests.applications.designs.record import CORRECT, DECLARED, DESIGNS, FAULTY
 from tests.support.archives import unpack_archive
 
-pytestmark = [pytest.mark.slow, pytest.mark.spark]
+pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 
 FOLDER = Path(__file__).parent / "designs"
 TRUTH = json.loads((FOLDER / "truth.json").read_text())

@@ -39,6 +39,7 @@ def test_a_topic_or_a_text_leads_to_the_declaration_of_its_writer(copy_declarati
         assert copy_declaration(question) == copy_declaration("shop")
 
 
+@pytest.mark.full
 def test_a_completed_declaration_finds_the_lost_records(spark, tmp_path, copy_declaration):
     text = copy_declaration("billing")
     with pytest.raises(ConfigError, match="outputs_per_input"):

@@ -11,7 +11,7 @@ from tests.support import harness
 from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
-pytestmark = [pytest.mark.slow, pytest.mark.spark]
+pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 
 FOLDER = Path(__file__).parent / "restarts"
 TRUTH = json.loads((FOLDER / "truth.json").read_text())

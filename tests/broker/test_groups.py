@@ -31,7 +31,7 @@ from tests.lab.questions import find_commands
 from tests.lab.raw import RawProducer, Refused, check, retry
 from tests.support.shared_spark import map_together
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow]
+pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 
 TOPIC, QUIET = "processed", "quiet"
 GROUPS = ("deleted", "offsets-deleted", "fenced", "died", "classic", "consumer")
@@ -90,7 +90,6 @@ def begin(lab: Lab, name: str, timeout_ms: int = 60_000) -> RawProducer:
     return producer
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("deletes", ["deleted", "offsets-deleted"])
 def test_a_group_is_deleted_while_its_offsets_are_pending(lab: Lab, deletes: str) -> None:
     """DeleteGroups and OffsetDelete, after one commit and before the marker of another."""
@@ -109,7 +108,6 @@ def test_a_group_is_deleted_while_its_offsets_are_pending(lab: Lab, deletes: str
     lab.commit(producer)
 
 
-@pytest.mark.full
 def test_a_member_of_an_old_generation_is_refused(lab: Lab) -> None:
     producer = begin(lab, "fenced")
     add_offsets(producer, "fenced")
@@ -119,7 +117,6 @@ def test_a_member_of_an_old_generation_is_refused(lab: Lab) -> None:
     lab.wait_for_state(producer.transactional_id, "CompleteAbort")
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_a_member_that_was_fenced_out(lab: Lab, protocol: str) -> None:
     """The group went on to another member; the first one's commit is refused, its transaction aborted."""
@@ -157,7 +154,6 @@ def join_group(lab: Lab, protocol: str) -> Consumer:
     return member
 
 
-@pytest.mark.full
 def test_a_client_dies_before_it_commits_offsets(lab: Lab) -> None:
     """A marker in `__consumer_offsets` that ends nothing."""
     producer = begin(lab, "died", timeout_ms=1_000)
@@ -165,7 +161,6 @@ def test_a_client_dies_before_it_commits_offsets(lab: Lab) -> None:
     lab.wait_for_state(producer.transactional_id, "CompleteAbort")
 
 
-@pytest.mark.full
 def test_another_process_takes_the_id_over(lab: Lab) -> None:
     """Pending offsets of the first are aborted, those of the second count."""
     old = begin(lab, "taken")
@@ -179,7 +174,6 @@ def test_another_process_takes_the_id_over(lab: Lab) -> None:
     lab.commit(new)
 
 
-@pytest.mark.full
 def test_an_admin_fences_many(lab: Lab) -> None:
     """`Admin.fenceProducers`: InitProducerId with a timeout of 1 ms, for each id (KIP-618)."""
     tasks = [begin(lab, f"connect-{number}") for number in range(5)]
@@ -192,7 +186,6 @@ def test_an_admin_fences_many(lab: Lab) -> None:
         lab.wait_for_state(task.transactional_id, "Empty")
 
 
-@pytest.mark.full
 def test_records_are_deleted_in_the_middle_of_a_transaction(lab: Lab) -> None:
     """DeleteRecords of what it wrote so far; the topic gets a partition, and the transaction writes to that too."""
     producer = begin(lab, "cut")
@@ -203,7 +196,6 @@ def test_records_are_deleted_in_the_middle_of_a_transaction(lab: Lab) -> None:
     lab.commit(producer)
 
 
-@pytest.mark.full
 def test_what_hangs_is_found_beside(lab: Lab) -> None:
     """An orphan is found, and the files give the same offsets for each group as the broker."""
     topic = lab.create_topic("hangs", 1)
@@ -284,7 +276,6 @@ def _fetch_stable_offset(lab: Lab, group: str) -> int:
     return int(partition.committed_offset)
 
 
-@pytest.mark.full
 def test_after_a_stop(lab: Lab) -> None:
     """DeleteRecords has passed the offset of group `fenced`, and a stopped broker has stored its log start."""
     producer = begin(lab, "overtaken")

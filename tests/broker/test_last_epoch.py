@@ -10,7 +10,7 @@ from tests.broker.conftest import run_lab
 from tests.lab.questions import find_commands
 from tests.lab.raw import RawProducer
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow]
+pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 
 
 def test_the_abort_lets_consumers_go_on(tmp_path: Path) -> None:

@@ -80,6 +80,7 @@ def export_and_original(root, name):
     return export, original
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", ["01", "02", "06", "10a", "19", "13a", "05c", "20a", "15a", "16a"])
 def test_an_export_gives_the_states_of_its_logs_and_no_further_finding(export_and_original):
     export, original = export_and_original

@@ -105,6 +105,7 @@ def test_unprintable_folder_names_reach_no_table(tmp_path):
     )
 
 
+@pytest.mark.full
 @pytest.mark.timeout(60)
 def test_sparse_files_of_a_terabyte(tmp_path):
     for log in write_files(tmp_path, HEALTHY | {f"empty-0/{LOG}": b""}).rglob(LOG):

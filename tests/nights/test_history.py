@@ -42,7 +42,7 @@ from schemas import applications, bronze, gold, nights, silver
 from tests.spark.audits import run_audit
 from tests.support import cuts
 
-pytestmark = [pytest.mark.spark, pytest.mark.slow]
+pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
 
 ROOT = Path(__file__).parents[2]
 SHOP = ROOT / "samples" / "shop" / "logs"

@@ -31,7 +31,12 @@ from tests.stages.test_audit_redacted import KEY, read_everything, read_ids
 from tests.support import cuts
 from tests.support.counts import IS_LARGE, choose_count
 
-pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.usefixtures("spark")]
+pytestmark = [
+    pytest.mark.spark,
+    pytest.mark.slow,
+    pytest.mark.usefixtures("spark"),
+    pytest.mark.full,
+]
 TABLES = (
     bronze.ENTRY, bronze.SEGMENT, *silver.TABLES, nights.PROGRESS, *nights.STATE_TABLES, *gold.TABLES
 )  # fmt: skip
@@ -161,7 +166,6 @@ def test_a_kill_after_the_new_state_was_committed(
     repeat_night(inputs, outputs, LAST_STATE, tmp_path)
 
 
-@pytest.mark.full
 @with_shop
 @pytest.mark.parametrize("share", range(SHARES))
 def test_a_kill_at_any_commit(
@@ -175,7 +179,6 @@ def test_a_kill_at_any_commit(
     assert_same_tables(output, three_nights)
 
 
-@pytest.mark.full
 @with_shop
 def test_a_real_kill(inputs: list[Path], outputs: Path, tmp_path: Path) -> None:
     output = shutil.copytree(outputs / "one", tmp_path / "output")
@@ -189,7 +192,6 @@ def test_a_real_kill(inputs: list[Path], outputs: Path, tmp_path: Path) -> None:
     assert_same_tables(output, outputs / "two")
 
 
-@pytest.mark.full
 @with_shop
 def test_the_next_night_covers_a_killed_one_that_nobody_repeats(
     inputs: list[Path], outputs: Path, three_nights: Path, tmp_path: Path
@@ -206,7 +208,6 @@ def test_the_next_night_covers_a_killed_one_that_nobody_repeats(
     assert list_open(output) == list_open(three_nights) != set()
 
 
-@pytest.mark.full
 @with_shop
 @pytest.mark.parametrize("keep_runs", [2, 1] if IS_LARGE else [1])
 def test_a_kill_while_runs_expire(
@@ -228,7 +229,6 @@ def test_a_kill_while_runs_expire(
     assert_same_tables(killed, whole)
 
 
-@pytest.mark.full
 @with_shop
 def test_a_night_in_three_steps(inputs: list[Path], outputs: Path, tmp_path: Path) -> None:
     output = shutil.copytree(outputs / "one", tmp_path / "output")
@@ -238,7 +238,6 @@ def test_a_night_in_three_steps(inputs: list[Path], outputs: Path, tmp_path: Pat
     assert_same_tables(output, outputs / "two")
 
 
-@pytest.mark.full
 @with_shop
 def test_redacted_nights(
     inputs: list[Path], outputs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

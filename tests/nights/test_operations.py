@@ -108,6 +108,7 @@ def test_the_note_about_lagging_replicas_names_their_broker(output):
     assert "broker 3" in note
 
 
+@pytest.mark.full
 def test_one_accept_leads_back_to_a_passing_night(recording, output, tmp_path):
     own = shutil.copytree(output, tmp_path / "output")
     worst, last = recording.nights[HEALTHY_DAYS], recording.nights[-1]

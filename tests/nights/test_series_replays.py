@@ -362,6 +362,7 @@ def steady_series(root, version):
     return sizes, tonight
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("version", [0, 2])
 def test_the_state_of_a_healthy_cluster_does_not_grow(steady_series):
     sizes, tonight = steady_series

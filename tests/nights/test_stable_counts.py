@@ -32,7 +32,7 @@ from tests.support.counts import choose_count
 from tests.support.following import follow
 from tests.support.shared_spark import map_together
 
-pytestmark = [pytest.mark.slow, pytest.mark.spark]
+pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 SEEDS = range(choose_count(usual=4, large=40, variable="AUDIT_COUNT_SEEDS"))
 NIGHT_COUNT = choose_count(usual=3, large=5, variable="AUDIT_COUNT_NIGHTS")
 PLANNED = "planned"

@@ -102,6 +102,7 @@ def test_a_later_release_adds_tables_and_columns(spark, tmp_path):
         assert stored.read().columns == [column.name for column in table.columns]
 
 
+@pytest.mark.full
 def test_a_foreign_table_fails_the_command_but_not_the_audit(tmp_path, capsys, monkeypatch):
     lake, settings = tmp_path / "our lake", tmp_path / "audit.yaml"
     write_deltalake(lake / "metric", pa.table({"cluster_id": ["theirs"]}))

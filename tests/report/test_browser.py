@@ -255,6 +255,7 @@ def test_ten_thousand_findings_fit_one_page(browser: Any, tmp_path: Path) -> Non
     assert _count(browser) > 0
 
 
+@pytest.mark.full
 @pytest.mark.spark
 def test_five_thousand_partitions_fit_one_page(browser: Any, tmp_path: Path) -> None:
     """Each partition has a long topic name, an open transaction, a doubt, and two findings."""

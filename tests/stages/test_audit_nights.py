@@ -93,6 +93,7 @@ def test_a_full_audit_finds_new_damage_in_an_old_segment(
     assert not (output / SEGMENT_CACHE).exists()
 
 
+@pytest.mark.full
 def test_the_next_night_finds_what_hangs_in_a_quiet_partition(
     spark: SparkSession, tmp_path: Path
 ) -> None:

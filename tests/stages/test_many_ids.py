@@ -18,7 +18,7 @@ from tests.report.rendered import render_screen
 from tests.spark.audits import run_audit
 from tests.stages.many_ids import name_streams_id, write_logs
 
-pytestmark = [pytest.mark.spark, pytest.mark.slow]
+pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
 FEW, MANY, LIMIT = 80, 320, 10
 
 
