@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tarfile
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -159,8 +160,9 @@ def test_one_disk_does_not_replace_another_of_the_same_broker(tmp_path, capsys):
 
 def test_the_rate(tmp_path, monkeypatch):
     waits = []
-    monkeypatch.setattr(collect.time, "sleep", waits.append)
-    monkeypatch.setattr(collect.time, "monotonic", lambda: sum(waits))
+    # Only the collector gets this clock. Other threads sleep too, such as that of Py4J.
+    clock = Mock(wraps=collect.time, sleep=waits.append, monotonic=lambda: sum(waits))
+    monkeypatch.setattr(collect, "time", clock)
     logs = write_log_dir(tmp_path, {f"orders-0/{LOG}": build_log(range(200))})
     run(logs, tmp_path / "copy", "--max-bytes-per-second", "100k")
     assert sum(waits) == pytest.approx(32, abs=1)
