@@ -53,6 +53,7 @@ def test_an_overtaken_batch_comes_first_with_its_sequences(
     assert "CLEAR" not in [fact.label for answer in answers for fact in answer.facts]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sequences", "refused", "end", "replica", "outcome", "may_be_truncated"),
     [

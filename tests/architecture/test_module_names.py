@@ -47,6 +47,7 @@ def test_a_name_that_the_build_would_miss_is_noticed(source):
     assert find_unmoved_names(source) == [1]
 
 
+@pytest.mark.slow
 def test_each_module_name_in_a_string_goes_through_qualify_module():
     places = [
         f"{file.relative_to(ROOT)}:{line}"

@@ -51,6 +51,7 @@ def test_a_leftover_segment_is_a_doubt_unless_the_topic_is_compacted(tmp_path):
     assert list_doubts(harness.read(tmp_path)) == []
 
 
+@pytest.mark.slow
 def test_thousands_of_absent_partitions_are_counted(tmp_path):
     log_dir = log_layout.LogDir(tmp_path)
     log_dir.segment("orders", 0, [builders.batch(0)])

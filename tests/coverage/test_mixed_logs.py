@@ -10,6 +10,7 @@ from tests.support.log_layout import LogDir
 pytestmark = pytest.mark.spark
 
 
+@pytest.mark.slow
 def test_overlapping_segments_of_an_internal_topic(spark, tmp_path):
     value = builders.txn_value(builders.EMPTY)
     records = [builders.txn_entry(offset, f"id-{offset}", value) for offset in range(5)]

@@ -146,6 +146,7 @@ def test_a_healthy_run_exits_with_0(output, monkeypatch, harmless):
     assert output.read("summary.json")["verdict"] == "passed"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FAULTS)
 def test_a_fault_never_exits_with_0(output, monkeypatch, name):
     assert run_gate(output, monkeypatch, FAULTS[name]) in (1, 2, 3, 4)

@@ -42,6 +42,7 @@ def logs(tmp_path):
     return Path(shutil.copytree(recording("02") / "logs", tmp_path / "logs"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ALTERED)
 def test_the_cause_is_named_and_nothing_is_damage(way, logs):
     words, alter = ALTERED[way]

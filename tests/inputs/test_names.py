@@ -53,6 +53,7 @@ def audit_with_names(root, topic, name):
     return replayed, replayed.steps, replayed.runs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("topic", "name"), list(zip(cycle(TOPICS), IDS)), ids=range(len(IDS)))
 def test_names_are_decoded_exactly_and_shown_safely(audit_with_names, topic, name):
     replayed, steps, runs = audit_with_names

@@ -23,6 +23,7 @@ def all_findings(root, leader_epochs, high_watermark):
     return harness.find(root)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("leader_epochs", "high_watermark", "expected"),
     [

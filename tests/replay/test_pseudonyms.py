@@ -82,6 +82,7 @@ def test_topics_stay_except_for_those_named_after_a_group() -> None:
     assert names.partitions("") == ""
 
 
+@pytest.mark.slow
 def test_ids_keep_their_partition_for_several_sizes_of_the_coordinators_topic() -> None:
     names = Pseudonyms(KEY, counts=(50, 51, 60))
     for number in range(20):

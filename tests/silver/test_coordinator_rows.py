@@ -118,6 +118,7 @@ def replay_objects(log, records):
     return tables
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("step_rows", "is_stored"), [(10_000, False), (1_500, False), (1_500, True), (97, True)]
 )

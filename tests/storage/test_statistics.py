@@ -22,6 +22,7 @@ def test_long_texts_have_short_bounds(tmp_path, texts):
     assert all(len(files[name][0].as_py()) < 300 for name in ("min.name", "max.name"))
 
 
+@pytest.mark.slow
 def test_filters_on_null_find_all_rows(tmp_path):
     tables = stored_output.tables([stored_output.finding(advice="x" * 300)])
     stored_output.write(tmp_path, tables, stored_output.summary())

@@ -113,6 +113,7 @@ def test_an_answer_that_needs_bronze_is_refused(output, capsys):
     assert re.search(r"Waiting [^.]*(bronze|silver)/", text)
 
 
+@pytest.mark.slow
 def test_a_lost_table_has_no_view(hanging_output, output, spark):
     catalog.open_tables(spark, str(hanging_output))
     shutil.rmtree(output / "silver" / "partition_txn" / "_delta_log")

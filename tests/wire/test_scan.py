@@ -58,6 +58,7 @@ def read(data):
     return result
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
 def test_the_chunk_size_changes_nothing_in_a_recording(folder):
     for path in (folder / "logs").rglob("*.log"):
@@ -65,6 +66,7 @@ def test_the_chunk_size_changes_nothing_in_a_recording(folder):
         assert read_segment(data, limits=DecodeLimits(chunk_bytes=1500)) == read_segment(data), path
 
 
+@pytest.mark.slow
 def test_every_truncation_gives_the_intact_batches_and_a_torn_tail():
     data, starts = build_segment()
     intact, _ = read(data)
