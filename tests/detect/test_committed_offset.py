@@ -39,7 +39,6 @@ def races_after_reset():
     )
 
 
-@pytest.mark.slow
 def test_an_offset_that_a_tool_set_back_is_no_race(races_after_reset):
     assert [
         finding.first_offset for finding in races_after_reset if finding.label == "regression"

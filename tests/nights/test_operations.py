@@ -1,6 +1,6 @@
 """Holds five nights of an operated cluster against what its clients were told. See `tests/lab/operations`.
 
-`operations.tar.xz` is the recording of seed 6. The `full` case records a new one, by default with a random seed.
+`operations.tar.xz` is the recording of seed 6. Another test records a new one, by default with a random seed.
 """
 
 import os
