@@ -182,6 +182,10 @@ _WHY: dict[str, str] = {
     "lost_commit": "a COMMIT marker of its producer is missing",
     "snapshot_only": "its batches were deleted, but the producer snapshot still holds it open",
 }
+PROVEN_SUBJECT = "A hanging"
+MARKER_MAY_BE_UNREAD = "a damaged or missing part of the log may hold the marker of {count}"
+NOT_EXPLAINED = "the copied coordinator logs do not explain {count}"
+AT_LEAST = "at least "
 DESCRIBE_TRANSACTIONS = (3, 0)
 """The first release that can list and describe transactions (KIP-664), which the check before an abort needs."""
 _WITHOUT_OWNER = (
@@ -259,17 +263,17 @@ def _list_undecided(facts: Facts) -> Iterator[Doubt]:
                 )
     is_cut = any(facts.count_omitted(UNUSUAL_TXNS, judgement) for judgement in UNDECIDED)
     for (step, why), places in sorted(by_step.items()):
-        count = ("at least " if is_cut else "") + format_count(len(places), "open transaction")
+        count = (AT_LEAST if is_cut else "") + format_count(len(places), "open transaction")
         yield make_hang_doubt(places, f" ({why.format(count=count)}). To find out, {step}")
 
 
 def _explain_undecided(txn: PartitionTxn) -> str:
     """Returns why transactions like this one may hang. `{count}` stands for their number."""
     if txn.reason_code == Reason.BROKEN_LOG:
-        return "a damaged or missing part of the log may hold the marker of {count}"
+        return MARKER_MAY_BE_UNREAD
     if is_ongoing(txn):
         return str(txn.reason)
-    return "the copied coordinator logs do not explain {count}"
+    return NOT_EXPLAINED
 
 
 def _choose_class(txn: PartitionTxn) -> str:
@@ -292,7 +296,7 @@ def describe_hanging(hang: Hang, *, is_proven_by_release: bool = False) -> Findi
     if batches := txn.batch_count:
         records = txn.record_count or 0
         size = f"{format_count(records, 'record')} in {format_count(batches, 'batch', 'batches')}"
-    subject = "A hanging" if is_proven else "An open"
+    subject = PROVEN_SUBJECT if is_proven else "An open"
     blocked = txn.name if hang.is_offsets else f"read_committed consumers of {txn.name}"
     effect = (
         "Groups cannot fetch the offsets that are pending in it."

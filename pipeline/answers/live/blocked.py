@@ -45,12 +45,17 @@ from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 from schemas.codes import LONG_SCAN_MS, OFFSETS_TOPIC
 
 MAX_SHOWN = 20
-_LEGAL = "Do not abort it, because its producer can still commit it. {deadline}"
-_HIDDEN_OWNER = (
+LEGAL = "Do not abort it, because its producer can still commit it. {deadline}"
+HIDDEN_OWNER = (
     "Do not abort it. This user sees no transactional id for it, as is usual for another team's transaction. If it "
     "stays at this offset for longer than any timeout allows, ask an administrator to run blocked."
 )
-_UNDECIDED = "Do not abort it. It is not known whether it hangs, because {reason}."
+UNDECIDED = "Do not abort it. It is not known whether it hangs, because {reason}."
+PROBABLY_HANGS = "It probably hangs, because {reason}."
+STILL_RUNNING = "It is still running. "
+NONE_KNOWN_TO_HANG = "no transaction is known to hang"
+AUDIT_FOR_OUTCOME = "Run a full audit. It may prove whether the records were committed:"
+AUDIT_FOR_HANG = "Run a full audit. It may tell whether a transaction hangs:"
 _REFUTED_BY = "a later check in which the transaction has ended, or in which its coordinator lists the partition"
 _CHECK_RECORDS = (
     "To check the records, audit with a declaration (docs/guides/declared-applications.md):"
@@ -173,16 +178,14 @@ class Blocked:
         text = {
             Verdict.FAILED: self._count_faults(),
             Verdict.UNKNOWN: "could not tell whether a transaction hangs",
-            Verdict.PASSED: "no transaction is known to hang"
-            if has_hidden_owners
-            else "no transaction hangs",
+            Verdict.PASSED: NONE_KNOWN_TO_HANG if has_hidden_owners else "no transaction hangs",
         }[self.verdict]
         if self.config.is_topic_scope:
             text += f" in {name_scope(self.visit.examined)}"
         return f"{text}, but {RECORDS_NOT_CHECKED}" if self.verdict is Verdict.PASSED else text
 
     def _describe_open(self, txn: OpenTransaction) -> str:
-        state = "It is still running. " if txn.owner else ""
+        state = STILL_RUNNING if txn.owner else ""
         return f"{self._introduce(txn)}. {state}{_advise_waiting(self._outlooks[txn])}"
 
     def _count_faults(self) -> str:
@@ -226,15 +229,9 @@ class Blocked:
             )
         # Where a lost commit is proven, only the batches are in doubt, and more history does not help.
         if any(self._outlooks[txn].txn.basis is not Basis.PARTLY_LOST_COMMIT for txn in unknown):
-            return Step(
-                "Run a full audit. It may prove whether the records were committed:",
-                audit,
-            )
+            return Step(AUDIT_FOR_OUTCOME, audit)
         if self._select(TxnJudgement.UNACCOUNTED):
-            return Step(
-                "Run a full audit. It may tell whether a transaction hangs:",
-                audit,
-            )
+            return Step(AUDIT_FOR_HANG, audit)
         return None
 
     def _list_notes(self) -> list[str]:
@@ -377,9 +374,9 @@ def _separate_shared_advice(lines: list[tuple[str, str]]) -> list[tuple[str, str
 
 def _advise_waiting(outlook: Outlook) -> str:
     if outlook.txn.judgement == TxnJudgement.OPEN and outlook.txn.transactional_id is None:
-        text = _HIDDEN_OWNER
+        text = HIDDEN_OWNER
     elif outlook.txn.judgement == TxnJudgement.OPEN:
-        text = _LEGAL.format(deadline=outlook.deadline)
+        text = LEGAL.format(deadline=outlook.deadline)
     else:
         text = _explain_undecided(outlook.txn)
     return f"{text} {outlook.rescue}".rstrip()
@@ -387,9 +384,9 @@ def _advise_waiting(outlook: Outlook) -> str:
 
 def _explain_undecided(txn: PartitionTxn) -> str:
     if is_at_risk(txn):
-        text = f"It probably hangs, because {txn.reason}."
+        text = PROBABLY_HANGS.format(reason=txn.reason)
     else:
-        text = _UNDECIDED.format(reason=txn.reason)
+        text = UNDECIDED.format(reason=txn.reason)
     step = advise_on_listed(txn)
     return f"{text} To find out, {step}." if step else text
 

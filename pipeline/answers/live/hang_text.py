@@ -25,12 +25,15 @@ _OUTCOMES = {
     None: "not decided",
 }
 """The words for what became of the records, in the order in which their advice is printed."""
-_HEADLINES = {
+HEADLINES = {
     RecordOutcome.COMMITTED: "the records were committed",
     RecordOutcome.UNKNOWN: "it is not known whether the records were committed",
     RecordOutcome.NOT_COMMITTED: "the records were not committed",
     None: "the outcome is not decided yet",
 }
+EXCEPT_FOR = "Except for {places}: "
+ONLY_FOR = "For {places}: "
+CHECK_QUOTING = "(check the quoting of the names) {command}"
 _HEADINGS = ("PARTITION@OFFSET", "RECORDS", "PRODUCER", "TRANSACTIONAL ID")
 
 
@@ -72,7 +75,7 @@ def print_remedies(
             places[0] if len(places) == 1 else format_count(len(places), "hanging transaction")
         )
         target.print()
-        print_line(target, f"{subject}: {_HEADLINES[section[0].outlook.txn.outcome]}", "bold")
+        print_line(target, f"{subject}: {HEADLINES[section[0].outlook.txn.outcome]}", "bold")
         if 1 < len(section) < len(hangs):
             print_line(target, ", ".join(places), prefix="  ")
         _print_steps(target, section, address)
@@ -88,8 +91,8 @@ def _name_scope(places: Sequence[str], all_places: Sequence[str]) -> str:
     """Returns the words before an instruction that applies to only some hangs of a section."""
     others = [place for place in all_places if place not in places]
     if len(others) < len(places):
-        return f"Except for {', '.join(others)}: " if others else ""
-    return f"For {', '.join(places)}: "
+        return EXCEPT_FOR.format(places=", ".join(others)) if others else ""
+    return ONLY_FOR.format(places=", ".join(places))
 
 
 def _classify(hang: Hang) -> tuple[int, bool, bool, bool, bool]:
@@ -130,6 +133,6 @@ def _print_steps(
             if is_plain:
                 print_step(target, Step("", command), indent)
             else:  # A shell or a reader could misread a name, so this is not offered as a line to copy.
-                print_line(target, f"(check the quoting of the names) {command}", prefix=indent)
+                print_line(target, CHECK_QUOTING.format(command=command), prefix=indent)
         if step.cases:
             print_line(target, " ".join(step.cases), prefix=indent)

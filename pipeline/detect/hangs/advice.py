@@ -13,6 +13,7 @@ from enum import IntEnum, auto
 
 from pipeline.cluster.login.sasl import MSK_IAM
 from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
+from pipeline.detect.hangs import advice_texts as texts
 from pipeline.detect.hangs.open_transactions import WHY_MARKERS_GET_LOST, Outlook
 from pipeline.model.advice import (
     CONSOLE_CONSUMER,
@@ -43,20 +44,6 @@ _PRINT_RECORDS = (
 )
 _PRINT_COMMITS = "--formatter org.apache.kafka.tools.consumer.OffsetsMessageFormatter"
 _MOST_MESSAGES = 2**31 - 1
-_WHY_UNKNOWN = {
-    Basis.PARTLY_LOST_COMMIT: "A commit lost its marker in {partition}, but some of the {records} may not belong "
-    "to that commit.",
-    Basis.PARTLY_COMMITTED_ELSEWHERE: "Another partition has a COMMIT marker for the first epoch, but "
-    "some or all of the {records} may not belong to that commit.",
-    Basis.SIGNS_OF_LOST_COMMIT: "A COMMIT marker may have been lost: {owner} committed a transaction "
-    "to which the last batch could belong.",
-    Basis.MARKERS_UNKNOWN: "The producer has committed to {partition} before, and the logs do not show that each of "
-    "those commits got its marker.",
-    Basis.HISTORY_CUT: "The part of __transaction_state that was read does not cover the time at which the "
-    "{records} were written.",
-    Basis.HISTORY_NOT_READ: "The coordinator's history in __transaction_state could not be read.",
-    Basis.CONTRADICTED: "One run found that the {records} were committed, and another found that they were not.",
-}
 FIND_COORDINATOR_EPOCH = (
     "If the broker refuses coordinator epoch 0, use the current epoch from the broker's log."
 )
@@ -68,8 +55,6 @@ STOP_BEFORE_ABORT = (
     "If you choose to abort, and the application may commit in this partition before you are done, stop it first. Its "
     "next commit would also commit the hanging {records}. Start it again when the hang has ended."
 )
-_REPEAT_AFTER_ERROR = "If you get any other error, fix it and repeat this step."
-_ALREADY_DELETED = "The records have already been deleted, so an abort does not hide any of them."
 
 
 class Stage(IntEnum):
@@ -150,33 +135,28 @@ class Hang:
         name = self._txn.transactional_id
         return "the transactional id" if self.is_one_of_many or name is None else name
 
+    def _fill(self, template: str, **values: str) -> str:
+        return template.format(
+            records=self._records, partition=self._partition, owner=self._owner, **values
+        )
+
     def _leave_to_coordinator(self) -> Iterator[Step]:
         judgement = self._txn.judgement
         if judgement in UNLISTED:
             yield Step(
-                f"Do not abort. An active transaction of {self._owner} includes {self._partition}, and an abort "
-                f"could discard a part of that transaction. {self._explain_next_marker()}",
+                self._fill(texts.PART_OF_ACTIVE, next_marker=self._explain_next_marker()),
                 stage=Stage.FACT,
             )
         elif judgement in (TxnJudgement.PREPARE_STUCK, TxnJudgement.PAST_DEADLINE):
             yield from self._restart_coordinator(is_decided=judgement == TxnJudgement.PREPARE_STUCK)
         else:
-            yield Step(
-                "Do not abort. The transaction may still be active, and an abort could discard a part of it.",
-                stage=Stage.FACT,
-            )
+            yield Step(texts.MAY_BE_ACTIVE, stage=Stage.FACT)
             yield Step(f"To find out whether it hangs, {self.outlook.step}.", stage=Stage.CHECK)
 
     def _restart_coordinator(self, *, is_decided: bool) -> Iterator[Step]:
         if is_decided:
-            yield Step(
-                "Do not abort by hand. The coordinator has already decided the outcome, and only its marker is "
-                "missing.",
-                stage=Stage.FACT,
-            )
-            yield Step(
-                f"If {self._partition} has no leader, bring its leader back.", stage=Stage.CHECK
-            )
+            yield Step(texts.ALREADY_DECIDED, stage=Stage.FACT)
+            yield Step(self._fill(texts.BRING_LEADER_BACK), stage=Stage.CHECK)
             yield Step(
                 "If the brokers run different releases, look in the log of that leader for an unsupported version "
                 "of WriteTxnMarkers. If it is there, finish the upgrade and skip the later steps, because a restart "
@@ -184,12 +164,7 @@ class Hang:
                 stage=Stage.CHECK,
             )
         else:
-            yield Step(
-                "The coordinator should have aborted this transaction at its timeout. The logs do not show why it "
-                "did not. For example, its check for timeouts may not be running, or its writes to "
-                "__transaction_state may fail.",
-                stage=Stage.FACT,
-            )
+            yield Step(texts.TIMEOUT_MISSED, stage=Stage.FACT)
             if self._txn.max_epoch == MAX_EPOCH - 1:
                 yield Step(
                     "If the brokers run 4.0.0, upgrade them and skip the later steps, because a restart does not "
@@ -202,7 +177,7 @@ class Hang:
             self._describe(),
             stage=Stage.CHECK,
         )
-        effect = "sends the markers again" if is_decided else "checks the timeouts again"
+        effect = texts.RESENDS_MARKERS if is_decided else texts.CHECKS_TIMEOUTS
         yield Step(
             "Look for errors in the log of that broker, and then restart the broker. A coordinator that loads its "
             f"state {effect}.",
@@ -219,9 +194,7 @@ class Hang:
                 "the upgrade, or if the consumers cannot wait for it.",
                 stage=Stage.CAUSE,
             )
-            yield Step(
-                "Stop the application, and give it another transactional.id.", stage=Stage.STOP
-            )
+            yield Step(texts.CHANGE_ID, stage=Stage.STOP)
         if basis.outcome is RecordOutcome.NOT_COMMITTED:
             yield from self._resolve_uncommitted()
         elif basis.outcome is RecordOutcome.COMMITTED:
@@ -230,53 +203,35 @@ class Hang:
             yield from self._resolve_unknown(basis)
 
     def _resolve_uncommitted(self) -> Iterator[Step]:
-        yield Step(
-            f"The {self._records} were not committed: the coordinator's history has no commit that they can belong to.",
-            stage=Stage.FACT,
-        )
+        yield Step(self._fill(texts.NOT_COMMITTED), stage=Stage.FACT)
         yield Step(self._explain_plain_abort(), stage=Stage.COST)
         if self._txn.zombie:
-            yield Step(
-                f"If the fenced instance that wrote the {self._records} is still running, stop it.",
-                stage=Stage.STOP,
-            )
+            yield Step(self._fill(texts.STOP_ZOMBIE), stage=Stage.STOP)
         if self._txn.can_commit:
-            yield Step(
-                f"If {self._owner} commits another transaction in {self._partition}, that also commits these "
-                f"{self._records}. If you cannot abort before that happens, stop the application. Start it again "
-                "when the hang has ended.",
-                stage=Stage.COST,
-            )
-        yield from self._check_and_abort("If the check allows it, abort the transaction")
+            yield Step(self._fill(texts.NEXT_COMMIT_INCLUDES_THEM), stage=Stage.COST)
+        yield from self._check_and_abort(texts.ABORT_IF_ALLOWED)
 
     def _resolve_committed(self, basis: Basis) -> Iterator[Step]:
         yield Step(
-            f"The {self._records} were probably committed, because their epoch has a COMMIT marker in another "
-            "partition. Confirm that in the application's log before you commit them or send them again."
+            self._fill(texts.PROBABLY_COMMITTED)
             if basis.is_assumed
-            else f"The {self._records} were committed, and only the COMMIT marker was lost.",
+            else self._fill(texts.COMMITTED),
             stage=Stage.FACT,
         )
         yield Step(WHY_MARKERS_GET_LOST, stage=Stage.PREVENTION)
         yield from self._save()
         if self._txn.can_commit:
             yield Step(f"Do not abort. {self._explain_wrong_abort()}", stage=Stage.COST)
-            yield self._finish_commit("Finish the commit.")
+            yield self._finish_commit(texts.FINISH_COMMIT)
             return
-        yield Step(
-            f"The {self._records} can no longer be committed, because the transactional id has expired or has a new "
-            f"producer id. Only an abort unblocks the consumers. The abort discards the {self._records}, so you "
-            "have to restore them afterwards.",
-            stage=Stage.COST,
-        )
-        yield from self._check_and_abort("If the check allows it, abort the transaction")
+        yield Step(self._fill(texts.ABORT_AND_RESTORE), stage=Stage.COST)
+        yield from self._check_and_abort(texts.ABORT_IF_ALLOWED)
         yield Step(
             f"Before the group starts again, set its offsets to the saved ones{self._name_commits()}, with "
             "kafka-consumer-groups.sh --reset-offsets (for a streams group, kafka-streams-groups.sh). Otherwise it "
             "processes committed input again."
             if self.is_offsets
-            else "Take the records of this application from the saved file, and send them again. Consumers will "
-            "get them after the records that were written in the meantime.",
+            else texts.RESEND_SAVED_RECORDS,
             stage=Stage.REPAIR,
         )
 
@@ -284,41 +239,27 @@ class Hang:
         records = self._records
         unknown = OUTCOME_UNKNOWN.format(records=records)
         yield Step(f"{unknown} The application's logs may help.", stage=Stage.FACT)
-        why = _WHY_UNKNOWN[basis].format(
-            records=records, partition=self._partition, owner=self._owner
-        )
-        yield Step(why, stage=Stage.CAUSE)
+        yield Step(self._fill(texts.WHY_UNKNOWN[basis]), stage=Stage.CAUSE)
         yield from self._save()
         if not self._txn.can_commit:
             yield Step(
-                f"The {records} can no longer be committed, so consumers stay blocked until you abort. "
-                f"{self._explain_wrong_abort()}",
+                self._fill(texts.ONLY_ABORT_IS_LEFT, cost=self._explain_wrong_abort()),
                 stage=Stage.COST,
             )
-            yield from self._check_and_abort("If the check allows it, abort the transaction")
+            yield from self._check_and_abort(texts.ABORT_IF_ALLOWED)
             return
         wrong_commit = (
-            "If you commit, all these offsets take effect. If the application never committed them, the group then "
-            "skips input."
-            if self.is_offsets
-            else "If you commit, consumers see all these records, including any that the application never committed."
+            texts.COMMIT_MAY_SKIP_INPUT if self.is_offsets else texts.COMMIT_MAY_SHOW_TOO_MUCH
         )
         costs = f"{self._explain_wrong_abort()} {wrong_commit} An audit may then show mixed_epochs."
         if basis.points_to_commit:
             yield Step(f"Do not abort. {costs}", stage=Stage.COST)
-            yield self._finish_commit(
-                f"Commit the {records}, unless you learn that the application committed none of them."
-            )
+            yield self._finish_commit(self._fill(texts.COMMIT_UNLESS_REFUTED))
             return
-        yield Step(
-            f"You can commit the {records} or abort them. {costs}",
-            stage=Stage.COST,
-        )
-        yield self._finish_commit("If you choose to commit, this is your last step.")
+        yield Step(self._fill(texts.COMMIT_OR_ABORT, costs=costs), stage=Stage.COST)
+        yield self._finish_commit(texts.COMMIT_IF_CHOSEN)
         yield Step(STOP_BEFORE_ABORT.format(records=records), stage=Stage.STOP_FOR_ABORT)
-        yield from self._check_and_abort(
-            "If you choose to abort and the check allows it, abort the transaction"
-        )
+        yield from self._check_and_abort(texts.ABORT_IF_CHOSEN)
 
     def _explain_next_marker(self) -> str:
         return (
@@ -328,33 +269,21 @@ class Hang:
 
     def _explain_wrong_abort(self) -> str:
         if self.is_offsets:
-            return (
-                "If you abort, the offsets are discarded. If the application had committed them, the group then "
-                "processes input a second time."
-            )
+            return texts.ABORT_MAY_REPEAT_INPUT
         if self.outlook.are_records_deleted:
-            return _ALREADY_DELETED
-        return (
-            "If you abort, read_committed consumers will never see the records. Committed records are then "
-            "lost, unless you send them again."
-        )
+            return texts.ALREADY_DELETED
+        return texts.ABORT_MAY_LOSE_RECORDS
 
     def _explain_plain_abort(self) -> str:
         if self.is_offsets:
             groups = ", ".join(sorted({commit.group_id for commit in self._named_commits}))
             group = f"Consumer group {groups}" if groups else "The consumer group"
-            return (
-                f"If you abort, the offsets are discarded, and no record is lost. {group} continues from its "
-                f"last commit and reads the later records again{self._name_restarts()}."
-            )
+            return texts.ABORT_DISCARDS_OFFSETS.format(group=group, restarts=self._name_restarts())
         if self.outlook.are_records_deleted:
-            return _ALREADY_DELETED
+            return texts.ALREADY_DELETED
         record_count = self._txn.record_count or 0
         records = f"the {record_count:,} records" if record_count > 1 else "the records"
-        return (
-            f"If you abort, read_committed consumers will never see {records}. If you need the data, the "
-            "application must send it again."
-        )
+        return texts.ABORT_HIDES_RECORDS.format(records=records)
 
     @property
     def _named_commits(self) -> Sequence[CommittedOffset]:
@@ -391,11 +320,7 @@ class Hang:
             _PRINT_COMMITS if self.is_offsets else _PRINT_RECORDS,
             format_option(">", f"saved-{txn.name}-{txn.open_offset}.txt"),
         )
-        expected = (
-            "the offsets of the group"
-            if self.is_offsets
-            else "the offset at which the transaction hangs"
-        )
+        expected = texts.EXPECT_GROUP_OFFSETS if self.is_offsets else texts.EXPECT_FIRST_OFFSET
         tools = ", with the tools of Kafka 3.9 or later" if self.is_offsets else ""
         yield Step(
             f"Save the {self._records} to a file{tools}:",
@@ -411,7 +336,7 @@ class Hang:
         )
 
     def _finish_commit(self, opening: str) -> Step:
-        content = "offsets of the same group" if self.is_offsets else "a record for that partition"
+        content = texts.WITH_OFFSETS if self.is_offsets else texts.WITH_RECORD
         by_hand = (
             "the saved offsets with sendOffsetsToTransaction"
             if self.is_offsets
@@ -423,7 +348,7 @@ class Hang:
                 f"If the application will commit a transaction with {content}, keep it running until it has done so.",
                 "If it will not, make sure that it is stopped. Then start a producer with the same "
                 f"transactional.id, and commit {by_hand}.",
-                "If an ABORT marker comes first, you need the saved file.",
+                texts.KEEP_SAVED_FILE,
             ),
             stage=Stage.COMMIT,
         )
@@ -484,9 +409,8 @@ class Hang:
                 "Check the state of the transaction:",
                 self._describe(),
                 (
-                    "If it is still Ongoing with ProducerEpoch 32767, go to the next step.",
-                    'If it has another state or epoch, or you get any error (also "could not be found"), an abort '
-                    f"may not be safe. {DO_NOT_ABORT}",
+                    texts.GO_IF_STILL_STUCK,
+                    texts.STOP_IF_NOT_STUCK.format(stop=DO_NOT_ABORT),
                 ),
                 stage=Stage.CHECK,
             )
@@ -499,25 +423,23 @@ class Hang:
             command = make_command(f"{self.launcher} blocked", topics).command
             place = "the transaction" if self.is_one_of_many else f"{txn.name}@{txn.first_offset}"
             cases = [
-                f"If the output lists {place} as Blocked, and also prints an abort for it, go to the next step.",
-                "If it is Unchecked, fix the cause and repeat this step. If you cannot, run a new audit with "
-                "--bootstrap-server, and go on only if that audit prints the same abort.",
-                f"In any other case, an abort may not be safe. {DO_NOT_ABORT}",
+                texts.GO_IF_BLOCKED.format(place=place),
+                texts.REPEAT_IF_UNCHECKED,
+                texts.STOP_IF_NOT_BLOCKED.format(stop=DO_NOT_ABORT),
             ]
         elif not txn.can_commit:
             opening = "Check whether the transactional id still uses the producer id:"
             cases = [
-                f"If the output has {producer} as its ProducerId, the transaction may be active. {DO_NOT_ABORT}",
-                'If it has another ProducerId, or says "could not be found", go to the next step.',
-                _REPEAT_AFTER_ERROR,
+                texts.STOP_IF_SAME_PRODUCER.format(producer=producer, stop=DO_NOT_ABORT),
+                texts.GO_IF_OTHER_PRODUCER,
+                texts.REPEAT_AFTER_ERROR,
             ]
         else:
             cases = [
-                "If the cluster uses ACLs, your login needs Describe on the topic. Without it, the output "
-                "omits the partition and shows no error, so an active transaction looks like a hang.",
-                f"If the output lists {self._partition}, the transaction is active. {DO_NOT_ABORT}",
-                'If it does not list the partition, or says "could not be found", go to the next step.',
-                _REPEAT_AFTER_ERROR,
+                texts.ACL_MAY_HIDE_PARTITION,
+                self._fill(texts.STOP_IF_LISTED, stop=DO_NOT_ABORT),
+                texts.GO_IF_NOT_LISTED,
+                texts.REPEAT_AFTER_ERROR,
             ]
         if not self.has_new_brokers:
             wait = (
@@ -538,6 +460,6 @@ def _describe_restart(commit: CommittedOffset) -> str:
     return f"{commit.name} from {commit.previous_committed_offset} instead of {format_value(commit.committed_offset)}"
 
 
-def _list_some(texts: Sequence[str]) -> str:
-    more = f" and {len(texts) - _COMMITS_NAMED} more" if len(texts) > _COMMITS_NAMED else ""
-    return f" ({', '.join(texts[:_COMMITS_NAMED])}{more})" if texts else ""
+def _list_some(items: Sequence[str]) -> str:
+    more = f" and {len(items) - _COMMITS_NAMED} more" if len(items) > _COMMITS_NAMED else ""
+    return f" ({', '.join(items[:_COMMITS_NAMED])}{more})" if items else ""

@@ -20,7 +20,7 @@ from pipeline.model.grouping import group_rows
 from pipeline.silver.facts import Facts
 
 _ASSUMPTION = Assumption.COPY_FOLLOWED_MARKER
-_CONFIRM = "The leader may have the marker that this copy lacks. Before you act, confirm the hang with `blocked`."
+CONFIRM = "The leader may have the marker that this copy lacks. Before you act, confirm the hang with `blocked`."
 _get_producer = attrgetter("copy", "producer_id")
 
 
@@ -48,5 +48,5 @@ def share_assumption(facts: Facts, findings: Sequence[Finding]) -> list[Finding]
 def _assume(finding: Finding) -> Finding:
     weakened = replace(finding, assumes=[_ASSUMPTION]).apply_assumptions(finding.certainty, "")
     return replace(
-        weakened, assumes=(*finding.assumes, _ASSUMPTION), advice=Advice(_CONFIRM, finding.advice)
+        weakened, assumes=(*finding.assumes, _ASSUMPTION), advice=Advice(CONFIRM, finding.advice)
     )

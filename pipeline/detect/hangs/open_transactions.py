@@ -53,7 +53,7 @@ WHY_MARKERS_GET_LOST = (
     f"can also skip a partition that has no leader, which is {get_defect(20734).cite()}. To prevent both, keep "
     "replicas in sync on several brokers."
 )
-_STEPS_FOR_LISTED: dict[str | None, str] = {
+STEPS_FOR_LISTED: dict[str | None, str] = {
     Reason.OVERDUE: "compare the clock of the machine that read the cluster with the brokers' clocks. If they agree "
     "and none has jumped, look for errors in the log of the transaction's coordinator",
     Reason.LAST_EPOCH: "check the release of the brokers. It hangs if they have "
@@ -74,6 +74,12 @@ NO_TIMEOUT = "No timeout will end this transaction."
 TWO_PHASE = "The transaction is part of a two-phase commit, so it has no deadline."
 UNKNOWN_DEADLINE = "The deadline of the transaction is not known."
 GIVE_COPY_TIME = "audit this copy again with --copy-started and the time at which copying began"
+COPY_COORDINATORS = "copy every partition of __transaction_state, from all brokers, and audit again"
+COPY_WHOLE_PARTITION = f"copy the whole folder of the partition and audit again, or {ASK_CLUSTER}"
+AWAIT_TIMEOUT = "audit again after its timeout. Kafka {release} does not have that defect"
+ENDS_WITH_LATER = "The marker of the later transaction will end it."
+MAY_HAVE_ENDED = "have ended in a part of the log that is damaged or missing"
+MAY_BE_ACTIVE = "still be active"
 RESTORE = (
     "The transactional id looks like that of a Flink job. If the job is down, first restore the job from "
     "its checkpoint. If the checkpoint includes these records, an abort loses them."
@@ -123,11 +129,7 @@ class Outlook(NamedTuple):
         if not self.step:
             return Advice()
         is_broken = self.txn.reason_code == Reason.BROKEN_LOG
-        harmless = (
-            "have ended in a part of the log that is damaged or missing"
-            if is_broken
-            else "still be active"
-        )
+        harmless = MAY_HAVE_ENDED if is_broken else MAY_BE_ACTIVE
         return Advice(
             f"Do not abort yet. The transaction may hang, but it may also {harmless}.",
             Step(f"To find out, {self.step}."),
@@ -138,7 +140,7 @@ def is_ongoing(txn: PartitionTxn) -> bool:
     """Whether its coordinator holds it open, so that it has a deadline."""
     return (
         txn.judgement in (TxnJudgement.OPEN, TxnJudgement.PAST_DEADLINE)
-        or txn.reason_code in _STEPS_FOR_LISTED
+        or txn.reason_code in STEPS_FOR_LISTED
     )
 
 
@@ -146,12 +148,12 @@ def advise_on_listed(txn: PartitionTxn, release: str | None = None) -> str | Non
     """Returns the step that decides whether it hangs, if it is suspect although its coordinator lists it."""
     version = parse_version(release)
     if txn.reason_code != Reason.LAST_EPOCH or version is None:
-        return _STEPS_FOR_LISTED.get(txn.reason_code)
+        return STEPS_FOR_LISTED.get(txn.reason_code)
     if get_defect(20090).affects(version):
         return (
             f"{ASK_CLUSTER}. If it is still open, it hangs, because Kafka {release} has that defect"
         )
-    return f"audit again after its timeout. Kafka {release} does not have that defect"
+    return AWAIT_TIMEOUT.format(release=release)
 
 
 def hangs_in_given_release(facts: Facts, txn: PartitionTxn) -> bool:
@@ -261,9 +263,9 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
     if step := advise_on_listed(txn, facts.config.kafka_version):
         return step
     if txn.reason_code == Reason.BROKEN_LOG:
-        return f"copy the whole folder of the partition and audit again, or {ASK_CLUSTER}"
+        return COPY_WHOLE_PARTITION
     if not coordinator.is_read or coordinator.lacks_segment:
-        return "copy every partition of __transaction_state, from all brokers, and audit again"
+        return COPY_COORDINATORS
     if not (coordinator.is_current and log.is_current):
         return ALL_BROKERS
     earlier = log.earlier
@@ -284,7 +286,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
 
 def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
     if txn.reason_code == Reason.LISTED_LATER:
-        return "The marker of the later transaction will end it."
+        return ENDS_WITH_LATER
     if txn.judgement in HANGING and not is_ongoing(txn):
         return NO_TIMEOUT
     start_ms, timeout_ms = timing or Timing(None, 0)

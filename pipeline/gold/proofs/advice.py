@@ -9,15 +9,18 @@ from pipeline.model.advice import Advice, Step
 from pipeline.replay.markers.outcome import Basis
 from schemas.gold import END_REASONS, EndReason
 
-_AUDIT_AGAIN = Step(
+AUDIT_AGAIN = Step(
     "To get the steps that are safe now, audit the running cluster, or a new copy of all brokers, with the same "
     "--output."
 )
-_NEXT_MARKER = (
+NEXT_MARKER = (
     "Do not abort. The producer's next marker in this partition also ends the records. A COMMIT marker commits them, "
     "and an ABORT marker discards them permanently."
 )
-_AFTER_END = {
+WERE_COMMITTED = "The records at offsets {offsets} were committed."
+MAY_BE_COMMITTED = "The records at offsets {offsets} may have been committed."
+ABORT_NOT_CHECKED = "Do not abort yet. This run could not check whether an abort is safe."
+AFTER_END = {
     EndReason.WRONG_MARKER: "Follow the advice of the open finding about this producer and partition, usually "
     "marker_audit/torn.",
     EndReason.OUTCOME_UNKNOWN: "Check whether the consumers got exactly the records that the application committed.",
@@ -37,19 +40,15 @@ def recall_advice(proof: Proof) -> Advice:
     finding = proof.finding
     if finding.end_reason not in (None, EndReason.REPAIRED):
         reason = EndReason(str(finding.end_reason))
-        return Advice(END_REASONS[reason], _AFTER_END.get(reason, ""))
+        return Advice(END_REASONS[reason], AFTER_END.get(reason, ""))
     if finding.code == hanging_transaction.CODE:
         if finding.end_reason:
             return Advice()
         if proof.outcome and proof.points_to_commit:
-            verb = "were" if proof.outcome.basis is Basis.LOST_COMMIT else "may have been"
+            fact = WERE_COMMITTED if proof.outcome.basis is Basis.LOST_COMMIT else MAY_BE_COMMITTED
             offsets = f"{finding.first_offset}..{proof.outcome.last_offset}"
-            return Advice(
-                f"The records at offsets {offsets} {verb} committed.", _NEXT_MARKER, _AUDIT_AGAIN
-            )
-        return Advice(
-            "Do not abort yet. This run could not check whether an abort is safe.", _AUDIT_AGAIN
-        )
+            return Advice(fact.format(offsets=offsets), NEXT_MARKER, AUDIT_AGAIN)
+        return Advice(ABORT_NOT_CHECKED, AUDIT_AGAIN)
     if isinstance(proof.lifetime, Repair) and not finding.end_reason:
         return Advice(
             "This run could not check whether the fault was repaired.",
