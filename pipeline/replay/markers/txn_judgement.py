@@ -277,7 +277,8 @@ class PartitionTransaction(NamedTuple):
             return not owner.is_current or (owner.producer_epoch or 0) >= self.max_epoch
         if self.coordinator.frontier_ms != NEVER:
             return True  # The cleaner removes ids that have expired.
-        latest_ms = (self.after_ms or ALWAYS) + self.tolerances.clock_skew_ms
+        after_ms = ALWAYS if self.after_ms is None else self.after_ms  # A client may stamp 0.
+        latest_ms = after_ms + self.tolerances.clock_skew_ms
         return self.max_epoch_before is None and self.coordinator.begins_ms <= latest_ms
 
     def _does_history_reach_the_end(self) -> bool:

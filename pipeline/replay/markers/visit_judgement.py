@@ -117,7 +117,11 @@ def judge_with_visit(txn: PartitionTransaction, producer_id: int) -> Judgement:
         is_prepared = any(expected.state in PREPARE for expected in txn.transactions)
         return live if logged.judgement == TxnJudgement.IN_FLIGHT and is_prepared else logged
     logged = _freeze(txn).judge()
-    if live.outcome_basis is None or logged.judgement == TxnJudgement.OPEN:
+    # The owner may have added the partition after the visit, with the epoch of the records or with a later one.
+    is_listed_since = (
+        logged.judgement == TxnJudgement.OPEN or logged.reason_code is Reason.LISTED_LATER
+    )
+    if live.outcome_basis is None or is_listed_since:
         return Judgement(live.judgement, zombie=logged.zombie).with_reason(Reason.LISTED_LATER)
     if logged.judgement not in UNLISTED:
         return live
