@@ -365,7 +365,7 @@ class PartitionTransaction(NamedTuple):
             if self._may_own_open_records(expected):
                 return self._judge_as_part_of(expected)
         owner_ms = (self.owner.append_ms if self.owner else None) or NEVER
-        is_owner_recent = self.owner is not None and owner_ms >= self.coordinator.frontier_ms
+        is_owner_recent = owner_ms >= self.coordinator.frontier_ms
         if self.coordinator.lacks_segment and not is_owner_recent and not self._is_history_known():
             # That segment may hold the newest record of the owner.
             return self._judge_not_copied("a segment of __transaction_state is missing or damaged")
