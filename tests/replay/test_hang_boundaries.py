@@ -6,7 +6,7 @@
 import pytest
 
 from pipeline.replay.coordinator_activity import CoordinatorActivity
-from pipeline.replay.log_coverage import ALWAYS, EarlierEnd, ProducerState
+from pipeline.replay.log_coverage import ALWAYS, EarlierEnd, ProducerState, Tolerances
 from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.reasons import Reason
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
@@ -51,6 +51,17 @@ OVERDUE_FROM = ABORTED_BY + 60_001
 QUIET = CoordinatorActivity(OVERDUE_FROM, (NOW, OVERDUE_FROM))
 
 ONGOING_CASES = [
+    *vary(
+        "no coordinator is known to have run since",
+        RUNNING,
+        OPEN,
+        (
+            "that proves nothing even without tolerances",
+            "tolerances",
+            Tolerances(marker_grace_ms=0, clock_skew_ms=0, abort_scan_ms=0),
+            OPEN,
+        ),
+    ),
     *vary(
         "only some brokers cannot end the last epoch (KAFKA-20090)",
         AT_LAST_EPOCH,
