@@ -137,7 +137,7 @@ class Hang:
 
     def _fill(self, template: str, **values: str) -> str:
         return template.format(
-            records=self._records, partition=self._partition, owner=self._owner, **values
+            data=self._records, partition=self._partition, owner=self._owner, **values
         )
 
     def _leave_to_coordinator(self) -> Iterator[Step]:
@@ -226,14 +226,18 @@ class Hang:
             return
         yield Step(self._fill(texts.ABORT_AND_RESTORE), stage=Stage.COST)
         yield from self._check_and_abort(texts.ABORT_IF_ALLOWED)
-        yield Step(
-            f"Before the group starts again, set its offsets to the saved ones{self._name_commits()}, with "
-            "kafka-consumer-groups.sh --reset-offsets (for a streams group, kafka-streams-groups.sh). Otherwise it "
-            "processes committed input again."
-            if self.is_offsets
-            else texts.RESEND_SAVED_RECORDS,
-            stage=Stage.REPAIR,
-        )
+        yield Step(self._explain_restoring(), stage=Stage.REPAIR)
+
+    def _explain_restoring(self) -> str:
+        if self.is_offsets:
+            return (
+                f"Before the group starts again, set its offsets to the saved ones{self._name_commits()}, with "
+                "kafka-consumer-groups.sh --reset-offsets (for a streams group, kafka-streams-groups.sh). Otherwise it "
+                "processes committed input again."
+            )
+        if self.outlook.are_records_deleted:
+            return texts.RESEND_DELETED_RECORDS
+        return texts.RESEND_SAVED_RECORDS
 
     def _resolve_unknown(self, basis: Basis) -> Iterator[Step]:
         records = self._records
@@ -348,7 +352,7 @@ class Hang:
                 f"If the application will commit a transaction with {content}, keep it running until it has done so.",
                 "If it will not, make sure that it is stopped. Then start a producer with the same "
                 f"transactional.id, and commit {by_hand}.",
-                texts.KEEP_SAVED_FILE,
+                *([] if self.outlook.are_records_deleted else [texts.KEEP_SAVED_FILE]),
             ),
             stage=Stage.COMMIT,
         )

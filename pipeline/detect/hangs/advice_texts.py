@@ -1,6 +1,6 @@
 """The sentences among which the advice for a hang chooses (`pipeline.detect.hangs.advice`).
 
-`{records}` stands for the word "records" or "offsets", and `{owner}` for the transactional id.
+`{data}` stands for the word "records" or "offsets", and `{owner}` for the transactional id.
 """
 
 from pipeline.replay.markers.outcome import Basis
@@ -26,41 +26,41 @@ RESENDS_MARKERS = "sends the markers again"
 CHECKS_TIMEOUTS = "checks the timeouts again"
 
 # What is known about the records.
-NOT_COMMITTED = "The {records} were not committed: the coordinator's history has no commit that they can belong to."
+NOT_COMMITTED = "The {data} were not committed: the coordinator's history has no commit that they can belong to."
 PROBABLY_COMMITTED = (
-    "The {records} were probably committed, because their epoch has a COMMIT marker in another partition. Confirm "
+    "The {data} were probably committed, because their epoch has a COMMIT marker in another partition. Confirm "
     "that in the application's log before you commit them or send them again."
 )
-COMMITTED = "The {records} were committed, and only the COMMIT marker was lost."
+COMMITTED = "The {data} were committed, and only the COMMIT marker was lost."
 WHY_UNKNOWN = {
-    Basis.PARTLY_LOST_COMMIT: "A commit lost its marker in {partition}, but some of the {records} may not belong "
+    Basis.PARTLY_LOST_COMMIT: "A commit lost its marker in {partition}, but some of the {data} may not belong "
     "to that commit.",
     Basis.PARTLY_COMMITTED_ELSEWHERE: "Another partition has a COMMIT marker for the first epoch, but "
-    "some or all of the {records} may not belong to that commit.",
+    "some or all of the {data} may not belong to that commit.",
     Basis.SIGNS_OF_LOST_COMMIT: "A COMMIT marker may have been lost: {owner} committed a transaction "
     "to which the last batch could belong.",
     Basis.MARKERS_UNKNOWN: "The producer has committed to {partition} before, and the logs do not show that each of "
     "those commits got its marker.",
     Basis.HISTORY_CUT: "The part of __transaction_state that was read does not cover the time at which the "
-    "{records} were written.",
+    "{data} were written.",
     Basis.HISTORY_NOT_READ: "The coordinator's history in __transaction_state could not be read.",
-    Basis.CONTRADICTED: "One run found that the {records} were committed, and another found that they were not.",
+    Basis.CONTRADICTED: "One run found that the {data} were committed, and another found that they were not.",
 }
 
 # The choices and their costs.
 NEXT_COMMIT_INCLUDES_THEM = (
-    "If {owner} commits another transaction in {partition}, that also commits these {records}. If you cannot "
+    "If {owner} commits another transaction in {partition}, that also commits these {data}. If you cannot "
     "abort before that happens, stop the application. Start it again when the hang has ended."
 )
 ABORT_AND_RESTORE = (
-    "The {records} can no longer be committed, because the transactional id has expired or has a new producer id. "
-    "Only an abort unblocks the consumers. The abort discards the {records}, so you have to restore them "
+    "The {data} can no longer be committed, because the transactional id has expired or has a new producer id. "
+    "Only an abort unblocks the consumers. The abort discards the {data}, so you have to restore them "
     "afterwards."
 )
 ONLY_ABORT_IS_LEFT = (
-    "The {records} can no longer be committed, so consumers stay blocked until you abort. {cost}"
+    "The {data} can no longer be committed, so consumers stay blocked until you abort. {cost}"
 )
-COMMIT_OR_ABORT = "You can commit the {records} or abort them. {costs}"
+COMMIT_OR_ABORT = "You can commit the {data} or abort them. {costs}"
 COMMIT_MAY_SKIP_INPUT = (
     "If you commit, all these offsets take effect. If the application never committed them, the group then skips "
     "input."
@@ -91,10 +91,10 @@ ALREADY_DELETED = "The records have already been deleted, so an abort does not h
 EXPECT_GROUP_OFFSETS = "the offsets of the group"
 EXPECT_FIRST_OFFSET = "the offset at which the transaction hangs"
 CHANGE_ID = "Stop the application, and give it another transactional.id."
-STOP_ZOMBIE = "If the fenced instance that wrote the {records} is still running, stop it."
+STOP_ZOMBIE = "If the fenced instance that wrote the {data} is still running, stop it."
 FINISH_COMMIT = "Finish the commit."
 COMMIT_UNLESS_REFUTED = (
-    "Commit the {records}, unless you learn that the application committed none of them."
+    "Commit the {data}, unless you learn that the application committed none of them."
 )
 COMMIT_IF_CHOSEN = "If you choose to commit, this is your last step."
 WITH_OFFSETS = "offsets of the same group"
@@ -105,6 +105,10 @@ ABORT_IF_CHOSEN = "If you choose to abort and the check allows it, abort the tra
 RESEND_SAVED_RECORDS = (
     "Take the records of this application from the saved file, and send them again. Consumers will get them after "
     "the records that were written in the meantime."
+)
+RESEND_DELETED_RECORDS = (
+    "The records have already been deleted, so you cannot save them. If you need the data, the application must "
+    "send it again."
 )
 
 # The results of the check before an abort.
