@@ -72,6 +72,8 @@ ALL_BROKERS = (
 FOLLOW_HANG = Step("Follow the steps of the hanging_transaction finding for the same offset.")
 NO_TIMEOUT = "No timeout will end this transaction."
 TWO_PHASE = "The transaction is part of a two-phase commit, so it has no deadline."
+DEADLINE_IS = "The deadline of the transaction is"
+DEADLINE_WAS = "The deadline of the transaction was"
 UNKNOWN_DEADLINE = "The deadline of the transaction is not known."
 GIVE_COPY_TIME = "audit this copy again with --copy-started and the time at which copying began"
 COPY_COORDINATORS = "copy every partition of __transaction_state, from all brokers, and audit again"
@@ -296,8 +298,8 @@ def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
         return UNKNOWN_DEADLINE
     day, time = str(np.datetime64((start_ms + timeout_ms) // 1000, "s")).split("T")
     has_passed = txn.judgement == TxnJudgement.PAST_DEADLINE or txn.reason_code == Reason.OVERDUE
-    verb = "was" if has_passed else "is"
-    return f"The deadline of the transaction {verb} {day} {time}Z, {format_span(timeout_ms)} after it began."
+    opening = DEADLINE_WAS if has_passed else DEADLINE_IS
+    return f"{opening} {day} {time}Z, {format_span(timeout_ms)} after it began."
 
 
 def rate_open_transaction(
