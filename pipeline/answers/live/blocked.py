@@ -52,6 +52,7 @@ HIDDEN_OWNER = (
 )
 UNDECIDED = "Do not abort it. It is not known whether it hangs, because {reason}."
 PROBABLY_HANGS = "It probably hangs, because {reason}."
+AGE_UNKNOWN = ", age unknown"
 STILL_RUNNING = "It is still running. "
 NONE_KNOWN_TO_HANG = "no transaction is known to hang"
 AUDIT_FOR_OUTCOME = "Run a full audit. It may prove whether the records were committed:"
@@ -273,7 +274,7 @@ class Blocked:
             text += f", offsets of group {join_some(groups)}"
         if txn.hidden_since_ms is not None and self.config.now_ms is not None:
             age_ms = self.config.now_ms - txn.hidden_since_ms
-            text += f", open for at least {format_span(age_ms)}" if age_ms > 0 else ", age unknown"
+            text += f", open for at least {format_span(age_ms)}" if age_ms > 0 else AGE_UNKNOWN
         return text
 
     def _list_doubts(self) -> list[Doubt]:
