@@ -214,6 +214,9 @@ class IdReplay:
         """Puts a record in the place of the last one, whose append failed."""
         if self.open is not None and record.state in PREPARE:
             self._advance_transaction(record, self.open.cause or "client_abort", version)
+        elif self.open is not None and record.state == ONGOING:
+            # The next request may add other partitions than the one that failed.
+            self.open.add_partitions(record)
         self.last = record
         return CoordinatorStep("repeated_append", version, last.state, last.producer_epoch)
 
