@@ -56,7 +56,9 @@ SHARED_MARKER = FindingClass(
     replaced_by=[zombie_write.AFTER_FENCE],
 )
 CLASSES = (SHARED_MARKER,)
-
+IF_COMMITTED = "If it did,"
+IF_NOT_COMMITTED = "If it did not,"
+"""The answers to the advice's question whether the application committed the records."""
 
 _COLUMNS = ", ".join(name for name in PartitionTxn._fields if name != "reason_code")
 _MIXED = Query(
@@ -154,13 +156,14 @@ def _advise(txn: PartitionTxn, records: str) -> Advice:
         )
     is_commit = txn.marker_type == ControlType.COMMIT
     remedy = REMEDIES[is_commit]
-    right, wrong = ("did", "did not") if is_commit else ("did not", "did")
+    if_right = IF_COMMITTED if is_commit else IF_NOT_COMMITTED
+    if_wrong = IF_NOT_COMMITTED if is_commit else IF_COMMITTED
     return Advice(
         f"These records {remedy.fate}.",
         "If the application has sent them again, consumers got them twice." if is_commit else "",
         question,
-        Case(f"If it {right}, they have the right outcome, and need no repair."),
-        Case(f"If it {wrong}, and nobody has repaired them yet: {remedy.choose_repair(txn)}"),
+        Case(f"{if_right} they have the right outcome, and need no repair."),
+        Case(f"{if_wrong} and nobody has repaired them yet: {remedy.choose_repair(txn)}"),
         Step("Suppress this finding, because it stays for as long as the records are in the log."),
         "A marker can be lost in an unclean leader election, or while its partition has no leader, which is "
         f"{get_defect(20734).cite()}. A fenced producer can write if the brokers do not verify its transaction, as "
