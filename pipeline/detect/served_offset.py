@@ -87,6 +87,8 @@ FORGOTTEN = FindingClass(
 )
 STILL_SERVED = (AHEAD, BEHIND, FORGOTTEN)
 CLASSES = (*STILL_SERVED, POSSIBLY_USED)
+VERBS = {AHEAD.name: "skip", BEHIND.name: "repeat"}
+"""What the next member does with the records between the two offsets."""
 
 _RACE = 17507
 _ONLY_NEW_COORDINATOR_SINCE = (4, 0)
@@ -172,7 +174,7 @@ def _write_title(row: ComparedOffset) -> str:
             "the records before it"
         )
     first, end = sorted((row.logged_offset, row.served_offset))
-    verb = "skip" if _classify(row) == AHEAD.name else "repeat"
+    verb = VERBS[_classify(row)]
     return (
         f"{subject} serves offset {row.served_offset} instead of {row.logged_offset} for {row.name}, so the next "
         f"member will {verb} {format_offsets([(first, end - 1)])}"
@@ -245,11 +247,6 @@ def _describe_use(correction: Correction) -> Finding:
     use = correction.use
     if use is Use.AFTER_ELECTION and earlier.is_of(FORGOTTEN):
         use = Use.POSSIBLE  # That election may be the one at which it was forgotten.
-
-    def name_effect(span: AffectedRange) -> AffectedRange:
-        is_repeated = earlier.is_of(BEHIND) or span.last_offset < correction.logged_offset
-        return span._replace(effect=Effect.REPEATED if is_repeated else Effect.LOST)
-
     is_damage = use is Use.POSSIBLE
     return Finding(
         copy=correction.copy,
@@ -266,9 +263,26 @@ def _describe_use(correction: Correction) -> Finding:
         producer_id=earlier.producer_id,
         first_offset=earlier.first_offset,
         record_count=earlier.record_count if is_damage else None,
-        ranges=list(map(name_effect, earlier.ranges)) if is_damage else [],
+        ranges=_list_damage(earlier, correction.logged_offset) if is_damage else [],
         places=_cite_last_record(earlier.ranges),
     )
+
+
+def _list_damage(earlier: Finding, logged_offset: int) -> list[AffectedRange]:
+    """Returns the ranges that were at risk as repeated or lost, or nothing if that can no longer be told."""
+    if earlier.is_of(FORGOTTEN) and logged_offset == NO_OFFSET:
+        # The cleaner has removed the commit. Two ranges meet at its offset, but a single one can lie on either side.
+        # Marking which records are readable can also make two ranges of one.
+        may_be_divided = any(span.is_readable is not None for span in earlier.ranges)
+        if len(earlier.ranges) != 2 or may_be_divided:
+            return []
+        logged_offset = max(span.first_offset for span in earlier.ranges)
+
+    def name_effect(span: AffectedRange) -> AffectedRange:
+        is_repeated = earlier.is_of(BEHIND) or span.last_offset < logged_offset
+        return span._replace(effect=Effect.REPEATED if is_repeated else Effect.LOST)
+
+    return list(map(name_effect, earlier.ranges))
 
 
 def list_repaired(facts: Facts, earlier: Iterable[Finding]) -> list[str]:
