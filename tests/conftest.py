@@ -12,9 +12,11 @@ from tests.support.no_jvm import forbid_jvm, is_fast
 from tests.support.parts import PARTS, find_part, may_hold
 from tests.support.recordings import recording
 from tests.support.shared_audits import build_once
-from tests.support.shared_fixtures import build_values
+from tests.support.shared_fixtures import build_values, find_group
 from tests.support.shared_spark import get_spark
+from tests.support.slowest_modules import print_slowest_modules
 
+pytest_plugins = ["kafka_transaction_audit.pytest_plugin"]
 pytest.register_assert_rewrite("tests.lab.lab", "tests.delivery.connector_checks")
 os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
@@ -27,6 +29,12 @@ settings.load_profile("untimed")
 
 def pytest_addoption(parser):
     parser.addoption("--part", choices=list(PARTS), help="run one part of `make test-full`")
+    parser.addoption("--slowest-modules", type=int, metavar="N", help="list the N slowest modules")
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    if count := config.getoption("slowest_modules"):
+        print_slowest_modules(terminalreporter, count)
 
 
 def pytest_ignore_collect(collection_path, config):
@@ -53,12 +61,13 @@ def pytest_collection():
 def pytest_collection_modifyitems(config, items):
     """Marks the tests whose fixtures need Spark, selects the part, and orders the modules.
 
-    The quick ones without a JVM come last, so that the workers end together. The order by name mixes the folders,
-    so that one worker usually computes while the other waits for brokers.
+    The groups that share queries come first, and the quick modules without a JVM last, so that the workers end
+    together. The order by name mixes the folders, so that one worker usually computes while the other waits for brokers.
     """
     for test in items:
         if {"spark", "shared_values"} & {*test.fixturenames}:
             test.add_marker("spark")
+        test.add_marker(pytest.mark.xdist_group(find_group(test) or test.path.stem))
     yield
     if part := config.getoption("part"):
         full = [test for test in items if test.get_closest_marker("full")]
@@ -69,6 +78,8 @@ def pytest_collection_modifyitems(config, items):
     )
     items.sort(
         key=lambda test: (
+            find_group(test) is None,
+            find_group(test),
             test.path not in with_jvm,
             test.path not in slow,
             test.path.name,

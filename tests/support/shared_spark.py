@@ -32,7 +32,7 @@ _COPIES = 1_000
 """The numbers of copies that one audit has for itself."""
 _IDS = ("replica_id", "replayed_id", "other_id", "new_id", "segment_id")
 _SERIALS = 1 << 20
-_MAX_THREADS = 400
+MAX_THREADS = 400
 
 _serials = itertools.count()
 _ranks = Counter()
@@ -214,7 +214,7 @@ def collect_outcomes(functions):
     """Calls functions so that they share their queries. Returns a finished `Future` for each."""
     get_spark()  # The session must not belong to a thread that ends.
     functions, outcomes = iter(functions), []
-    while workers := list(map(_Worker, itertools.islice(functions, _MAX_THREADS))):
+    while workers := list(map(_Worker, itertools.islice(functions, MAX_THREADS))):
         outcomes += [worker.outcome for worker in workers]
         while workers:
             for worker in workers:
