@@ -1,4 +1,4 @@
-"""`make test` covers every command, every detector, Spark and a broker. A mark must not take one of them out of it."""
+"""`make test` covers every command and detector, and CI the main promises. A mark must not take one of them out."""
 
 from importlib import import_module
 
@@ -34,12 +34,29 @@ DETECTOR_CODES = {
     "streams_state": "streams.test_streams_state",
 }
 """A module in which each detector has to find a fault."""
+MAIN_PROMISES = (
+    "broker.test_main_command",
+    "broker.test_advice",
+    "broker.test_lost_commit",
+    "nights.test_three_nights",
+    "delivery.test_delivery_property",
+    "detect.test_recordings",
+    "defects.test_recorded_defects",
+    "storage.test_released_output",
+)
+"""The modules that have to stay in CI."""
 
 
-def is_quick(module_or_test):
+def list_marks(module_or_test):
     marks = getattr(module_or_test, "pytestmark", [])
     marks = marks if isinstance(marks, list) else [marks]
-    return {"slow", "full"}.isdisjoint(mark.name for mark in marks)
+    return {mark.name for mark in marks}
+
+
+def has_test_without(module_name, marks):
+    module = import_module(f"tests.{module_name}")
+    tests = [test for name, test in vars(module).items() if name.startswith("test_")]
+    return any(marks.isdisjoint(list_marks(module) | list_marks(test)) for test in tests)
 
 
 def test_each_command_and_detector_names_a_module():
@@ -49,6 +66,9 @@ def test_each_command_and_detector_names_a_module():
 
 @pytest.mark.parametrize("name", sorted({*COMMANDS.values(), *DETECTOR_CODES.values()}))
 def test_the_module_is_in_the_quick_suite(name):
-    module = import_module(f"tests.{name}")
-    assert is_quick(module)
-    assert any(is_quick(test) for key, test in vars(module).items() if key.startswith("test_"))
+    assert has_test_without(name, {"slow", "full"})
+
+
+@pytest.mark.parametrize("name", MAIN_PROMISES)
+def test_the_promise_is_checked_in_ci(name):
+    assert has_test_without(name, {"full"})

@@ -9,7 +9,7 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from tests.lab.clients import consume_offsets, start_producer
 from tests.lab.copying import copy
-from tests.lab.lab import Fault, Lab, predict_hang, wait_until
+from tests.lab.lab import Fault, Lab, predict_hang
 from tests.lab.questions import find_commands
 from tests.lab.raw import RawProducer, Refused
 
@@ -166,23 +166,8 @@ def test_a_silent_producer_is_timed_out(lab: Lab) -> None:
 
 @pytest.mark.full
 def test_a_batch_that_comes_again(lab: Lab) -> None:
-    """Once the broker forgot a producer, it accepts a retry of a stored batch as new."""
     topic = lab.create_topic("again")
-    producer = RawProducer(lab.raw, f"{topic}-id")
-    producer.add(topic, 0)
-    batch = producer.batch(0)
-    first = producer.send(topic, 0, batch)
-    assert producer.send(topic, 0, batch) == first
-    lab.commit(producer)
-    lab.ask.configure(producer_id_expiration_ms="600")
-    try:
-        wait_until(lambda: lab.ask.count_producers(topic, 0) == 0)
-    finally:
-        lab.ask.configure(producer_id_expiration_ms="86400000")
-    producer.add(topic, 0)
-    again = producer.send(topic, 0, batch)
-    assert again > first
-    lab.commit(producer)
+    again = lab.write_duplicate(topic)
     lab.check(topic, [Fault("duplicate_batch", "exact", topic, 0, again)])
 
 

@@ -13,7 +13,7 @@ from tests.delivery.simulated_tables import TableJob, audit_tables
 from tests.support.builders import ABORT, COMMIT
 from tests.support.counts import choose_count
 
-pytestmark = [pytest.mark.slow, pytest.mark.full]
+pytestmark = pytest.mark.slow
 STEP_MS = MAX_DELAY_MS * 2 // 5
 
 
@@ -57,11 +57,20 @@ def count_outputs(rows):
     return sum(row[name.column] or 0 for row in rows for name in OutputCount)
 
 
-@pytest.mark.parametrize("seed", range(choose_count(usual=2, large=10)))
+@pytest.mark.parametrize(
+    "seed",
+    [
+        0,
+        *(
+            pytest.param(seed, marks=pytest.mark.full)
+            for seed in range(1, choose_count(usual=2, large=10))
+        ),
+    ],
+)
 def test_each_fault_is_reported_once_and_no_correct_record(spark, tmp_path, monkeypatch, seed):
     monkeypatch.setattr(due_offsets, "MIN_OVERLAP", 2)
     broker = Broker(random.Random(seed))
-    # The first seed has fewer pipelines, which saves time.
+    # The seed that runs in CI has fewer pipelines.
     faulty_kinds, correct_kinds = (KINDS, KINDS) if seed else (KINDS[:3], KINDS[:1])
     faulty = [Pipeline(broker, f"faulty_{kind}", kind).run() for kind in faulty_kinds]
     correct = [Pipeline(broker, f"correct_{kind}", kind).run() for kind in correct_kinds]
@@ -129,6 +138,7 @@ def change_topic(job, *, is_faulty):
             broker.log_starts[log] = broker.rng.randint(first, broker.get_end(log))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", range(choose_count(usual=1, large=20)))
 def test_lost_and_removed_rows_are_told_apart(spark, tmp_path, seed):
     broker = Broker(random.Random(seed))

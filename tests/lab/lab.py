@@ -265,6 +265,28 @@ class Lab:
         orphan.producer_id = 424_242
         return orphan.produce(topic, 0)
 
+    def write_duplicate(self, topic: str) -> int:
+        """Commits one batch twice in partition 0, and returns the offset of the second copy.
+
+        Once the broker has forgotten a producer, it accepts a retry of a stored batch as new.
+        """
+        producer = RawProducer(self.raw, f"{topic}-id")
+        producer.add(topic, 0)
+        batch = producer.batch(0)
+        first = producer.send(topic, 0, batch)
+        assert producer.send(topic, 0, batch) == first
+        self.commit(producer)
+        self.ask.configure(producer_id_expiration_ms="600")
+        try:
+            wait_until(lambda: self.ask.count_producers(topic, 0) == 0)
+        finally:
+            self.ask.configure(producer_id_expiration_ms="86400000")
+        producer.add(topic, 0)
+        again = producer.send(topic, 0, batch)
+        assert again > first
+        self.commit(producer)
+        return again
+
     def take_live_copy(self) -> None:
         """Copies the running brokers at once. The next check audits that, so that no timeout of a broker passes now."""
         faults = set().union(*self.expected.values())
