@@ -16,7 +16,7 @@ from tests.lab.raw import RawProducer
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 
-VERSION, TOOLS_VERSION = "2.8.1", "3.9.1"
+VERSION, TOOLS_VERSION = "2.8.1", "3.9.0"
 
 
 @pytest.fixture(scope="module")

@@ -18,6 +18,7 @@ import pytest
 from jobs import explain
 from pipeline.model.installation import CONF, NOTEBOOKS, ROOT, SAMPLE, SAMPLES
 from tests.broker.conftest import VERSIONS
+from tests.e2e import oldest_spark
 from tests.e2e.processes import (
     QUICK_JVM,
     build_environment,
@@ -47,13 +48,18 @@ def command(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 def _install(folder: Path, *arguments: str | Path) -> Path:
     """Returns the command in a new environment, which borrows the dependencies from the tests' environment."""
     venv.create(folder, symlinks=True)
-    pip = [sys.executable, "-m", "pip", "--python", str(folder / "bin" / "python")]
+    command = _install_with(folder / "bin" / "python", *arguments)
+    packages = next(folder.glob("lib/*/site-packages"))
+    (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
+    return command
+
+
+def _install_with(python: Path, *arguments: str | Path) -> Path:
+    pip = [sys.executable, "-m", "pip", "--python", str(python)]
     subprocess.run(
         [*pip, "install", "--quiet", "--no-deps", *arguments], env=build_environment(), check=True
     )
-    packages = next(folder.glob("lib/*/site-packages"))
-    (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
-    return folder / "bin" / "kafka-transaction-audit"
+    return python.with_name("kafka-transaction-audit")
 
 
 def _run(folder: Path, *words: str | Path, **variables: str) -> str:
@@ -268,9 +274,17 @@ def test_the_program_file_unpacks_a_wheel(wheel: Path, project: Path) -> None:
 
 
 @pytest.mark.spark
-def test_the_sample_is_audited_beside_all_three_names(command: Path, project: Path) -> None:
-    """The command exits with 0 only if the findings of the sample are the expected ones."""
-    _run(project, command, PYTHONPATH=str(project), PYTHONDONTWRITEBYTECODE="")
+def test_the_sample_is_audited_on_the_oldest_spark_beside_all_three_names(
+    wheel: Path, project: Path, tmp_path: Path
+) -> None:
+    """One new JVM checks both. `test_spark_releases.py` compares the releases of Spark in detail."""
+    command = _install_with(oldest_spark.make_python(tmp_path / "venv"), wheel)
+    variables = {"PYTHONPATH": str(project), "PYTHONDONTWRITEBYTECODE": ""}
+    assert f"Spark {oldest_spark.VERSION}" in _run(project, command, "doctor", **variables)
+    _run(project, command, **variables)
+    (summary,) = project.glob("audit-output/self-check/runs/*/summary.json")
+    expected = read_expectation(SAMPLES["shop"].parent)
+    assert find_mismatches(read_findings(summary.parent), expected) == []
 
 
 @pytest.mark.spark

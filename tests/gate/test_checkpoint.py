@@ -13,7 +13,7 @@ from pipeline.gate.profile import build_profile
 from pipeline.gate.result import combine_outcomes
 from pipeline.model.verdict import Verdict
 from pipeline.settings.sections import Gate
-from pipeline.storage import parquet, workers
+from pipeline.storage import commits, parquet, workers
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
@@ -39,7 +39,8 @@ def judge(folder, *changes, max_copy_age_ms=None, **fields):
     run = Judged(
         RunTables(output, RUN_ID), [], [], [], START_MS, START_MS, str, NO_DUPLICATES
     )._replace(**fields)
-    checks = checkpoint.judge(run, Gate(max_copy_age_ms=max_copy_age_ms))
+    with commits.remember_listings():  # As in every command.
+        checks = checkpoint.judge(run, Gate(max_copy_age_ms=max_copy_age_ms))
     return {check.name: check for check in checks}
 
 

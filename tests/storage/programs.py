@@ -118,4 +118,3 @@ def _run(program: str, *arguments: str | Path, **variables: str) -> None:
 if __name__ == "__main__":
     find_weed()
     find_azurite()
-    find_fake_gcs()

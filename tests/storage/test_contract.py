@@ -31,7 +31,8 @@ from tests.storage.test_object_store import THING
 from tests.support import builders
 from tests.support.spark_checkpoints import write_checkpoint
 
-MARKS = {"local": (), "hdfs": (pytest.mark.slow, pytest.mark.full)}
+NEEDS_COMPILER = (pytest.mark.slow, pytest.mark.full)
+MARKS = {"local": (), "google": NEEDS_COMPILER, "hdfs": NEEDS_COMPILER}
 
 
 def on(*kinds):
