@@ -62,7 +62,7 @@ def pytest_collection_modifyitems(config, items):
     """Marks the tests whose fixtures need Spark, selects the part, and orders the modules.
 
     The groups that share queries come first, and the quick modules without a JVM last, so that the workers end
-    together. The order by name mixes the folders, so that one worker usually computes while the other waits for brokers.
+    together. The order by name mixes the folders, so one worker usually computes while the other waits for brokers.
     """
     for test in items:
         if {"spark", "shared_values"} & {*test.fixturenames}:
