@@ -1,7 +1,8 @@
-"""Decides which unproven findings keep a run from passing.
+"""Says which unproven findings object to a pass because of their class.
 
 An unproven finding fails no run by default. But if it speaks against what the user has declared, or rests on rows
 that a healthy log does not have, the run must not pass either. The class of such a finding has `prevents_pass`.
+`pipeline.gate.unproven` asks only about the findings that would fail the run if they were proven.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from pipeline.model.text import sanitise
 from pipeline.settings.applications import DeclaredApplication, read_stored_application
 from schemas import gold
 
+AUDIT_LOG_FILES = "Audit the log files or the running cluster."
 _DOUBTS = {
     Objection.OTHER_COUNT: (
         DoubtKind.UNPROVEN_COUNT,
@@ -74,6 +76,24 @@ def _describe(objection: Objection, finding: Finding) -> Doubt:
     kind, text = _DOUBTS[objection]
     group, topic, partition = finding.group_id, finding.topic, finding.partition
     message = text.format(group=group, topic=topic, partition=partition, id=finding.finding_id[:12])
+    if objection is Objection.UNHEALTHY_LOG:
+        message += f". {advise_settling(finding)}"
+    return make_finding_doubt(kind, message, finding)
+
+
+def advise_settling(finding: Finding) -> str:
+    """Says what would prove or refute a finding. Like a doubt, the text has no full stop at its end."""
+    steps = dict.fromkeys(
+        assumption.value.how_to_settle
+        for assumption in finding.assumes
+        if assumption.value.certainty != PROVEN
+    )
+    return f"To settle it: {' '.join(steps) or AUDIT_LOG_FILES}".removesuffix(".")
+
+
+def make_finding_doubt(kind: DoubtKind, message: str, finding: Finding) -> Doubt:
+    """Returns a doubt about the group of a finding, or else about its partition."""
+    group, topic, partition = finding.group_id, finding.topic, finding.partition
     if group is None and topic and partition is not None:
         return make_doubt(kind, message, topic, partition)
     return Doubt(kind, message, group_id=group)

@@ -45,6 +45,16 @@ def find_thresholds(finding: Finding, gate: Gate) -> tuple[str, str]:
     return gate.severity, gate.certainty
 
 
+def can_fail(code: str, topic: str | None, gate: Gate) -> bool:
+    """Whether a proven critical finding of a detector would fail in a topic. None means in any topic."""
+    for rule in gate.rules:
+        if fits(code, rule.code):
+            fails = (rule.severity or gate.severity) != "none"
+            if rule.topic is None or (fails if topic is None else fits(topic, rule.topic)):
+                return fails
+    return gate.severity != "none"
+
+
 def find_idle_rules(gate: Gate, topics: Collection[str]) -> list[str]:
     """Describes the rules whose topics are not in the run."""
     return [
@@ -60,9 +70,13 @@ def find_extent(finding: Finding) -> int | None:
 
 
 def is_accepted_by(entry: Suppression, finding: Finding) -> bool:
-    """Whether an entry matches a finding, even if it has expired."""
+    """Whether an entry matches a finding, or the class that a proof would give it. The entry may have expired."""
+    declared = get_class(finding)
+    forms = [finding]
+    if declared.name_if_proven:
+        forms.append(replace(finding, label=declared.name_if_proven))
     return (
-        entry.is_about(finding, shows_unread_input=get_class(finding).shows_unread_input)
+        any(entry.is_about(form, shows_unread_input=declared.shows_unread_input) for form in forms)
         and not _exceeds_max_extent(entry, finding)
         and not _exceeds_listed_extent(entry, finding)
     )

@@ -10,6 +10,7 @@ from operator import itemgetter
 
 from pipeline.detect.mirror import CODE
 from pipeline.gate.policy import is_failing, suppress
+from pipeline.gate.unproven import fails_if_proven
 from pipeline.mirror import findings as rules
 from pipeline.mirror import limits, resume_files, summary
 from pipeline.mirror.comparison import MirrorComparison, compare_sides
@@ -87,7 +88,8 @@ def _conclude(
     suppressions = [entry for entry in config.suppressions if entry.code == CODE]
     findings, usage = suppress(findings, suppressions, now_ms)
     failing = [finding.finding_id for finding in findings if is_failing(finding, config.gate)]
-    doubts = list(map(sanitise, limits.list_doubts(comparison, findings)))
+    serious = [finding for finding in findings if fails_if_proven(finding, config.gate)]
+    doubts = list(map(sanitise, limits.list_doubts(comparison, serious)))
     verdict = Verdict.FAILED if failing else Verdict.UNKNOWN if doubts else Verdict.PASSED
     partitions = list(map(to_partition_row, comparison.results))
     offsets = list(list_offset_rows(comparison))

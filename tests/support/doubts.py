@@ -2,8 +2,8 @@
 
 from pipeline.coverage.doubts import list_messages
 from pipeline.detect import extents
-from pipeline.detect.objections import list_objections
 from pipeline.gate.policy import is_failing
+from pipeline.gate.unproven import list_unproven_doubts
 from pipeline.model.finding import Finding
 from pipeline.silver.facts import Facts
 
@@ -19,6 +19,6 @@ def extract_facts(message: str) -> list[str]:
 
 def list_unpassed_topics(facts: Facts, findings: list[Finding]) -> set[str]:
     """Returns the topics that have a failing finding or a doubt. The findings need their statuses."""
-    doubts = [*extents.list_doubts(facts), *list_objections(findings, ())]
+    doubts = [*extents.list_doubts(facts), *list_unproven_doubts(findings, facts.config.gate)]
     failing = {finding.topic for finding in findings if is_failing(finding, facts.config.gate)}
     return failing | {topic for doubt in doubts for topic, _ in doubt.partitions}

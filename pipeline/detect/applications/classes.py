@@ -106,6 +106,7 @@ OVERTAKEN = FindingClass(
     replaced_by=[FORMER_INPUT],
     corrected_in=1,
     prevents_pass=Objection.DELETED_INPUT,
+    severity_if_proven=MAJOR,
     shows_unread_input=True,
 )
 SKIPPED_DELETED_INPUT = FindingClass(

@@ -109,8 +109,10 @@ class FindingClass(NamedTuple):
         also_in_id: Further fields that tell its findings apart, besides those of its detector.
         corrected_in: The `RULE_VERSION` that corrected false findings of this class. Proofs of lower versions end.
         corrected_for_fetches_in: The same, for a rule that was wrong only about fetched copies.
-        prevents_pass: How its findings can speak against a pass without proving a fault. Until such a finding
-            is suppressed or has ended, the verdict is at best unknown.
+        prevents_pass: How its findings can speak against a pass without proving a fault. If such a finding
+            would fail the run when proven, the verdict is at best unknown.
+        severity_if_proven: The severity by which the gate judges an unproven finding, if a proof can raise it.
+        name_if_proven: The class of the same fault when it is proven. A suppression of that class covers this one.
         can_follow_lost_tail: An unclean leader election can cause it.
         has_coordinator_offset: Its `first_offset` is an offset of `__transaction_state`, not of its partition.
         shows_unread_input: A group has passed input without reading it, or is about to. One continuing fault gets
@@ -131,6 +133,8 @@ class FindingClass(NamedTuple):
     corrected_in: int = 0
     corrected_for_fetches_in: int = 0
     prevents_pass: Objection | None = None
+    severity_if_proven: str | None = None
+    name_if_proven: str | None = None
     can_follow_lost_tail: bool = False
     has_coordinator_offset: bool = False
     shows_unread_input: bool = False

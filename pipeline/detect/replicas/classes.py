@@ -42,6 +42,7 @@ MISSED_MARKER = FindingClass(
     "A replica lacks the marker of a transaction, which hangs there or has the wrong outcome. This is major and "
     "not proven if the logs do not show the right outcome.",
     lifetime=Lifetime.FILES,
+    severity_if_proven=CRITICAL,
 )
 RECORDS_ON_ONE_REPLICA = FindingClass(
     CODE,

@@ -21,10 +21,10 @@ from pipeline.coverage.doubts import (
     store_doubts,
 )
 from pipeline.detect import get_detector
-from pipeline.detect.objections import list_objections
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
 from pipeline.gate.result import decide
+from pipeline.gate.unproven import drop_excused, list_unproven_doubts
 from pipeline.gold import finding_lists
 from pipeline.gold.cut_lists import list_note_doubts
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
@@ -129,17 +129,18 @@ def conclude(
     doubts = [
         *read_doubts(facts),
         *explain_unproved(shown, facts.get("lost_proofs", {}), config),
-        *list_objections(shown, facts.get("declared_applications", ())),
+        *list_unproven_doubts(shown, config.gate, facts.get("declared_applications", ())),
         *list_note_doubts(facts.get("finding_limit_notes", {}), config.gate),
         *list_unmet_requirements(config.gate.require, read_detector_states(facts)),
         *list_uncounted(config.applications, facts.get("declared_applications", ())),
     ]
     group_topics = _read_group_topics(tables, config)
+    unexcused = drop_excused(doubts, findings, shown, config.gate)
     judged = Judged(
         tables=tables,
         findings=findings,
         shown=shown,
-        doubts=list_messages(select_for_groups(doubts, config.selection.group, group_topics)),
+        doubts=list_messages(select_for_groups(unexcused, config.selection.group, group_topics)),
         as_of_ms=find_copy_time_ms(facts["coverage"]),
         now_ms=config.now_ms,
         name_finding=format_reference,

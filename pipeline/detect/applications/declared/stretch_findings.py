@@ -42,6 +42,7 @@ MISSING_BETWEEN_COMMITS = FindingClass(
     advice=_ADVICE,
     corrected_in=3,
     prevents_pass=Objection.OTHER_COUNT,
+    name_if_proven="missing_output",
 )
 EXTRA_BETWEEN_COMMITS = FindingClass(
     CODE,
@@ -51,6 +52,7 @@ EXTRA_BETWEEN_COMMITS = FindingClass(
     "Between two commits that compaction has left, the application wrote more records than declared.",
     advice=_ADVICE,
     prevents_pass=Objection.OTHER_COUNT,
+    name_if_proven="extra_output",
 )
 
 
