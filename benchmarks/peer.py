@@ -50,6 +50,17 @@ def print_together(files: Sequence[Path], *, at_once: int) -> float:
     return _time_jvms(shares, at_once, headers_only=False)
 
 
+def write_dump(file: Path, text: Path) -> None:
+    """Dumps a segment with the options that the manual asks for."""
+    command = [*build_command(), "--deep-iteration", "--files", str(file)]
+    if decoder := _get_decoder(file):
+        command.append(decoder)
+    with text.open("wb") as output:
+        run = subprocess.run(command, stdout=output, stderr=subprocess.PIPE, text=True, check=False)
+    if run.returncode:
+        raise RuntimeError(f"kafka-dump-log failed on {file}: {run.stderr[-500:]}")
+
+
 def _sort_by_size(files: Sequence[Path]) -> list[Path]:
     return sorted(files, key=lambda file: -file.stat().st_size)
 

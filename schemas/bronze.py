@@ -496,7 +496,7 @@ UNREADABLE = Table(
             "reason",
             "string",
             "Why the bytes could not be used, such as crc, torn_tail, zero_tail, bad_length, bad_magic, bad_record, "
-            "altered or io.",
+            "altered or io. A gap in a dump text is missing_lines.",
         ),
         Column("explanation", "string", "The reason in words. It contains no data of users."),
         Column("after_offset", "long", "The last readable offset before these bytes.", True),

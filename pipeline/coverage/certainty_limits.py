@@ -16,11 +16,11 @@ from pathlib import PurePosixPath
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.files.segments import Unreadable
 from pipeline.inputs.input_check import describe_missing_logs
-from pipeline.inputs.inventory import LOG, TEXT, Plan, Skipped, TextKind
+from pipeline.inputs.inventory import LOG, Plan, Skipped, TextKind
 from pipeline.model.finding import PROVEN, PROVEN_IF_COMPLETE, SUSPICION
 from pipeline.model.text import format_count
 from pipeline.wire.altered import is_altered
-from pipeline.wire.batch import is_not_judged, is_read_failure
+from pipeline.wire.batch import MISSING_LINES, is_not_judged, is_read_failure
 from pipeline.wire.dump_text.reader import EDITED, ELIDED, NO_LOG, OTHER_TOOL
 from pipeline.wire.log_dir import parse_file, parse_name
 from schemas.gold import CERTAINTIES
@@ -64,6 +64,10 @@ def list_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[Doubt
             verb = "holds" if skipped.reason in TEXT_REASONS else "could not be read:"
             kind = _KINDS.get(skipped.text_kind, DoubtKind.UNREAD_FILE)
             others.append((kind, f"{skipped.name} {verb} {skipped.detail}", [skipped.name]))
+    if holes := not_judged.pop(MISSING_LINES, None):
+        others += [
+            (DoubtKind.NEEDS_DUMP, *row) for row in _describe_not_judged(holes, "has a gap at")
+        ]
     shared = [
         *(_describe_altered(cause, sorted(names)) for cause, names in sorted(altered.items())),
         *(described for files in not_judged.values() for described in _describe_not_judged(files)),
@@ -85,7 +89,7 @@ def _locate(
 ) -> list[tuple[str, int]]:
     """Returns the partitions of a flawed dump text, or the partition in whose folder a file lies."""
     if file.reason in (EDITED, ELIDED, "bad_record") and (
-        shown := [log for log in plan.replicas if (log.source, log.name) == (TEXT, file.name)]
+        shown := plan.list_replicas_of_text(file.name)
     ):
         return [(log.topic, log.partition) for log in shown]
     path = PurePosixPath(file.name)
@@ -110,8 +114,10 @@ def _describe_altered(cause: str, names: list[str]) -> tuple[str, list[str]]:
     return f"each of {len(names):,} files ({names[0]} is the first) is {cause}", names
 
 
-def _describe_not_judged(files: dict[str, list[Unreadable]]) -> Iterator[tuple[str, list[str]]]:
-    """Names the first files with content that is too large or too new to be judged, and counts the others.
+def _describe_not_judged(
+    files: dict[str, list[Unreadable]], verb: str = "holds data that the audit cannot check:"
+) -> Iterator[tuple[str, list[str]]]:
+    """Names the first files with content that is too large, too new or missing, and counts the others.
 
     Each sentence comes with the files that it is about.
     """
@@ -120,7 +126,7 @@ def _describe_not_judged(files: dict[str, list[Unreadable]]) -> Iterator[tuple[s
         more = sum(row.place_count for row in files[name]) - 1
         rest = f", and {format_count(more, 'more place')} like it" if more else ""
         yield (
-            f"{name} holds data that the audit cannot check: {files[name][0].explanation}{rest}",
+            f"{name} {verb} {files[name][0].explanation}{rest}",
             [name],
         )
     if others := names[NAMED:]:
@@ -139,12 +145,17 @@ def choose_ceiling(*, is_text: bool, is_edited: bool = False) -> str:
 
 def max_certainty_by_copy(plan: Plan) -> dict[int, str]:
     """Returns the highest certainty that findings can have, for each copy that includes a text or an export."""
-    edited = {skipped.name for skipped in plan.unread if skipped.reason == EDITED}
+    edited = {
+        log.replica_id
+        for skipped in plan.unread
+        if skipped.reason == EDITED
+        for log in plan.list_replicas_of_text(skipped.name)
+    }
     ceilings: dict[int, str] = {}
     for replica in plan.replicas:
         if replica.source == LOG:
             continue
-        is_edited = replica.source == TEXT and replica.name in edited
+        is_edited = replica.replica_id in edited
         certainty = choose_ceiling(is_text=True, is_edited=is_edited)
         ceilings[replica.copy] = cap_certainty(certainty, ceilings.get(replica.copy))
     return ceilings

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
@@ -12,7 +12,8 @@ from pipeline.coverage.files.clean_stops import find_leftovers
 from pipeline.coverage.files.segments import Segment, Unreadable
 from pipeline.ingest.entry import WHOLE_LOG_DIR, parse_details
 from pipeline.ingest.segment_stats import Row, find_disjointed, merge_parts, resolve_overlaps
-from pipeline.inputs.inventory import Plan
+from pipeline.inputs.inventory import Plan, Skipped
+from pipeline.inputs.text_flaws import FlawedLines, describe_flaws, merge_flaws
 from pipeline.model import row_limit
 from pipeline.storage.parquet import KIND, open_file
 from pipeline.tables import stored
@@ -27,12 +28,14 @@ class Ingested(NamedTuple):
         unreadable: The rows of `bronze.unreadable` that belong to replicas. The plan holds the others.
         keep_from: The first offset that counts, for each segment that overlaps the one before it.
         whole: The segments that are read in one piece because their index is wrong.
+        text_flaws: What `Plan.unread` lacks, because planning does not parse the whole of a large dump text.
     """
 
     segments: list[Segment]
     unreadable: list[Unreadable]
     keep_from: dict[int, int]
     whole: tuple[int, ...] = ()
+    text_flaws: tuple[Skipped, ...] = ()
 
     def count_read_bytes(self) -> int:
         """Returns the bytes of the segments, without those that earlier runs have read."""
@@ -49,7 +52,21 @@ def read_segments(
         scans, unreadable = decode(disjointed)
     whole = merge_parts(scans)
     segments, keep_from = resolve_overlaps(whole, find_leftovers(plan, whole))
-    return Ingested(segments, limit_places(unreadable), keep_from, tuple(disjointed))
+    text_flaws = tuple(_list_text_flaws(plan, scans))
+    return Ingested(segments, limit_places(unreadable), keep_from, tuple(disjointed), text_flaws)
+
+
+def _list_text_flaws(plan: Plan, scans: list[Row]) -> Iterator[Skipped]:
+    names = {file.segment_id: file.text_name for file in plan.files if file.text_name}
+    tallies: dict[str, list[FlawedLines]] = defaultdict(list)
+    for scan in scans:
+        if name := names.get(scan["segment_id"]):
+            tallies[name] += map(FlawedLines._make, scan["flawed_lines"])
+    known = {(file.name, file.reason) for file in plan.unread}
+    for name, own in sorted(tallies.items()):
+        for reason, detail, kind in describe_flaws(merge_flaws(sorted(own))):
+            if (name, reason) not in known:
+                yield Skipped(name, reason, detail, text_kind=kind)
 
 
 def limit_places(rows: Iterable[Row]) -> list[Unreadable]:

@@ -46,8 +46,8 @@ def read_task(
     Each batch has rows of one kind. A log gives its content in file order, then one scan row, then its damage. For
     `headers_only`, see `build_chunk_rows`. Tasks that are read with the same `equal` may share their decoding.
     """
-    if files.get_kind(task.path) == files.TEXT:
-        return read_text_rows(task, headers_only)
+    if files.get_kind(task.path) in files.TEXTS:
+        return _name_failures(task, read_text_rows(task, headers_only))
     if files.get_kind(task.path) == files.EXPORT:
         return read_export_rows(task)
     if task.kind == "log":

@@ -1,70 +1,115 @@
-"""Reads one section of a dump text into the same bronze rows that the dumped file would give."""
+"""Reads a section of a dump text, or a part of it, into the same bronze rows that the dumped file would give."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 
 import pyarrow as pa
 
 from pipeline.ingest.chunk_rows import build_chunk_rows
-from pipeline.ingest.entry import WHOLE_LOG_DIR, RowOrigin, build_detail_batch, build_unreadable_row
+from pipeline.ingest.entry import (
+    WHOLE_LOG_DIR,
+    Row,
+    RowOrigin,
+    build_detail_batch,
+    build_unreadable_row,
+)
 from pipeline.ingest.read_sidecar import build_sidecar_batch
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
-from pipeline.inputs.text_input import open_text
-from pipeline.storage.files import MARK, describe_error
+from pipeline.inputs.text_flaws import DECODERS, tally_flaws
+from pipeline.inputs.text_stream import TextPlace, read_section
+from pipeline.storage.files import describe_error
 from pipeline.wire.arrays import from_batches
-from pipeline.wire.dump_text.encoding import HEAD_BYTES, detect_encoding, to_utf8
-from pipeline.wire.dump_text.reader import Section, parse
+from pipeline.wire.batch import MISSING_LINES, Damage
+from pipeline.wire.dump_text.reader import parse_pieces
+from pipeline.wire.dump_text.section import Hole, Section
+from pipeline.wire.dump_text.window import TextWindow
+from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics.txn_state import TxnEntry
+from pipeline.wire.limits import MIB
 from schemas.codes import TXN_TOPIC
+
+PIECE_BYTES = 4 * MIB
+"""The text whose rows a task holds at a time."""
 
 
 def read_text_rows(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
-    """Yields the rows of a section, one scan row for a log, and a row for each line that could not be used."""
-    _, start, size, line, path = task.path.split(MARK)
+    """Yields the rows of a part, one scan row for a log, and a row for each hole and each unusable line."""
+    place = TextPlace.decode(task.path)
+    end = place.start + (place.size if task.end is None else task.end)
+    stats = SegmentStats(task.topic, task.start)
+    last = None
     try:
-        with open_text(path) as stream:
-            encoding = detect_encoding(stream.read(HEAD_BYTES))
-            stream.seek(int(start))
-            text = to_utf8(stream.read(int(size)), encoding)
-    except OSError as error:
+        for piece in _parse_part(task, place, end):
+            if task.kind == "log":
+                yield from _build_log_rows(task, piece, stats, headers_only)
+            elif entries := piece.snapshots or piece.aborted:
+                yield build_sidecar_batch(task, entries)
+            yield from _build_unread_rows(task, piece)
+            last = piece
+    except (OSError, WireError) as error:
         row = build_unreadable_row(task.name, *describe_error(error))
         yield build_detail_batch(task, "unreadable", [row])
+    if task.kind != "log":
         return
-    for section in parse(text, int(start), int(line)):
-        if task.kind == "log":
-            yield from _build_log_rows(task, section, headers_only)
-        elif entries := section.snapshots or section.aborted:
-            yield build_sidecar_batch(task, entries)
-        yield from _build_unread_rows(task, section)
-        return
+    scan = stats.row(task.name, task.base_offset)
+    scan["flawed_lines"] = tally_flaws(last.not_read if last else ())
+    # For a text, these two count its own bytes. Parts that do not meet are read again as one.
+    scan["stop"] = last.end - place.start if last else task.start
+    if last and last.needs_context and task.start:
+        scan["position"] += 1
+    elif last and last.needs_context and task.end is not None:
+        scan["stop"] = task.start
+    yield build_detail_batch(task, "scan", [scan])
 
 
-def _build_log_rows(task: Task, section: Section, headers_only: bool) -> Iterator[pa.RecordBatch]:
-    stats = SegmentStats(task.topic, 0)
+def _parse_part(task: Task, place: TextPlace, end: int) -> Iterator[Section]:
+    with closing(read_section(place, task.start)) as blocks:
+        window = TextWindow(blocks, place.start + task.start, place.lines[task.start])
+        topic = task.topic if task.start else None
+        for piece in parse_pieces(window, PIECE_BYTES, topic=topic, end=end):
+            yield piece
+            if piece.is_finished and piece.end < end:
+                raise WireError(
+                    f"another dump begins in line {window.line - 1}. Put each dump into a file of its own",
+                    "too_large",
+                )
+
+
+def _build_log_rows(
+    task: Task, section: Section, stats: SegmentStats, headers_only: bool
+) -> Iterator[pa.RecordBatch]:
     if section.batches:
-        ranks = _rank_batches(section)
-        chunk = stats.add_without_bytes(from_batches([section.batches[index] for index in ranks]))
-        records = [
-            (ranks[index], offset, entry)
-            for index, offset, entry in section.entries
-            if index in ranks and isinstance(entry, TxnEntry) == (task.topic == TXN_TOPIC)
-        ]
+        chunk = stats.add_without_bytes(from_batches(section.batches))
+        is_txn = task.topic == TXN_TOPIC
+        records = [row for row in section.entries if isinstance(row[2], TxnEntry) == is_txn]
         rows, _ = build_chunk_rows(task, chunk, stats.formats, records, headers_only=headers_only)
         yield from rows
-    yield build_detail_batch(task, "scan", [stats.row(task.name, task.base_offset)])
+    for hole in section.holes:
+        stats.add_damage(
+            Damage(hole.position, hole.size_bytes, MISSING_LINES, "", hole.next_offset)
+        )
+    if section.holes:
+        holes = [_build_hole_row(task, hole) for hole in section.holes]
+        yield build_detail_batch(task, "unreadable", holes)
 
 
-def _rank_batches(section: Section) -> dict[int, int]:
-    """Maps the index of each batch to its rank by offset. If two overlap, as in a pasted text, the first counts."""
-    ranks: dict[int, int] = {}
-    last_offset = -1
-    for index, batch in sorted(enumerate(section.batches), key=lambda pair: pair[1].base_offset):
-        if batch.base_offset > last_offset:
-            ranks[index] = len(ranks)
-            last_offset = batch.last_offset
-    return ranks
+def _build_hole_row(task: Task, hole: Hole) -> Row:
+    what = "the text has no usable lines for the batches before this one"
+    if hole.has_batches:
+        decoder = DECODERS.get(task.topic, "a decoder")
+        what = f"the records of this batch are missing, or were dumped without {decoder}"
+    return build_unreadable_row(
+        task.name,
+        MISSING_LINES,
+        f"line {hole.line}: {what}",
+        position=hole.position,
+        size_bytes=hole.size_bytes,
+        after_offset=hole.after_offset,
+        next_offset=hole.next_offset,
+    )
 
 
 def _build_unread_rows(task: Task, section: Section) -> Iterator[pa.RecordBatch]:

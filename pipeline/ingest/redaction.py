@@ -284,6 +284,7 @@ def redact_plan(plan: Plan, names: Pseudonyms) -> Plan:
                 segment_id=names.number(file.segment_id),
                 topic=names.topic(file.topic),
                 name=names.path(file.name),
+                text_name=file.text_name and names.path(file.text_name),
             )
             for file in plan.files
         ),

@@ -148,9 +148,9 @@ class SegmentStats:
         )
 
     def add_without_bytes(self, headers: BatchArrays) -> Chunk:
-        """Adds all headers of a dump text or an export, and returns them as a chunk."""
+        """Adds headers of a dump text or an export, and returns them as a chunk."""
         self.add(headers)
-        self.size = int(headers.size_bytes.sum())
+        self.size += int(headers.size_bytes.sum())
         return Chunk(headers, b"", 0)
 
     def add_damage(self, damage: Damage) -> None:
@@ -209,6 +209,8 @@ def merge_scans(scans: Iterable[Row]) -> list[Row]:
         ):
             _merge(segment, hole_end_offset=part["first_offset"])
         _merge(segment, **part)
+        # A part of a dump text knows only the size of its own batches.
+        segment["size_bytes"] = max(segment["size_bytes"], segment["readable_bytes"])
     return list(segments.values())
 
 

@@ -7,8 +7,16 @@ from typing import NamedTuple
 
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import Plan, SourceFile
+from pipeline.inputs.text_stream import TextPlace
 from pipeline.model.replica_ids import get_partition_hash
-from pipeline.storage.files import get_stream, is_forward_only, open_input, read_bounded
+from pipeline.storage.files import (
+    TEXT,
+    get_kind,
+    get_stream,
+    is_forward_only,
+    open_input,
+    read_bounded,
+)
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import HEADER, MIN_LENGTH, read_header
 from pipeline.wire.limits import DEFAULT_LIMITS, MIB
@@ -107,7 +115,9 @@ def list_tasks(
             is_stripped=file.is_stripped,
             noted_checksum=checksums.get(file.segment_id),
         )
-        if (adjusted := adjust(task)) is not None:
+        if get_kind(file.path) == TEXT and file.segment_id not in whole:
+            tasks += _split_text(task)
+        elif (adjusted := adjust(task)) is not None:
             is_large = file.size - adjusted.start >= 2 * part_bytes and file.segment_id not in whole
             can_split = "index" in beside and not file.is_stripped
             (large if is_large and can_split else tasks).append(adjusted)
@@ -176,6 +186,13 @@ def _split_task(part_bytes: int, task: Task, index_path: str) -> list[Task]:
         (task if start == task.start else later)._replace(start=start, end=end)
         for start, end in zip(starts, [*starts[1:], None])
     ]
+
+
+def _split_text(task: Task) -> Iterator[Task]:
+    """Splits a section at its seams. If a seam lies inside a payload, the parts do not meet, as with a wrong index."""
+    starts = list(TextPlace.decode(task.path).lines)
+    for start, end in zip(starts, [*starts[1:], None]):
+        yield task._replace(start=start, end=end)
 
 
 def _is_batch_start(head: bytes, indexed_offset: int) -> bool:

@@ -33,5 +33,7 @@ def map_files(
             cost = 0
         shares[-1].append(item)
         cost += get_cost(item)
+    if len(shares) == 1 and cost >= SHARE_COST:
+        shares.append([])  # A single share would be done by the driver.
     for results in workers.run_tasks(lambda share: list(map(read, share)), shares):
         yield from results

@@ -14,9 +14,11 @@ from pipeline.collect import HEADERS_SUFFIX
 from pipeline.inputs import exports, remote, text_input
 from pipeline.inputs.inventory import EXPORT, LOG, TEXT, ListedFile, Skipped
 from pipeline.inputs.metadata import LOG_DIR_FILES, PARTITION_FILES, read_metadata
+from pipeline.inputs.text_flaws import Flaw, describe_missing_log
+from pipeline.inputs.text_folders import DumpedDir, DumpedFile, assign_log_dirs, climb
 from pipeline.model.text import sanitise
 from pipeline.storage import archives
-from pipeline.storage.files import describe_error, get_kind
+from pipeline.storage.files import REMOTE, describe_error, get_kind
 from pipeline.wire.altered import ALTERED, find_cause_in_name
 from pipeline.wire.errors import WireError
 from pipeline.wire.log_dir import is_of_remote_storage, parse_file, parse_name
@@ -47,6 +49,7 @@ class ListedPartition(NamedTuple):
     files: dict[str, ListedFile]
     label: str
     source: str
+    is_name_guessed: bool = False
 
     def find_newest_log(self) -> tuple[int, ListedFile] | None:
         """Returns the base offset and the file of the newest segment."""
@@ -54,6 +57,21 @@ class ListedPartition(NamedTuple):
             if name.endswith(".log") and (segment := parse_file(name)):
                 return segment.base_offset, self.files[name]
         return None
+
+
+class _OtherFile(NamedTuple):
+    """A file that may be a dump text.
+
+    Attributes:
+        name: Its path below the input with the number `root`, without the `label`.
+        alteration: What its name suggests if it is no text.
+    """
+
+    file: ListedFile
+    name: str
+    root: int
+    label: str
+    alteration: str | None
 
 
 def add_label(label: str, name: str) -> str:
@@ -76,6 +94,7 @@ class InputScanner:
         self.log_dirs: dict[str, tuple[str, dict[str, ListedFile]]] = {}
         self.skipped: list[Skipped] = []
         self.unread: list[Skipped] = []
+        self._others: dict[str, _OtherFile] = {}
         self._texts: set[str] = set()
         self._entered: set[tuple[int, int]] = set()
         self._base = ""
@@ -250,12 +269,20 @@ class InputScanner:
                 file,
                 "an archive inside another archive or in remote storage, where the audit does not open archives",
             )
-        elif is_local and self._scan_text(file):
-            return
-        elif cause := find_cause_in_name(base_name, siblings):
-            self.unread.append(Skipped(file.name, ALTERED, cause, file.size))
         else:
-            self._skip(file, NOT_OF_A_LOG)
+            name = os.path.relpath(file.name, self._label) if self._label else file.name
+            alteration = find_cause_in_name(base_name, siblings)
+            other = _OtherFile(file, name, self._root, self._label, alteration)
+            if get_kind(file.path) in (None, REMOTE):
+                self._others.setdefault(os.path.join(folder, base_name), other)
+            else:
+                self._note_unknown(other)
+
+    def _note_unknown(self, other: _OtherFile) -> None:
+        if other.alteration:
+            self.unread.append(Skipped(other.file.name, ALTERED, other.alteration, other.file.size))
+        else:
+            self._skip(other.file, NOT_OF_A_LOG)
 
     def _scan_archive(self, file: ListedFile) -> None:
         folders: dict[str, dict[str, ListedFile]] = defaultdict(dict)
@@ -281,27 +308,65 @@ class InputScanner:
             inside = folder or (stem if has_segment else "")
             self._add_directory(f"{file.path}!/{inside}".rstrip("/"), files, name)
 
-    def _scan_text(self, file: ListedFile) -> bool:
-        """Adds the dumps in a text as partitions. Returns False if the file is not recognised."""
-        with self._note_errors(file.name, file.size):
-            sections = text_input.read_sections(file.path, file.size)
-            if sections is None:
-                return False
-            if not sections.dumps and not sections.doubts:
-                self.skipped.append(
-                    Skipped(file.name, "foreign", sections.instead, file.size, sections.text_kind)
-                )
-            self._texts.add(file.name)
-            for dump in sections.dumps:
-                name = f"{file.name}: {dump.partition}/{dump.base_name}"
-                files = {dump.base_name: ListedFile(dump.path, name, dump.size)}
-                path = f"{file.path}!{dump.number}/{dump.partition}"
-                self._add_partition(path, files, self._make_relative(file.path), TEXT)
-            self.unread += [
-                Skipped(file.name, reason, detail, file.size, kind)
-                for reason, detail, kind in sections.doubts
-            ]
-        return True
+    def scan_texts(self) -> None:
+        """Adds the dumps in all texts as partitions. It comes last, because several inputs can be one dump."""
+        texts = dict(self._read_texts())
+        files = [DumpedFile(path, dump) for path, text in texts.items() for dump in text.dumps]
+        if all(file.dump.is_empty for file in files):
+            files = []
+        for file, log_dir in assign_log_dirs(files):
+            self._add_dump(file, log_dir)
+        logged = {dump.partition for _, dump in files if dump.is_log and not dump.is_empty}
+        for path, text in texts.items():
+            _, name, size, *_ = self._others[path].file
+            doubts = list(text.doubts)
+            alone = [dump for dump in text.dumps if dump.partition not in logged]
+            if count := sum(dump.open_count for dump in alone):
+                open_txns = [txn for dump in alone for txn in dump.open_txns]
+                doubts.append(describe_missing_log(open_txns, count))
+            if not doubts and not (files and text.dumps):
+                self.skipped.append(Skipped(name, "foreign", text.instead, size, text.text_kind))
+            self._texts.add(name)
+            self.unread += [Skipped(name, reason, why, size, kind) for reason, why, kind in doubts]
+
+    def _read_texts(self) -> Iterator[tuple[str, text_input.Sections]]:
+        """Texts beside log directories are not audited, so they are not downloaded either."""
+        with_logs = {folder.root for folder in self.partitions.values() if folder.source == LOG}
+        others = {}
+        for path, other in self._others.items():
+            if other.root in with_logs and get_kind(other.file.path) == REMOTE:
+                self._note_unknown(other)
+            else:
+                others[path] = other
+        contents = text_input.read_texts([other.file for other in others.values()])
+        for (path, other), content in zip(others.items(), contents, strict=True):
+            if content is None:
+                self._note_unknown(other)
+            elif isinstance(content, Flaw):
+                self.unread.append(Skipped(other.file.name, content.reason, content.detail))
+            else:
+                yield path, content
+
+    def _add_dump(self, file: DumpedFile, log_dir: DumpedDir) -> None:
+        text = self._others[file.path]
+        dump = file.dump
+        folder = f"{climb(file.path, log_dir.depth)}!{log_dir.number}"
+        path = f"{folder}/{dump.partition}"
+        if path not in self.partitions:
+            self._root = text.root
+            self._label = text.label
+            name = text.name
+            if log_dir.depth:
+                name = os.path.join(climb(name, log_dir.depth), dump.partition)
+            self._add_partition(path, {}, name, TEXT)
+        if dump.is_name_guessed:
+            self.partitions[path] = self.partitions[path]._replace(is_name_guessed=True)
+        self.partitions[path].files[dump.base_name] = ListedFile(
+            dump.place.encode(),
+            f"{text.file.name}: {dump.partition}/{dump.base_name}",
+            dump.place.size,
+            text_name=text.file.name,
+        )
 
     def _scan_parquet_export(self, path: str, files: dict[str, ListedFile]) -> bool:
         """Adds a local folder of Parquet files. Returns False if it is not an export."""

@@ -38,6 +38,7 @@ class ListedFile(NamedTuple):
     size: int
     data: bytes | None = None
     is_stripped: bool = False
+    text_name: str | None = None
 
 
 @dataclass(frozen=True)
@@ -89,6 +90,7 @@ class Replica:
         lost_segments: The base offsets of indexes whose `.log` is absent or has lost all its bytes, ascending.
         snapshot_offset: The offset in the name of the newest producer snapshot.
         has_payloads: Its records can be read: it is a log, and none of its segments is stripped.
+        is_name_guessed: It is from a dump text that does not name its partition.
     """
 
     replica_id: int
@@ -107,6 +109,7 @@ class Replica:
     lost_segments: tuple[int, ...] = ()
     snapshot_offset: int | None = None
     has_payloads: bool = True
+    is_name_guessed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +121,7 @@ class SourceFile:
         size: Its size in bytes when it was listed.
         segment_id: A hash of replica, kind and base offset.
         is_stripped: It is a `.headers` file. Its name is that of the broker's file, its size is its own.
+        text_name: The name of the dump text that shows it.
     """
 
     path: str
@@ -129,6 +133,7 @@ class SourceFile:
     segment_id: int
     topic: str
     is_stripped: bool = False
+    text_name: str | None = None
 
 
 class TextKind(StrEnum):
@@ -186,6 +191,19 @@ class Plan:
     @cached_property
     def log_dir_by_path(self) -> dict[str, LogDir]:
         return {log_dir.path: log_dir for log_dir in self.log_dirs}
+
+    def list_replicas_of_text(self, name: str) -> list[Replica]:
+        """Returns the replicas of which a dump text shows a file."""
+        return list(self._replicas_by_text.get(name, {}).values())
+
+    @cached_property
+    def _replicas_by_text(self) -> dict[str, dict[int, Replica]]:
+        replicas = {replica.replica_id: replica for replica in self.replicas}
+        shown: dict[str, dict[int, Replica]] = {}
+        for file in self.files:
+            if file.text_name is not None:
+                shown.setdefault(file.text_name, {})[file.replica_id] = replicas[file.replica_id]
+        return shown
 
     def fingerprint(self) -> str:
         """Returns a hash of the names, sizes and last bytes of all files. Only the first call reads them."""

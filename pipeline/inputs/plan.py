@@ -108,6 +108,7 @@ def _scan_inputs(inputs: Sequence[str]) -> InputScanner:
             raise UsageError(
                 f"the input {sanitise(path)} cannot be read: {error.strerror}"
             ) from None
+    scanner.scan_texts()
     return scanner
 
 
@@ -271,6 +272,7 @@ def _build_replica(
         leader_epochs=tuple(leader_epochs or ()),
         name=add_label(folder.label, folder.name),
         source=folder.source,
+        is_name_guessed=folder.is_name_guessed,
         has_log=bool(offsets["log"]),
         has_payloads=folder.source == LOG
         and not any(file.is_stripped for file in folder.files.values()),
@@ -329,6 +331,7 @@ def _list_current_files(
                 ),
                 topic=replica.topic,
                 is_stripped=file.is_stripped,
+                text_name=file.text_name,
             )
         elif segment := parse_file(base_name):
             state = replica.suffix or segment.suffix or "replaced"

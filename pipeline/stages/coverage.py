@@ -7,6 +7,7 @@ It reads the segments of the ingest, the times in `bronze.txn_state`, and `silve
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from pyspark.sql import SparkSession
@@ -85,6 +86,8 @@ def measure_coverage(
     past: Past = _NO_PAST,
 ) -> Run:
     """Returns the run as all later stages need it. `past` is what earlier incremental audits know of the logs."""
+    if ingested.text_flaws:
+        plan = replace(plan, unread=plan.unread + ingested.text_flaws)
     plan = verify_clean_stops(plan, ingested.segments)
     replicas = describe_replicas(plan, ingested.segments, ingested.unreadable)
     replicas = [extend_history(replica, past) for replica in replicas]

@@ -38,6 +38,9 @@ TAR_GZ = "tar.gz"
 ZIP = "zip"
 REMOTE = "remote"
 TEXT = "text"
+PACKED_TEXT = "packed text"
+TEXTS = (TEXT, PACKED_TEXT)
+"""The sections of dump texts, which only `pipeline.inputs.text_stream` reads."""
 EXPORT = "export"
 UNPACK_ERRORS = (EOFError, zlib.error, gzip.BadGzipFile, zipfile.BadZipFile, NotImplementedError)
 _DAMAGED = "the archive is damaged here"
@@ -77,7 +80,7 @@ def is_forward_only(path: str) -> bool:
 
 def get_stream(path: str) -> str | None:
     """Returns the archive of a file if its files must be read together and in order to unpack it only once."""
-    return path.rsplit(MARK, 1)[1] if get_kind(path) == TAR_GZ else None
+    return path.rsplit(MARK, 1)[1] if get_kind(path) in (TAR_GZ, PACKED_TEXT) else None
 
 
 def get_digest(path: str) -> str | None:
@@ -85,7 +88,7 @@ def get_digest(path: str) -> str | None:
     kind = get_kind(path)
     if kind == REMOTE:
         return path.split(MARK)[1]
-    return path.split(MARK)[3] if kind in (TAR_GZ, ZIP, EXPORT) else None
+    return path.split(MARK)[3] if kind in (TAR_GZ, ZIP, EXPORT, *TEXTS) else None
 
 
 @contextmanager
@@ -103,8 +106,10 @@ def open_input(path: str) -> Iterator[Opened]:
         ) as source:
             yield _Remote(source, address, key)
         return
+    if kind in TEXTS:
+        raise OSError(errno.EINVAL, "a dump text does not hold the bytes of its log")
     _, offset, size, _, archive = path.split(MARK)
-    if kind in (TAR, TEXT):
+    if kind == TAR:
         with _open_local(archive) as stream:
             yield _Local(stream.fileno(), int(offset), int(size))
     elif kind == TAR_GZ:

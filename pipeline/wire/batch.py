@@ -23,8 +23,10 @@ CONTROL_MASK = 0x20
 DELETE_HORIZON_MASK = 0x40
 ATTRIBUTES_MASK = 0x7F
 
-NOT_JUDGED = ("too_large", "bad_version")
-"""A healthy broker's files can have these reasons if they are larger or newer than this reader supports."""
+MISSING_LINES = "missing_lines"
+"""A dump text lacks the lines for these bytes of the log."""
+NOT_JUDGED = ("too_large", "bad_version", MISSING_LINES)
+"""A healthy broker's files can have these reasons: they are too large or too new, or were only partly dumped."""
 PASSED_OVER = "unknown_type"
 
 

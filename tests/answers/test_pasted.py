@@ -142,5 +142,6 @@ def test_a_table_or_dump_is_read_without_an_audit(tmp_path, capsys, text, part):
 
 def test_an_audit_says_what_a_shortened_dump_shows(tmp_path):
     file = tmp_path / "ticket.txt"
-    ((_, detail, _),) = read_sections(str(file), file.write_text(DATA + MARKER)).doubts
+    file.write_text(DATA + MARKER)
+    ((_, detail, _),) = read_sections(str(file)).doubts
     assert all(fact in detail for fact in ("offset 21", "kafka-dump-log.sh"))

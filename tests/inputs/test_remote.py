@@ -1,6 +1,7 @@
 """Log directories in S3, against a local server; what cannot be used ends with one clear line."""
 
 import errno
+import gzip
 import os
 import re
 import socket
@@ -21,7 +22,14 @@ from pipeline.model.errors import StorageError, UsageError
 from pipeline.storage import clients, files
 from pipeline.storage.failures import FailureCause
 from pipeline.storage.files import _Remote, open_input
-from tests.inputs.reading import identify_findings, list_reasons, read_tasks
+from tests.inputs.reading import (
+    DUMPS,
+    identify_findings,
+    list_reasons,
+    read_input,
+    read_tasks,
+    write_files,
+)
 from tests.support import harness, s3_server
 from tests.support.recordings import recording
 from tests.support.spark_checkpoints import write_checkpoint
@@ -52,6 +60,18 @@ def test_a_bucket_gives_the_findings_of_its_tree(bucket):
     remote, local = harness.detect_together(harness.read(bucket), harness.read(logs))
     assert identify_findings(remote) == identify_findings(local)
     assert find_gaps(bucket) == find_gaps(str(logs)) == []
+
+
+def test_dump_texts_are_read_from_a_bucket(bucket, tmp_path):
+    text = (DUMPS / "17-rpw-txnstate.txt").read_bytes()
+    write_files(tmp_path, {"a/plain.txt": text, "b/packed.txt.gz": gzip.compress(text)})
+    address = bucket.replace("?", "-texts?")
+    system, root = files.open_file_system(address)
+    for folder in "ab":
+        fs.copy_files(str(tmp_path / folder), f"{root}/{folder}", destination_filesystem=system)
+    rows = read_input(address)
+    assert len(rows["txn_state"]) == 10
+    assert rows == read_input(tmp_path)
 
 
 def test_a_checkpoint_is_read_from_a_bucket(bucket, tmp_path):

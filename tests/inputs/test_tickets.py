@@ -33,7 +33,7 @@ def test_only_the_output_of_another_tool_beside_a_dump_raises_a_doubt(
     dump = (DUMPS / "08-txnstate-abort-data.txt").read_text(encoding="utf-8")
     ticket = tmp_path / "ticket.txt"
     ticket.write_text(f"{beside}\n{dump}" if is_before else f"{dump}\n{beside}", encoding="utf-8")
-    contents = read_sections(str(ticket), ticket.stat().st_size)
+    contents = read_sections(str(ticket))
     assert [dump.partition for dump in contents.dumps] == ["transaction-topic-0"]
     assert [flaw.reason for flaw in contents.doubts] == reasons
     assert set(reasons) <= set(TEXT_REASONS)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pipeline.inputs.inventory import TextKind
-from pipeline.inputs.text_input import WRAPPED
+from pipeline.inputs.text_flaws import WRAPPED
 from pipeline.wire.dump_text.reader import NOT_UNDERSTOOD, parse
 from tests.inputs.reading import DUMPS, plan_inputs, read_input
 

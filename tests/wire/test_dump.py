@@ -25,7 +25,6 @@ PRINTED_ONLY_AS_JSON = {
     "previous_producer_id",
     "next_producer_id",
     "next_producer_epoch",
-    "client_transaction_version",
     "leader_epoch",
     "commit_timestamp_ms",
     "expire_timestamp_ms",
@@ -58,6 +57,7 @@ def test_bytes_equal_their_dump(folder):
         # The tool itself fails on some indexes of a running broker.
         for section in () if b"\nEXCEPTION " in text else parse(text):
             assert not section.not_read, source
+            assert all(hole.has_batches and not section.entries for hole in section.holes), source
             if source.suffix == ".txnindex":
                 assert txn_index.read(data) == (section.aborted, 0)
             elif source.suffix == ".snapshot":
@@ -110,7 +110,7 @@ def check_log(data, text, section):
 
 def check_batch(decoded: Batch, printed: Batch, has_records):
     unprinted = {"attributes", "base_timestamp_ms"}
-    if not has_records:
+    if not has_records and decoded.producer_id < 0:
         unprinted |= {"control_type", "coordinator_epoch"}
     if printed.crc == 0 or decoded.magic < 2:  # There is no line for the batch itself.
         unprinted |= {"base_offset", "records_count", "size_bytes", "partition_leader_epoch"}

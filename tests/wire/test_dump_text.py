@@ -12,7 +12,6 @@ import pytest
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
-from pipeline.wire.dump_text import reader
 from pipeline.wire.dump_text.keyed import parse_group_entry
 from pipeline.wire.dump_text.reader import Section, is_dump, parse
 from pipeline.wire.errors import WireError
@@ -52,7 +51,7 @@ TICKETS = [
     ("39-describe-producers-43", 0, 0, 0, {'not_understood': 3, 'other_tool': 1}),
     ("40-cp75-snapshot-and-timeindex", 0, 0, 1, {'not_understood': 2}),
     ("41-console-offsets-formatter-010-to-20", 8, 8, 0, {'not_understood': 2}),
-    ("43-magic0-magic1-dumps", 5, 0, 0, {'not_understood': 2}),
+    ("43-magic0-magic1-dumps", 4, 0, 0, {'edited': 1, 'not_understood': 2}),
     ("44-kafka-utils-isvalid-false", 0, 0, 0, {'crc': 1, 'not_understood': 2}),
     ("45-transactional-foo-30", 6, 0, 0, {'not_understood': 2}),
     ("46-transaction-state-4-30", 7, 7, 0, {'not_understood': 2}),
@@ -242,7 +241,7 @@ def test_edited_json_is_a_record_or_an_unread_line(original, edited, reasons) ->
 
 
 def test_many_harmless_lines_do_not_hide_a_later_flaw(monkeypatch) -> None:
-    monkeypatch.setattr(reader, "MAX_NOT_READ", 3)
+    monkeypatch.setattr("pipeline.wire.dump_text.section.MAX_NOT_READ", 3)
     wrong_checksum = INSIDE.replace("isvalid: true", "isvalid: false")
     (section,) = parse((build_dump("x") + "a note\n" * 9 + f"...\n{wrong_checksum}").encode())
     assert [row.reason for row in section.not_read] == [*["not_understood"] * 3, "elided", "crc"]

@@ -12,7 +12,7 @@ from pipeline.wire.dump_text.lines import DumpLine, get_number, parse_number
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import MAX_OFFSET
 
-_CODECS = {"none": 0, "no": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
+CODECS = {"none": 0, "no": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
 _CONTROL_TYPES = {"ABORT": 0, "COMMIT": 1}
 _JSON_CONTROLS = ("LeaderChange", "SnapshotHeader", "SnapshotFooter", "KRaftVersion", "KRaftVoters")
 _BOOLEANS = {"true": True, "false": False}
@@ -30,6 +30,7 @@ class TextRecord(NamedTuple):
     control: tuple[int | None, int | None] | None
     rest: str
     key_size: int | None
+    value_size: int | None
 
 
 def parse_record(line: DumpLine) -> TextRecord:
@@ -40,6 +41,7 @@ def parse_record(line: DumpLine) -> TextRecord:
         _parse_control(line.rest),
         line.rest,
         parse_number(line.fields.get("keysize")),
+        parse_number(line.fields.get("valuesize")),
     )
 
 
@@ -134,6 +136,12 @@ def _parse_attributes(
     }
 
 
+def continues(before: Batch, batch: Batch) -> bool:
+    """Whether a batch begins in the file where another one ends."""
+    is_adjacent = 0 < before.size_bytes == batch.position - before.position
+    return is_adjacent and before.last_offset < batch.base_offset
+
+
 def join_batches(batch: Batch, more: Batch) -> Batch:
     """Adds a record to a batch whose own line was not printed."""
     return batch._replace(
@@ -226,7 +234,7 @@ def _check_valid(fields: dict[str, str]) -> None:
 
 def _parse_codec(fields: dict[str, str]) -> int:
     name = fields.get("compresscodec", fields.get("compresstype", "none"))
-    codec = _CODECS.get(name.lower().removesuffix("compressioncodec"))
+    codec = CODECS.get(name.lower().removesuffix("compressioncodec"))
     if codec is None:
         raise WireError("the compression type is unknown", "codec")
     return codec

@@ -22,28 +22,27 @@ class SectionEnding:
     Attributes:
         flaw: What the last record lacks, or None if it looks complete.
         shows_records: Whether the section was dumped with its records.
+        shows_data: Whether it was dumped with their payloads.
     """
 
     def __init__(self) -> None:
         self.flaw: str | None = None
         self.shows_records = False
-        self._shows_data = False
+        self.shows_data = False
         self._was_short = False
 
-    def add(
-        self, line: DumpLine, record: TextRecord, batch: Batch, size: int, expected_size: int | None
-    ) -> None:
-        """Takes a record line whose key and payload have `size` bytes, over all their lines.
-
-        A short payload is not a cut if earlier ones were short too, because terminals drop bytes that are not text.
-
-        Raises:
-            WireError: The line is certainly incomplete.
-        """
+    def check(self, line: DumpLine, record: TextRecord, batch: Batch) -> None:
+        """Raises `WireError` if a record line is certainly incomplete."""
         self.flaw = None
         if record.offset is not None and batch.magic == 2:
             self.shows_records = True
             _check_complete(line, record, batch)
+
+    def add(self, line: DumpLine, record: TextRecord, size: int, expected_size: int | None) -> None:
+        """Takes a checked record line whose key and payload have `size` bytes, over all their lines.
+
+        A short payload is not a cut if earlier ones were short too, because terminals drop bytes that are not text.
+        """
         value = parse_number(line.fields.get("valuesize"))
         is_short = expected_size is not None and size < expected_size
         if is_short and not self._was_short:
@@ -55,11 +54,11 @@ class SectionEnding:
             expected_size is None
             and needs_payload
             and not has_payload
-            and (line.rest or self._shows_data)
+            and (line.rest or self.shows_data)
         ):
             self.flaw = "the payload of a record is missing"
         self._was_short |= is_short
-        self._shows_data |= has_payload
+        self.shows_data |= has_payload
 
     def lacks_records(self, batch: Batch, count: int | None, line_count: int) -> bool:
         """Whether a batch has fewer record lines than its printed `count`."""

@@ -26,8 +26,3 @@ def detect_encoding(head: bytes) -> str:
 def to_utf8(data: bytes, encoding: str) -> bytes:
     """Converts a piece of a text. UTF-8 stays as it is, even where it is invalid."""
     return data if encoding == UTF_8 else data.decode(encoding, "replace").encode(UTF_8)
-
-
-def measure_stored_size(text: bytes, encoding: str) -> int:
-    """Returns how many bytes a result of `to_utf8` takes in its file."""
-    return len(text) if encoding == UTF_8 else len(text.decode(UTF_8).encode(encoding))

@@ -13,6 +13,8 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 SIDECARS = (lines.SNAPSHOT, lines.ABORTED, lines.OFFSET_INDEX, lines.TIME_INDEX)
 CONSOLE = (lines.CONSOLE_TXN, lines.CONSOLE_OFFSETS, lines.CONSOLE_JSON)
+DECODED_KEY = re.compile(rb' key: (?:\w+::|\{"type":)')
+"""Matches at least the keys from which `detect_topic` tells a topic."""
 _OPTIONAL = re.compile(r"None|OptionalLong\.empty|(?:Some\(|OptionalLong\[)-?\d+[)\]]")
 
 

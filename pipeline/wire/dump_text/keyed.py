@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
+from functools import cache
 from typing import Any
 
 from pipeline.wire.dump_text.members import add_json_details, parse_listed_members
@@ -26,6 +27,7 @@ Entry = TxnEntry | OffsetCommit | GroupRecord | UnknownGroupRecord
 _STATES = {name: int(state) for state, name in STATE_NAMES.items()}
 _TEXTS = ("transactional_id", "group_id", "topic", "member_id", "protocol_type")
 _INT64_SUFFIXES = ("producer_id", "offset", "last_update_ms", "start_ms", "timestamp_ms")
+_JSON = json.JSONDecoder()
 TOMBSTONES = frozenset({"<DELETE>", "null", "NULL"})
 UNKNOWN_TYPE = re.compile(r" key: (?:Unknown record type |unknown::version=)(-?\d{1,5})\b")
 """A record of a type that is newer than the tool which printed it."""
@@ -69,20 +71,29 @@ def parse_checked(parse: Callable[[str], Entry], text: str) -> Entry:
         raise
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError, RecursionError):
         raise WireError("the record is incomplete or of another kind") from None
-    for name, value in entry._asdict().items():
-        if value is None:
+    for (name, limit), value in zip(_list_limits(entry._fields), entry):
+        if type(value) is int:
+            is_valid = -limit <= value < limit
+        elif value is None:
             is_valid = entry._field_defaults.get(name, "required") is None
-        elif name == "partitions":
-            is_valid = all(_is_text(topic) and _fits(number, 31) for topic, number in value)
-        elif name in ("members", "topology"):
-            continue  # Their parsers have checked them.
+        elif isinstance(entry, TxnEntry) and name == "partitions":
+            is_valid = all(_is_text(topic) and _fits(at, 31) for topic, at in entry.partitions)
         elif name in _TEXTS:
             is_valid = _is_text(value)
         else:
-            is_valid = _fits(value, 63 if name.endswith(_INT64_SUFFIXES) else 31)
+            is_valid = name in ("members", "topology")  # Their parsers have checked them.
         if not is_valid:
             raise WireError(f"the value of {name} is impossible")
     return entry
+
+
+@cache
+def _list_limits(names: tuple[str, ...]) -> list[tuple[str, int]]:
+    """Returns each field with the lowest number that it cannot hold."""
+    return [
+        (name, 0 if name in _TEXTS else 1 << (63 if name.endswith(_INT64_SUFFIXES) else 31))
+        for name in names
+    ]
 
 
 def _is_text(value: object) -> bool:
@@ -207,7 +218,7 @@ def _parse_commit(
 
 def _parse_json_pair(rest: str) -> tuple[Any, Any]:
     text = rest.removeprefix(" key: ")
-    key, end = json.JSONDecoder().raw_decode(text)
+    key, end = _JSON.raw_decode(text)
     payload = text[end:].strip().removeprefix("payload: ")
     return key, None if not payload or payload in TOMBSTONES else json.loads(payload)
 

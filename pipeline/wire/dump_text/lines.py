@@ -35,6 +35,8 @@ IS_DATA = frozenset(
 
 MAX_LINE_BYTES = 4 << 20
 """A longer line is cut at this size, because its remainder can only be payload."""
+CONTENT_STARTS = (" key: ", " payload: ")
+_MAX_PATH = 4096
 
 _QUOTED = r"(?:(?://|[>#*])[ \t]*)*"
 _LOGGED = (
@@ -169,7 +171,7 @@ def _recognise(raw: str) -> DumpLine:
 
 
 def _classify_without_fields(trimmed: str, bare: str) -> DumpLine:
-    if trimmed.startswith("Dumping "):
+    if trimmed.startswith("Dumping ") and len(trimmed) <= _MAX_PATH:
         return DumpLine(DUMPING, trimmed.removeprefix("Dumping ").strip(), {}, "")
     for kind, pattern in (
         (CONSOLE_OFFSETS, _CONSOLE_OFFSETS),
@@ -230,11 +232,12 @@ def compute_rest_size(line: DumpLine) -> int | None:
     if value is None:  # In message formats 0 and 1, the key size is printed only if there is a key.
         key = key or -1
         value = parse_number(line.fields.get("payloadsize"))
-    if key is None or value is None:
+    if key is None or value is None or not line.rest.startswith(CONTENT_STARTS):
         return None
-    key_bytes = 0
-    if line.rest.startswith(" key: "):
-        key_bytes += len(" key: ") + max(key, 0)
-    elif not line.rest.startswith(" payload: "):
-        return None
-    return key_bytes if value < 0 else key_bytes + len(" payload: ") + value
+    return add_printed_sizes(line.rest, key, value)
+
+
+def add_printed_sizes(rest: str, key_size: int, value_size: int) -> int:
+    """Returns the size in bytes of a key and a payload with their labels. A size of -1 means null."""
+    key_bytes = len(" key: ") + max(key_size, 0) if rest.startswith(" key: ") else 0
+    return key_bytes if value_size < 0 else key_bytes + len(" payload: ") + value_size

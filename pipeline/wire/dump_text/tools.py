@@ -58,6 +58,8 @@ class NonDump(NamedTuple):
 
     description: str
     tool: str | None = None
+    has_heading: bool = False
+    """It has a line `Dumping`, so it may show an empty log."""
 
 
 def describe_non_dump(lines: Iterable[str]) -> NonDump | None:
@@ -70,7 +72,7 @@ def describe_non_dump(lines: Iterable[str]) -> NonDump | None:
             if re.match(beginning, line):
                 return NonDump(f"the output of {tool}, which the audit cannot check", tool)
         if read_line(raw).kind == DUMPING:
-            return NonDump(EMPTY_DUMP)
+            return NonDump(EMPTY_DUMP, has_heading=True)
         is_logged = is_logged or _LOGGED.match(raw) is not None
         folders |= dict.fromkeys(_LOGGED_PARTITION.findall(line))
     if not is_logged:

@@ -1,0 +1,103 @@
+"""Finds where a payload ends that `--print-data-log` has printed. It may hold lines that look like those of a dump.
+
+The tool prints the payload's size, but decodes it as text. A byte that is not UTF-8 becomes three, and in an ASCII
+locale a letter of several bytes becomes one. A payload never has more letters than its printed size, though. Whatever
+lies within that reach is payload, up to the line that continues the positions and the record count before it.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+from pipeline.wire.batch import Batch
+from pipeline.wire.dump_text.lines import DUMPING, MAX_LINE_BYTES, read_line
+
+_FIELDS_BYTES = 2048
+_BATCH_POSITION = re.compile(rb"baseOffset: \d+ lastOffset: .* position: (\d{1,19}) ")
+_RECORD_OFFSET = re.compile(rb"offset: (\d{1,19}) ")
+_REPLACED = "\ufffd"
+
+
+class RecordPlace(NamedTuple):
+    """A record in its batch, where it is the one with this `number`, from 1."""
+
+    batch: Batch
+    offset: int
+    number: int
+
+    def is_followed_by(self, data: bytes, at: int) -> bool:
+        """Whether the tool would print the line at this index next."""
+        batch, offset, number = self
+        row = data[at : at + _FIELDS_BYTES].partition(b"\n")[0]
+        if not row.startswith((b"baseOffset: ", b"| offset: ")) and b"ffset" in row:
+            row = read_line(row.decode("utf-8", "replace")).text.encode()
+        if batch.size_bytes and number >= batch.records_count:
+            match = _BATCH_POSITION.match(row)
+            return match is not None and int(match[1]) == batch.position + batch.size_bytes
+        match = _RECORD_OFFSET.match(row.removeprefix(b"| "))
+        highest = max(batch.last_offset - (batch.records_count - number - 1), offset + 1)
+        return match is not None and offset < int(match[1]) <= highest
+
+
+class PayloadEnd(NamedTuple):
+    """The index of the line after a record, and the bytes of its key and payload up to there.
+
+    Unless `is_certain`, neither the printed size nor the next line confirms it.
+    """
+
+    at: int
+    size: int
+    is_certain: bool = True
+
+
+def find_payload_end(
+    data: bytes, at: int, rest: str, expected_size: int, *, place: RecordPlace, prefix_size: int = 0
+) -> PayloadEnd:
+    """Measures a record whose first line ends with `rest`, before the index `at`.
+
+    `prefix_size` is the size of what was put in front of each line.
+    """
+    size = len(rest.encode())
+    is_swollen = _REPLACED in rest
+    if size >= expected_size and not is_swollen:
+        return PayloadEnd(at, size)
+    exact = at + expected_size - size
+    is_line_end = at < exact <= at + MAX_LINE_BYTES and data[exact - 1 : exact] == b"\n"
+    if is_line_end and not prefix_size and _can_follow(data, exact, place):
+        return PayloadEnd(exact, expected_size)
+    letters = len(rest.removesuffix("\r"))
+    limit = min(at + MAX_LINE_BYTES, len(data))
+    too_early = None
+    while True:
+        is_filled = size >= expected_size
+        if size == expected_size and not is_swollen:
+            return PayloadEnd(at, size)
+        if place.is_followed_by(data, at):
+            if is_filled or not is_swollen:
+                return too_early if too_early and not is_filled else PayloadEnd(at, size)
+            too_early = too_early or PayloadEnd(at, size)
+        elif _ends_section(data, at):
+            if is_filled:
+                return too_early or PayloadEnd(at, size)
+            too_early = too_early or PayloadEnd(at, size, False)
+        end = data.find(b"\n", at, limit)
+        end = limit if end < 0 else end
+        row = data[at:end][prefix_size:].decode("utf-8", "replace")
+        letters += 1 + len(row.removesuffix("\r"))
+        if at >= limit or letters > expected_size:
+            return too_early or PayloadEnd(at, size, False)
+        size += 1 + len(row.encode())
+        is_swollen = is_swollen or _REPLACED in row
+        at = min(end + 1, limit)
+
+
+def _can_follow(data: bytes, at: int, place: RecordPlace) -> bool:
+    return place.is_followed_by(data, at) or _ends_section(data, at)
+
+
+def _ends_section(data: bytes, at: int) -> bool:
+    row = data[at : at + _FIELDS_BYTES].partition(b"\n")[0]
+    if b"Dumping" in row:
+        return read_line(row.decode("utf-8", "replace")).kind == DUMPING
+    return at >= len(data)
