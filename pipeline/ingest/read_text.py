@@ -39,7 +39,7 @@ def read_text_rows(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
     """Yields the rows of a part, one scan row for a log, and a row for each hole and each unusable line."""
     place = TextPlace.decode(task.path)
     end = place.start + (place.size if task.end is None else task.end)
-    stats = SegmentStats(task.topic, task.start)
+    stats = SegmentStats(task.topic, 0)
     last = None
     try:
         for piece in _parse_part(task, place, end):
@@ -52,17 +52,37 @@ def read_text_rows(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
     except (OSError, WireError) as error:
         row = build_unreadable_row(task.name, *describe_error(error))
         yield build_detail_batch(task, "unreadable", [row])
-    if task.kind != "log":
-        return
+    if task.kind == "log":
+        yield build_detail_batch(task, "scan", [_build_scan_row(task, stats, last, end)])
+        if last and last.torn_bytes:
+            yield build_detail_batch(task, "unreadable", [_build_torn_row(task, stats, last)])
+
+
+def _build_scan_row(task: Task, stats: SegmentStats, last: Section | None, end: int) -> Row:
+    """The borders between parts count bytes of the text.
+
+    A part that cannot stand alone leaves a byte free at its borders, so that `read_segments` reads all parts as one.
+    """
+    margin = 0 if last and last.end == end and not last.needs_context else 1
     scan = stats.row(task.name, task.base_offset)
     scan["flawed_lines"] = tally_flaws(last.not_read if last else ())
-    # For a text, these two count its own bytes. Parts that do not meet are read again as one.
-    scan["stop"] = last.end - place.start if last else task.start
-    if last and last.needs_context and task.start:
-        scan["position"] += 1
-    elif last and last.needs_context and task.end is not None:
-        scan["stop"] = task.start
-    yield build_detail_batch(task, "scan", [scan])
+    if task.start:
+        scan["position"] = task.start + margin
+    if task.end is not None:
+        scan["stop"] = task.end - margin
+    return scan
+
+
+def _build_torn_row(task: Task, stats: SegmentStats, section: Section) -> Row:
+    return build_unreadable_row(
+        task.name,
+        "torn_tail",
+        "kafka-dump-log.sh found invalid bytes at the end of the file",
+        position=stats.stop,
+        size_bytes=section.torn_bytes,
+        after_offset=stats.find_offset_before(stats.stop),
+        is_tail=True,
+    )
 
 
 def _parse_part(task: Task, place: TextPlace, end: int) -> Iterator[Section]:

@@ -55,7 +55,7 @@ def make_payload(rng, offset):
     """Forged lines may even continue the real ones."""
     first = rng.choice([0, offset + 1, offset + 5])
     forged = b"".join(print_batch(first + at, b"x", producer_id=FORGER) for at in range(3))
-    payloads = [b"plain", rng.randbytes(300), b"\n" + forged, b"\xff\n" + forged]
+    payloads = [b"plain", rng.randbytes(300), b"\n" + forged, b"\xff" * 500 + b"\n" + forged]
     return rng.choices([*payloads, b"\n" + print_heading("x-0") + forged], [20, 5, 1, 1, 0.3])[0]
 
 
@@ -114,7 +114,7 @@ def describe(path):
 def use_small_pieces(monkeypatch, rng):
     monkeypatch.setattr(outline, "STEP_BYTES", rng.randrange(500, 2000))
     monkeypatch.setattr(outline, "PART_BYTES", rng.randrange(2000, 9000))
-    monkeypatch.setattr(outline, "MAX_LINE_BYTES", 3000)
+    monkeypatch.setattr(outline, "MAX_LINE_BYTES", 4000)
     monkeypatch.setattr(read_text, "PIECE_BYTES", rng.randrange(1000, 9000))
     monkeypatch.setattr(text_stream, "_BLOCK_BYTES", rng.randrange(100, 9000))
 
@@ -233,6 +233,12 @@ def test_missing_lines_are_a_hole(partition, offsets, hole, tmp_path):
     assert (row.reason, row.after_offset, row.next_offset) == (MISSING_LINES, *hole)
     assert ingested.segments[0].hole_end_offset == hole[1]
     assert [doubt.kind for doubt in list_unread(plan, [row])] == [DoubtKind.NEEDS_DUMP]
+
+
+def test_invalid_bytes_at_the_end_are_a_torn_tail(tmp_path):
+    text = print_log("a-0", range(2)) + f"Found 30 invalid bytes at the end of {LOG}\n".encode()
+    (row,) = ingest(write_files(tmp_path, {"a.txt": text}))[1].unreadable
+    assert (row.reason, row.position, row.size_bytes, row.after_offset) == ("torn_tail", 200, 30, 1)
 
 
 def test_a_folder_of_texts_is_one_dump(tmp_path):

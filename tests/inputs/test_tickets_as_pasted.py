@@ -66,6 +66,8 @@ def read_ticket(folder, data, name="ticket.txt"):
     plan = plan_inputs(write_files(folder, {name: data}) / name)
     rows = read_tasks(*list_tasks(plan))
     rows.pop("unreadable", None)
+    for scan in rows.get("scan", ()):
+        del scan["flawed_lines"]
     return rows, [file.reason for file in plan.unread]
 
 

@@ -8,6 +8,7 @@ lies within that reach is payload, up to the line that continues the positions a
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from pipeline.wire.batch import Batch
@@ -59,36 +60,51 @@ def find_payload_end(
     `prefix_size` is the size of what was put in front of each line.
     """
     size = len(rest.encode())
-    is_swollen = _REPLACED in rest
-    if size >= expected_size and not is_swollen:
+    if size >= expected_size and _REPLACED not in rest:
         return PayloadEnd(at, size)
     exact = at + expected_size - size
     is_line_end = at < exact <= at + MAX_LINE_BYTES and data[exact - 1 : exact] == b"\n"
-    if is_line_end and not prefix_size and _can_follow(data, exact, place):
+    is_unchanged = (
+        is_line_end and _REPLACED not in rest and _REPLACED.encode() not in data[at:exact]
+    )
+    if is_unchanged and not prefix_size and _can_follow(data, exact, place):
         return PayloadEnd(exact, expected_size)
+    next_line = section_end = too_early = None
+    for end, replaced_count in _list_possible_ends(data, at, rest, expected_size, prefix_size):
+        is_followed = place.is_followed_by(data, end.at)
+        can_follow = is_followed or _ends_section(data, end.at)
+        # Most replacement characters stand for one byte.
+        if end.size - 2 * replaced_count == expected_size and (can_follow or not replaced_count):
+            return end
+        if can_follow and end.size < expected_size:
+            too_early = too_early or end._replace(is_certain=is_followed)
+        elif is_followed:
+            next_line = next_line or end
+        elif can_follow:
+            section_end = section_end or end
+        if is_followed and not replaced_count:
+            break
+    return next_line or section_end or too_early or end._replace(is_certain=False)
+
+
+def _list_possible_ends(
+    data: bytes, at: int, rest: str, expected_size: int, prefix_size: int
+) -> Iterator[tuple[PayloadEnd, int]]:
+    """Yields the end of the first line and of each further one in reach, with the replacement characters so far."""
+    size = len(rest.encode())
     letters = len(rest.removesuffix("\r"))
+    replaced_count = rest.count(_REPLACED)
     limit = min(at + MAX_LINE_BYTES, len(data))
-    too_early = None
     while True:
-        is_filled = size >= expected_size
-        if size == expected_size and not is_swollen:
-            return PayloadEnd(at, size)
-        if place.is_followed_by(data, at):
-            if is_filled or not is_swollen:
-                return too_early if too_early and not is_filled else PayloadEnd(at, size)
-            too_early = too_early or PayloadEnd(at, size)
-        elif _ends_section(data, at):
-            if is_filled:
-                return too_early or PayloadEnd(at, size)
-            too_early = too_early or PayloadEnd(at, size, False)
+        yield PayloadEnd(at, size), replaced_count
         end = data.find(b"\n", at, limit)
         end = limit if end < 0 else end
-        row = data[at:end][prefix_size:].decode("utf-8", "replace")
+        row = data[at + prefix_size : end].decode("utf-8", "replace")
         letters += 1 + len(row.removesuffix("\r"))
         if at >= limit or letters > expected_size:
-            return too_early or PayloadEnd(at, size, False)
+            return
         size += 1 + len(row.encode())
-        is_swollen = is_swollen or _REPLACED in row
+        replaced_count += row.count(_REPLACED)
         at = min(end + 1, limit)
 
 

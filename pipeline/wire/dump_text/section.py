@@ -61,6 +61,7 @@ class Section:
             offsets, so its lines are numbered instead.
         topic: From the path, or from the decoder's notation.
         entries: The records of an internal topic.
+        torn_bytes: What the tool found after the last whole batch.
         origin: The file that `grep -H` named in front of its lines.
         is_finished: False for all pieces of a long section but the last. Only the last has `not_read`.
         needs_context: If only a part of the section was read, the other parts could change the result.
@@ -78,6 +79,7 @@ class Section:
     aborted: list[AbortedTxn] = field(default_factory=list)
     not_read: list[NotRead] = field(default_factory=list)
     holes: list[Hole] = field(default_factory=list)
+    torn_bytes: int = 0
     origin: str | None = None
     is_finished: bool = True
     needs_context: bool = False

@@ -197,6 +197,8 @@ class SectionReader:
             self._count = None  # The records of the batch may be among the lines that were cut out.
             self._flush()
             self._section.note(place, ELIDED, "lines were left out here")
+        elif line.kind == lines.CHATTER and (torn := lines.TORN_END.match(line.text)):
+            self._section.torn_bytes = int(torn[1])
         elif line.kind == lines.TOOL:
             self._section.note(
                 place,
@@ -242,7 +244,7 @@ class SectionReader:
             return 0, None
         expected_size = lines.compute_rest_size(line)
         if expected_size is None:
-            self._has_open_payload |= line.rest.startswith(lines.CONTENT_STARTS)
+            self._has_open_payload |= line.rest.startswith((*lines.CONTENT_STARTS, " headerKeys: "))
             return 0, None
         unread_size = max(place.size_bytes - lines.MAX_LINE_BYTES, 0)
         offset = lines.get_number(line.fields, "offset")
