@@ -40,7 +40,7 @@ TERMS = {
     "proven": "The certainty of a finding whose fault the logs prove.",
     "unproven": "Any certainty below proven. By default, such a finding does not fail the run. "
     "`show` with its id prints what it assumes, and how to settle that.",
-    "proven_if_complete": "The logs prove the fault, unless history that the input no longer holds would explain it.",
+    "proven_if_complete": "A dump text or an export shows the fault, but may lack what would refute it.",
     "consistent_with": "The logs match a fault, but other causes would fit too. "
     'Reports print it as "unproven".',
     "suspicion": "The finding depends on clocks, or on an assumption about what a client did.",

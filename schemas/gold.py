@@ -251,7 +251,8 @@ PROOF = Table(
         Column(
             "input_kind",
             "string",
-            "What the records were read from: files, collected, fetched or text.",
+            "What the records were read from: files, collected, fetched, dump or text. The last means an export, "
+            "or a dump that may be incomplete or edited.",
         ),
         Column(
             "rule_version",

@@ -31,6 +31,6 @@ def render_page() -> str:
         if terms.certainty == PROVEN:
             name += " (only about the outcome, so the hang stays proven)"
         elif terms.certainty != CONSISTENT_WITH:
-            name += f" (at most a {terms.certainty})"
+            name += f" (at most `{terms.certainty}`)"
         lines.append(f"| {name} | {terms.statement} | {terms.false_for} | {terms.how_to_settle} |")
     return "\n".join([*lines, ""])

@@ -1,10 +1,8 @@
 """Limits the certainty of findings by the kind of input that they come from.
 
-A dump text may have been cut or edited, and its checksums cannot be verified again:
-nothing from it is `proven`. An export holds no batch headers and no markers, and may lack records.
-
-`proven_if_complete` is for these inputs alone: where checkpoints show that history was cut, a detector reports nothing
-that the missing part could explain.
+An export holds no batch headers and no markers, and may lack records, so nothing from it is `proven`. An edited dump
+text gives only suspicions. Any other text has no such limit: `pipeline.detect.text_assumptions` says what it leaves
+open.
 """
 
 from __future__ import annotations
@@ -16,8 +14,8 @@ from pathlib import PurePosixPath
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.files.segments import Unreadable
 from pipeline.inputs.input_check import describe_missing_logs
-from pipeline.inputs.inventory import LOG, Plan, Skipped, TextKind
-from pipeline.model.finding import PROVEN, PROVEN_IF_COMPLETE, SUSPICION
+from pipeline.inputs.inventory import EXPORT, Plan, Skipped, TextKind
+from pipeline.model.finding import PROVEN_IF_COMPLETE, SUSPICION
 from pipeline.model.text import format_count
 from pipeline.wire.altered import is_altered
 from pipeline.wire.batch import MISSING_LINES, is_not_judged, is_read_failure
@@ -136,29 +134,13 @@ def _describe_not_judged(
         )
 
 
-def choose_ceiling(*, is_text: bool, is_edited: bool = False) -> str:
-    """Returns the highest certainty that an input allows. `is_text` means a dump text or an export."""
-    if is_edited:
-        return SUSPICION
-    return PROVEN_IF_COMPLETE if is_text else PROVEN
-
-
 def max_certainty_by_copy(plan: Plan) -> dict[int, str]:
-    """Returns the highest certainty that findings can have, for each copy that includes a text or an export."""
-    edited = {
-        log.replica_id
-        for skipped in plan.unread
-        if skipped.reason == EDITED
-        for log in plan.list_replicas_of_text(skipped.name)
+    """Returns the highest certainty that findings can have, for each copy with an export or an edited text."""
+    edited = {skipped.name for skipped in plan.unread if skipped.reason == EDITED}
+    ceilings = {log.copy: PROVEN_IF_COMPLETE for log in plan.replicas if log.source == EXPORT}
+    return ceilings | {
+        log.copy: SUSPICION for name in edited for log in plan.list_replicas_of_text(name)
     }
-    ceilings: dict[int, str] = {}
-    for replica in plan.replicas:
-        if replica.source == LOG:
-            continue
-        is_edited = replica.replica_id in edited
-        certainty = choose_ceiling(is_text=True, is_edited=is_edited)
-        ceilings[replica.copy] = cap_certainty(certainty, ceilings.get(replica.copy))
-    return ceilings
 
 
 def cap_certainty(certainty: str, ceiling: str | None) -> str:

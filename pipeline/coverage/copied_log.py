@@ -19,7 +19,7 @@ from pipeline.coverage.files.missing_pieces import MissingPiece
 from pipeline.coverage.files.segments import Segment
 from pipeline.coverage.nights.night import Night
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts, has_stood_still
-from pipeline.inputs.inventory import LOG, LogDir, Plan, Replica
+from pipeline.inputs.inventory import LOG, TEXT, LogDir, Plan, Replica
 from pipeline.model.keys import PartitionKey
 from pipeline.replay.log_coverage import Coverage
 
@@ -32,7 +32,8 @@ class CopiedLog(NamedTuple):
         first_base_offset: The name of the first copied segment, which may begin with deleted records.
         complete_from: Below this offset the files may lack batches, even if earlier nights have read them.
         is_start_listed: The broker has named the start of the log, even if that is 0. It does so in every fetch.
-        is_intact: It is neither damaged nor a dump text, and no replica of its partition has a `MissingPiece`.
+        is_intact: It is not damaged, an export or a text with a hole, and no replica of its partition has a
+            `MissingPiece`.
         is_final: Nothing was written to the partition between the copies of any two logs.
         has_payloads: The keys and values of its records can be read.
     """
@@ -129,7 +130,9 @@ def describe_copied_logs(
             complete_from=max(deleted_below, first_base, _find_own_history_start(replica, night)),
             end_offset=replica.log_end_offset,
             is_start_listed=replica.listed_start_offset is not None,
-            is_intact=has_files and not replica.is_damaged and replica.key not in incomplete,
+            is_intact=(has_files or _is_unbroken_text(folder, replica))
+            and not replica.is_damaged
+            and replica.key not in incomplete,
             is_final=has_stood_still(plan, replica)
             if is_fetched
             else _was_stopped(replica, coverage),
@@ -137,6 +140,11 @@ def describe_copied_logs(
             has_payloads=has_files and folder.has_payloads,
         )
     return logs
+
+
+def _is_unbroken_text(folder: Replica, replica: ReplicaFacts) -> bool:
+    """Lines may have been removed unnoticed from the end of a segment, which then leaves a gap before the next."""
+    return folder.source == TEXT and not (replica.has_unread_records or replica.lacks_segment)
 
 
 def _find_first_bases(segments: Iterable[Segment]) -> dict[int, int]:

@@ -22,7 +22,7 @@ from pipeline.coverage.nights.earlier_copies import (
 )
 from pipeline.coverage.replicas.current_replicas import MANY_PARTITIONS, CurrentReplicas
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts, is_unlisted
-from pipeline.inputs.inventory import LogDir, Plan
+from pipeline.inputs.inventory import TEXT, LogDir, Plan
 from pipeline.replay.coordinator_activity import CoordinatorActivity
 from pipeline.replay.log_coverage import (
     ALWAYS,
@@ -35,7 +35,7 @@ from pipeline.replay.log_coverage import (
     compute_certain_until,
 )
 from pipeline.settings.config import Config
-from schemas.codes import LONG_SCAN_MS, TXN_TOPIC
+from schemas.codes import INTERNAL_TOPICS, LONG_SCAN_MS, TXN_TOPIC
 
 
 def count_partitions(plan: Plan, copy: int, topic: str, configured: int | None) -> int | None:
@@ -135,6 +135,7 @@ def compute_coverage(
     outdated = find_outdated_copies(facts, config.copy_started_ms)
     lost_ends = find_lost_ends(plan, facts, unreadable, config)
     open_at_stop = _read_open_at_lost_ends(plan, facts, lost_ends)
+    texts = {replica.replica_id for replica in plan.replicas if replica.source == TEXT}
     undated = config.model_copy(update={"copy_started_ms": None})
     for copy in sorted({log_dir.copy for log_dir in plan.log_dirs}):
         log_dirs = {log_dir.path: log_dir for log_dir in plan.log_dirs if log_dir.copy == copy}
@@ -147,12 +148,13 @@ def compute_coverage(
                 current.find_listed_until_ms(TXN_TOPIC, partition),
             )
             for partition, until_ms in _find_empty_until(log_dirs, replicas).items()
+            if not texts  # A text that is cut after its heading looks like an empty log.
         }
         coordinators = {}
         for replica, whole_log in _cover_logs(
-            log_dirs, replicas, current, earlier_copies.get(copy), settings
+            log_dirs, replicas, current, None if texts else earlier_copies.get(copy), settings
         ):
-            log = whole_log
+            log = _mark_text(replica, whole_log) if replica.replica_id in texts else whole_log
             if replica.replica_id in lost_ends:
                 log = _mark_lost_end(
                     replica, log, open_at_stop.get(replica.replica_id, frozenset())
@@ -277,6 +279,15 @@ def _cover_logs(
             unbroken_offset=replica.unbroken_offset,
         )
         yield replica, log
+
+
+def _mark_text(replica: ReplicaFacts, log: PartitionCoverage) -> PartitionCoverage:
+    """A text may be cut, so the time of the copy does not show that a coordinator wrote nothing more.
+
+    In a data partition, that time only leads to findings with an open assumption.
+    """
+    copied_ms = NEVER if replica.topic in INTERNAL_TOPICS else log.copied_ms
+    return log._replace(is_text=True, copied_ms=copied_ms)
 
 
 def _mark_lost_end(

@@ -39,6 +39,9 @@ unknown, unless a later producer snapshot still holds the transaction open. If t
 snapshot from a clean stop of the whole cluster counts. The high watermark of a running broker may be ahead of a
 complete copy, so it does not show such a loss by itself.
 
+A [dump text](../reference/inputs.md#dump-text) may be cut or out of date. So a hang in it is not proven, and its
+advice has no abort.
+
 The advice depends on [whether the records were committed](../reference/hangs.md#whether-the-records-were-committed),
 which the column `record_outcome` says. An abort would hide committed records. If the cleaner has removed the
 decision, a COMMIT marker of the same transaction in another partition stands in for it, under the conditions of
@@ -296,7 +299,7 @@ def describe_hanging(hang: Hang, *, is_proven_by_release: bool = False) -> Findi
     if batches := txn.batch_count:
         records = txn.record_count or 0
         size = f"{format_count(records, 'record')} in {format_count(batches, 'batch', 'batches')}"
-    subject = PROVEN_SUBJECT if is_proven else "An open"
+    subject = PROVEN_SUBJECT if is_proven and not outlook.is_from_text else "An open"
     blocked = txn.name if hang.is_offsets else f"read_committed consumers of {txn.name}"
     effect = (
         "Groups cannot fetch the offsets that are pending in it."

@@ -9,6 +9,7 @@ from pipeline.detect import (
 )
 from pipeline.detect.applications.race_damage import name_offset_race
 from pipeline.detect.hangs.assumed_hangs import share_assumption
+from pipeline.detect.text_assumptions import add_text_assumptions
 from pipeline.model.finding import Finding
 from pipeline.silver.facts import Facts
 
@@ -17,6 +18,7 @@ def link_findings(facts: Facts, findings: list[Finding]) -> list[Finding]:
     """Takes the findings of all detectors. Each step sees the changes of the steps before it."""
     findings = mixed_epochs.drop_explained(facts, findings)
     findings = share_assumption(facts, findings)
+    findings = add_text_assumptions(facts, findings)
     findings = name_offset_race(facts, findings)
     findings = replica_divergence.share_advice(findings)
     return visibility.name_as_cause(findings)

@@ -62,6 +62,7 @@ from pipeline.detect.replicas.truncated_logs import (
 )
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding, Place
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
@@ -397,6 +398,12 @@ def _describe_difference(
             ),
         )
     )
+    may_be_loss = label == UNCOMMITTED_TAIL.name and other.high_watermark is None
+    if may_be_loss:
+        advice = Advice(
+            "This is normal after a change of the leader, unless the election was unclean.",
+            Step(Assumption.TAIL_WAS_NOT_REPLICATED.value.how_to_settle),
+        )
     if cause and label == UNCOMMITTED_TAIL.name:
         advice = _advise_after_election(
             name
@@ -435,6 +442,7 @@ def _describe_difference(
         title=title,
         explanation=explanation,
         advice=advice,
+        assumes=Assumption.TAIL_WAS_NOT_REPLICATED.unless(not may_be_loss),
         refuted_by="a copy in which the older replica had been truncated before",
         places=places,
         # These offsets are those of the other replica, and nothing shows which of its records were committed.

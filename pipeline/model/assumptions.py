@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from schemas.gold import CERTAINTIES
 
-_PROVEN, _, _CONSISTENT_WITH, _SUSPICION = CERTAINTIES
+_PROVEN, _PROVEN_IF_COMPLETE, _CONSISTENT_WITH, _SUSPICION = CERTAINTIES
 
 
 class Terms(NamedTuple):
@@ -26,7 +26,8 @@ class Terms(NamedTuple):
         false_for: The ordinary behaviour that breaks it. It continues "would be disproved by".
         how_to_settle: What the reader can do, as sentences.
         certainty: The highest certainty of a finding while the assumption is open. It is `proven` only if the
-            assumption is not about the fault itself, but about the outcome of its records.
+            assumption is not about the fault itself, but about the outcome of its records. It is `proven_if_complete`
+            if the same logs would not leave it open as files.
         is_temporary: A later or more complete copy may settle or refute it. So the finding does not last like a proof,
             and each run decides anew about it.
     """
@@ -126,6 +127,29 @@ class Assumption(Enum):
         "A Flink job counts some of the aborted records as written.",
         "an application that wrote all of them again, as a single Flink job does when it recovers",
         "Look for failed commits in the jobs' logs.",
+    )
+
+    # Dump texts
+    TEXT_REACHES_END = Terms(
+        "The log still ends where its dump ends.",
+        "a marker or record after the end of a dump that was cut or is out of date",
+        "Audit the running cluster, or the brokers' log directories.",
+        certainty=_PROVEN_IF_COMPLETE,
+        is_temporary=True,
+    )
+    TEXT_HAS_WHOLE_FILES = Terms(
+        "The dump shows every segment, index and snapshot of the partition in full.",
+        "a file that was not dumped, or lines that were removed from its dump",
+        "Audit the brokers' log directories.",
+        certainty=_PROVEN_IF_COMPLETE,
+        is_temporary=True,
+    )
+    TEXT_IS_OF_PARTITION = Terms(
+        "The batches belong to this partition, although their dump does not name it.",
+        "a dump of another partition",
+        "Give kafka-dump-log.sh each file with its folder, and keep the lines that begin with `Dumping`.",
+        certainty=_PROVEN_IF_COMPLETE,
+        is_temporary=True,
     )
 
     # Groups
@@ -261,6 +285,12 @@ class Assumption(Enum):
         "The copy holds all files of the replica that lacks the records.",
         "a segment that was cut or left out when the broker was copied",
         "Compare the sizes of the copied files with those on the broker.",
+        is_temporary=True,
+    )
+    TAIL_WAS_NOT_REPLICATED = Terms(
+        "The records that differ were above the high watermark, which the input does not show.",
+        "an unclean leader election that removed acknowledged records",
+        "Audit the whole log directories, with `replication-offset-checkpoint` and `__cluster_metadata`.",
         is_temporary=True,
     )
     SAME_TOPIC = Terms(

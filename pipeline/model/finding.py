@@ -172,6 +172,11 @@ class Finding:
             refuted_by="; or ".join(filter(None, refutations)) or usual_refutation,
         )
 
+    def add_assumptions(self, *assumptions: Assumption) -> Finding:
+        """Opens further assumptions, after `apply_assumptions` has dealt with those of the rule."""
+        weakened = replace(self, assumes=assumptions).apply_assumptions(self.certainty, "")
+        return replace(weakened, assumes=(*self.assumes, *assumptions))
+
     def depends_on_outcome(self, span: AffectedRange) -> bool:
         """Whether one of its ranges means only the aborted records, or only the others."""
         return self.group_id is not None and span.effect is not gold.Effect.BLOCKED

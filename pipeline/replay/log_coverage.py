@@ -148,6 +148,7 @@ class PartitionCoverage(NamedTuple):
         is_end_lost: The log went on after the last batch that was read, and that part is damaged or missing.
         open_at_stop: If so, the first offsets of the transactions that were read whole, and that its producer
             snapshot held open when the whole cluster was stopped.
+        is_text: It was read from a dump text, which does not show where it was cut or when it was made.
     """
 
     history_start_offset: int
@@ -168,6 +169,7 @@ class PartitionCoverage(NamedTuple):
     visit: PartitionVisit | None = None
     is_end_lost: bool = False
     open_at_stop: frozenset[int] = frozenset()
+    is_text: bool = False
 
     @property
     def observed_until_ms(self) -> int:

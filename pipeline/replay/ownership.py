@@ -68,7 +68,7 @@ class OffsetsLog(NamedTuple):
 
     Attributes:
         cleaned_offset: Gaps up to this offset were made by the cleaner. It is 0 if records may be missing otherwise.
-        has_group_records: False for a text or an export, from which they may have been left out without a gap.
+        has_group_records: False for an export, from which they may have been left out without a gap.
         topic_ids: The ids that each topic has had.
         bounds: The offsets that each copied partition holds.
         whole_offset: No record is missing from this offset on.

@@ -104,7 +104,10 @@ class Hang:
     def list_steps(self) -> list[Step]:
         """Returns the notes and the steps, in the order of their stages."""
         basis = self._txn.basis
-        steps = self._leave_to_coordinator() if basis is None else self._resolve(basis)
+        if self.outlook.is_from_text:
+            steps = self._ask_cluster(basis)
+        else:
+            steps = self._leave_to_coordinator() if basis is None else self._resolve(basis)
         return [
             step._replace(role=Stage(step.stage).role)
             for step in sorted(steps, key=lambda step: step.stage)
@@ -138,6 +141,22 @@ class Hang:
     def _fill(self, template: str, **values: str) -> str:
         return template.format(
             data=self._records, partition=self._partition, owner=self._owner, **values
+        )
+
+    def _ask_cluster(self, basis: Basis | None) -> Iterator[Step]:
+        yield Step(texts.DUMP_IS_NO_REASON, stage=Stage.FACT)
+        if basis and basis.points_to_commit:
+            yield Step(
+                f"The {self._records} may have been committed. {self._explain_wrong_abort()}",
+                stage=Stage.COST,
+            )
+        yield Step(
+            "Ask the running cluster whether the transaction hangs, and follow the steps of that answer:",
+            make_command(f"{self.launcher} blocked").command,
+            (
+                "If you cannot reach the cluster, or it is older than Kafka 3.0, audit the brokers' log directories.",
+            ),
+            stage=Stage.CHECK,
         )
 
     def _leave_to_coordinator(self) -> Iterator[Step]:

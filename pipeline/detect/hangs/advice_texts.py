@@ -140,3 +140,7 @@ GO_IF_NOT_LISTED = (
     'If it does not list the partition, or says "could not be found", go to the next step.'
 )
 REPEAT_AFTER_ERROR = "If you get any other error, fix it and repeat this step."
+DUMP_IS_NO_REASON = (
+    "Do not abort because of a dump. It does not show where it was cut or when it was made, so the transaction may "
+    "have ended."
+)

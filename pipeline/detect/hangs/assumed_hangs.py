@@ -46,7 +46,4 @@ def share_assumption(facts: Facts, findings: Sequence[Finding]) -> list[Finding]
 
 
 def _assume(finding: Finding) -> Finding:
-    weakened = replace(finding, assumes=[_ASSUMPTION]).apply_assumptions(finding.certainty, "")
-    return replace(
-        weakened, assumes=(*finding.assumes, _ASSUMPTION), advice=Advice(CONFIRM, finding.advice)
-    )
+    return replace(finding.add_assumptions(_ASSUMPTION), advice=Advice(CONFIRM, finding.advice))

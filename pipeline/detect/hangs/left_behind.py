@@ -16,11 +16,13 @@ from pipeline.detect.common.rows import (
     OngoingTransaction,
     PartitionTxn,
 )
+from pipeline.detect.hangs.advice_texts import DUMP_IS_NO_REASON
 from pipeline.model.advice import Advice, Step, make_command
 from pipeline.model.escaping import quote_words
 from pipeline.model.query import Query, Span
 from pipeline.replay.application import FLINK_SINK_ID, IdentifiedApplication
 from pipeline.replay.markers.labels import TxnJudgement
+from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
@@ -39,9 +41,12 @@ class LeftBehind(NamedTuple):
 
     transactional_id: str
     start_ms: int
+    is_from_text: bool = False
 
     def list_steps(self) -> list[Step]:
         """Returns how to end it early."""
+        if self.is_from_text:
+            return [Step(f"{DUMP_IS_NO_REASON} To get the steps, audit the running cluster.")]
         name = quote_words(self.transactional_id)
         return [
             Step(
@@ -132,7 +137,9 @@ def find_left_behind(
             continue
         is_overtaken = _is_clearly_later(commit, last_offset, start_ms)
         if is_overtaken and not find_application(txn.copy, name).sends_offsets:
-            left_behind[txn.copy, name] = LeftBehind(name, start_ms)
+            left_behind[txn.copy, name] = LeftBehind(
+                name, start_ms, is_from_text=txn.reason_code == Reason.END_OF_TEXT
+            )
     return left_behind
 
 

@@ -78,6 +78,7 @@ UNKNOWN_DEADLINE = "The deadline of the transaction is not known."
 GIVE_COPY_TIME = "audit this copy again with --copy-started and the time at which copying began"
 COPY_COORDINATORS = "copy every partition of __transaction_state, from all brokers, and audit again"
 COPY_WHOLE_PARTITION = f"copy the whole folder of the partition and audit again, or {ASK_CLUSTER}"
+GO_BEYOND_DUMP = f"{ASK_CLUSTER}, or audit the log directories of all brokers"
 AWAIT_TIMEOUT = "audit again after its timeout. Kafka {release} does not have that defect"
 ENDS_WITH_LATER = "The marker of the later transaction will end it."
 MAY_HAVE_ENDED = "have ended in a part of the log that is damaged or missing"
@@ -104,6 +105,7 @@ class Outlook(NamedTuple):
             restored job could still commit them.
         step: What decides whether the transaction hangs. It is empty if the copy does.
         seen: What the running cluster said about it, if that was asked.
+        is_from_text: It is open at the end of a dump text, which never justifies an abort.
     """
 
     txn: PartitionTxn
@@ -111,6 +113,7 @@ class Outlook(NamedTuple):
     rescue: str
     step: str = ""
     seen: OpenTransaction | None = None
+    is_from_text: bool = False
 
     @property
     def are_records_deleted(self) -> bool:
@@ -227,7 +230,10 @@ def list_outlooks(facts: Facts, txns: Sequence[PartitionTxn]) -> Iterator[Outloo
             txn = txn._replace(transactional_id=seen.owner.transactional_id)
         application = applications.get((txn.copy, txn.transactional_id))
         rescue = advise_rescue(txn, facts.config.health.application_pattern, application)
-        yield Outlook(txn, explain_deadline(txn, timing), rescue, step, seen)
+        log = facts.coverage.partitions.get((txn.copy, txn.topic, txn.partition), NOT_COPIED)
+        yield Outlook(
+            txn, explain_deadline(txn, timing), rescue, step, seen, is_from_text=log.is_text
+        )
 
 
 def find_visited(facts: Facts, txn: PartitionTxn) -> OpenTransaction | None:
@@ -264,6 +270,8 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
         return f"{FETCH_AGAIN}: {seen.doubt}"
     if step := advise_on_listed(txn, facts.config.kafka_version):
         return step
+    if log.is_text:
+        return GO_BEYOND_DUMP
     if txn.reason_code == Reason.BROKEN_LOG:
         return COPY_WHOLE_PARTITION
     if not coordinator.is_read or coordinator.lacks_segment:

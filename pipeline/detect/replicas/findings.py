@@ -345,7 +345,7 @@ def list_uncompared(
         "the compacted part of {}, which this run did not read again (use --read-all)": unequal[
             ComparisonObstacle.CONTINUED
         ],
-        "the compacted part of {}, where a replica is damaged, incomplete or a text": unequal[
+        "the compacted part of {}, where a replica is damaged, incomplete or an export": unequal[
             ComparisonObstacle.FLAWED_COPY
         ],
         "the markers and tombstones that were removed from {} beyond the end of a replica": [

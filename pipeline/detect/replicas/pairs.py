@@ -16,7 +16,7 @@ from pipeline.coverage.replicas.replica_facts import (
     has_stood_still,
     is_unlisted,
 )
-from pipeline.inputs.inventory import LOG
+from pipeline.inputs.inventory import EXPORT
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
 from pipeline.model.text import format_value, plural
@@ -205,7 +205,7 @@ def _describe_logs(facts: Facts) -> Iterator[ComparedLog]:
         if is_unlisted(log_dir, replica.topic, replica.partition):
             continue
         folder = folders[replica.replica_id]
-        is_unreadable = replica.is_damaged or replica.has_unread_records or folder.source != LOG
+        is_unreadable = replica.is_damaged or replica.has_unread_records or folder.source == EXPORT
         has_overlap = any(segment.segment_id in facts.keep_from for segment in log)
         obstacle = None
         if facts.get_night_log(replica.replica_id).start_offset:

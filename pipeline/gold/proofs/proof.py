@@ -32,7 +32,12 @@ class InputKind(StrEnum):
     FILES = "files"
     COLLECTED = "collected"
     FETCHED = "fetched"
+    DUMP = "dump"
     TEXT = "text"
+    """An export, an edited dump, or a dump that an earlier release read without looking for holes."""
+
+
+WITHOUT_FILES = (InputKind.DUMP, InputKind.TEXT)
 
 
 class LogRange(NamedTuple):

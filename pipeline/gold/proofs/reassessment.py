@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from pipeline.coverage.certainty_limits import choose_ceiling
 from pipeline.detect import delivery, get_detector
 from pipeline.detect.applications.classes import OVERTAKEN, REPEATED_REWIND, SKIPPED_DELETED_INPUT
 from pipeline.detect.common.declarations import assume_position
@@ -18,11 +17,11 @@ from pipeline.detect.declared_application import MISSING_OUTPUT
 from pipeline.detect.markers.classes import TORN
 from pipeline.detect.spark_checkpoint import BEYOND_END
 from pipeline.detect.streams_state import CHANGELOG_TRIMMED
-from pipeline.gold.proofs.proof import InputKind, Proof
+from pipeline.gold.proofs.proof import WITHOUT_FILES, InputKind, Proof
 from pipeline.model import earlier_formats
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import PROVEN, Finding
+from pipeline.model.finding import PROVEN, PROVEN_IF_COMPLETE, Finding
 from pipeline.model.text import sanitise
 from pipeline.replay.markers.outcome import Basis
 from pipeline.silver.facts import Facts
@@ -41,6 +40,8 @@ _CHECK_FIRST = (
 
 def reassess(facts: Facts, proof: Proof) -> Proof:
     """Returns a stored proof with the assumptions that are open under the rules and declarations of this run."""
+    if proof.input_kind in WITHOUT_FILES:
+        proof = _weaken_outcome(proof)
     if proof.finding.end_reason or not proof.is_lasting:
         return proof
     if proof.rule_version < _ASSUMPTIONS_SINCE and proof.is_proven:
@@ -55,9 +56,18 @@ def reassess(facts: Facts, proof: Proof) -> Proof:
     return proof if assumes == tuple(finding.assumes) else _set_assumptions(proof, assumes)
 
 
+def _weaken_outcome(proof: Proof) -> Proof:
+    """What a text showed of hanging records may speak against a later abort, but never for one."""
+    if proof.outcome is None or not proof.points_to_commit:
+        return replace(proof, outcome=None)
+    if proof.input_kind == InputKind.DUMP:
+        return proof
+    return replace(proof, outcome=proof.outcome._replace(basis=Basis.SIGNS_OF_LOST_COMMIT))
+
+
 def _set_assumptions(proof: Proof, assumes: Sequence[Assumption]) -> Proof:
     # A finding from an edited text does not last, so it never gets here.
-    highest = choose_ceiling(is_text=proof.input_kind == InputKind.TEXT)
+    highest = PROVEN_IF_COMPLETE if proof.input_kind == InputKind.TEXT else PROVEN
     finding = replace(proof.finding, assumes=assumes, refuted_by="")
     finding = finding.apply_assumptions(highest, get_detector(finding.code).refuted_by)
     return replace(proof, finding=finding, is_proven=finding.certainty == PROVEN)

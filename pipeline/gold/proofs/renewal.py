@@ -13,7 +13,7 @@ from pipeline.detect.applications.classes import OVERTAKEN
 from pipeline.detect.applications.inferred.deleted_input import format_overtaken
 from pipeline.detect.common.detector import Lifetime, Objection, Repair
 from pipeline.gold.proofs.logs import PresentLogs
-from pipeline.gold.proofs.proof import InputKind, LastCount, Proof
+from pipeline.gold.proofs.proof import WITHOUT_FILES, InputKind, LastCount, Proof
 from pipeline.gold.proofs.records import is_about_group_records, locate_records
 from pipeline.model.affected_range import (
     AffectedRange,
@@ -153,7 +153,9 @@ def renew(new: Proof, earlier: Proof) -> Proof:
     extent = new.finding.extent
     is_unchanged = extent is not None and extent == earlier.finding.extent
     if not new.records or (is_unchanged and earlier.records and earlier.rule_version):
-        return replace(new, records=earlier.records, input_kind=earlier.input_kind)
+        is_better_input = new.records and earlier.input_kind in WITHOUT_FILES
+        kind = new.input_kind if is_better_input else earlier.input_kind
+        return replace(new, records=earlier.records, input_kind=kind)
     return new
 
 

@@ -165,11 +165,19 @@ class PartitionTransaction(NamedTuple):
         )
         is_stuck = result.reason_code is Reason.LAST_EPOCH and self.max_epoch == MAX_EPOCH
         if not (result.judgement in UNLISTED or is_stuck or is_aborted_by_hand):
-            return self._note_lost_commit(result)
+            return self._note_end_of_text(self._note_lost_commit(result))
         has_signs = self.owner is not None and self.owner.has_just_committed(self.max_epoch)
         return result._replace(
             outcome_basis=decide_outcome(self.describe_records(), has_just_committed=has_signs),
             can_commit=self.owner is not None and self.owner.is_current and not is_stuck,
+        )
+
+    def _note_end_of_text(self, result: Judgement) -> Judgement:
+        is_listed = result.judgement == TxnJudgement.OPEN and result.reason_code is None
+        return (
+            result.with_reason(Reason.END_OF_TEXT)
+            if is_listed and self.partition.is_text
+            else result
         )
 
     def _note_lost_commit(self, result: Judgement) -> Judgement:
@@ -402,7 +410,8 @@ class PartitionTransaction(NamedTuple):
             return False
         deadline_ms = expected.listed_ms + expected.txn_timeout_ms
         is_overdue = self.tolerances.is_overdue
-        if not self._is_one_instant() and is_overdue(deadline_ms, self.coordinator.copied_ms):
+        dated = self.partition if self.partition.is_text else self.coordinator
+        if not self._is_one_instant() and is_overdue(deadline_ms, dated.copied_ms):
             return True
         return expected.leader_epoch is not None and any(
             is_overdue(max(deadline_ms, activity.pulse[0]), activity.newest_ms)

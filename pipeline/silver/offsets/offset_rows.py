@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 from pydantic import TypeAdapter
 
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.inputs.inventory import LOG
+from pipeline.inputs.inventory import EXPORT
 from pipeline.replay.columns import Mask
 from pipeline.replay.group_history import HistoryReplay
 from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay, Saved
@@ -89,7 +89,7 @@ def describe_offsets_logs(facts: Facts) -> dict[int, OffsetsLog]:
     for copy, topic, topic_id in topics:
         if topic_id:
             topic_ids[copy].setdefault(topic, set()).add(topic_id)
-    logs = {replica.replica_id for replica in plan.replicas if replica.source == LOG}
+    logs = {replica.replica_id for replica in plan.replicas if replica.source != EXPORT}
     return {
         replica.replica_id: OffsetsLog(
             replica.history_start_offset
