@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple, Protocol
 
@@ -82,6 +82,7 @@ def list_doubts(facts: ReadLogs, of_detectors: Sequence[Doubt]) -> list[Doubt]:
     elif _sum_segments(facts, "size_bytes") and not _sum_segments(facts, "batch_count"):
         doubts.append(Doubt(DoubtKind.NO_LOG, "no record batch could be read from any file"))
     doubts += [*_describe_missing(facts, missing), *of_detectors, *not_read]
+    doubts += _list_unnamed_dumps(facts)
     declared = facts.config.declared_groups  # Their detectors report them.
     positions = find_positions(facts.plan)
     doubts += list_unknown_positions(
@@ -90,6 +91,19 @@ def list_doubts(facts: ReadLogs, of_detectors: Sequence[Doubt]) -> list[Doubt]:
     # A fetch has the cluster's word that its logs are empty, and has asked it for open transactions.
     is_checked = _sum_segments(facts, "batch_count") > 0 or fetched_copies.is_fetched(facts.plan)
     return doubts if doubts or is_checked else [_EMPTY_LOGS]
+
+
+def _list_unnamed_dumps(facts: ReadLogs) -> Iterator[Doubt]:
+    """Dumps that do not name their partition may be taken for replicas of each other, and only one is replayed."""
+    unnamed = {_get_partition(log) for log in facts.plan.replicas if log.is_name_guessed}
+    counts = Counter(log.key for log in facts.replicas if log.key in unnamed and log.log_end_offset)
+    for (_, topic, partition), count in sorted(counts.items()):
+        if count > 1:
+            message = (
+                f"{count:,} dumps were taken for {topic}-{partition}, because not all of them name their "
+                "partition. Only one was checked. Give kafka-dump-log.sh each file with its folder"
+            )
+            yield make_doubt(DoubtKind.NEEDS_DUMP, message, topic, partition)
 
 
 def _sum_segments(facts: ReadLogs, column: str) -> int:

@@ -325,8 +325,10 @@ def _describe_damage(damage: LogFlaw) -> Finding:
     if damage.label == GAP_BETWEEN_SEGMENTS.name:
         where = f"before {damage.file}"
         explanation = f"A segment is missing before {file}: {damage.explanation}."
+    broker = "the broker"
     if replica.broker_id is not None:
-        explanation += f" The file is from broker {replica.broker_id}."
+        broker = f"broker {replica.broker_id}"
+        explanation += f" The file is from {broker}."
     return Finding(
         copy=replica.copy,
         label=damage.label,
@@ -340,9 +342,7 @@ def _describe_damage(damage: LogFlaw) -> Finding:
             Case(
                 "If the new copy is not damaged, only the first copy was. Audit the new copy, and skip the other steps."
             ),
-            Case(
-                f"If the file on broker {format_value(replica.broker_id)} is damaged too, go to the next step."
-            ),
+            Case(f"If the file on {broker} is damaged too, go to the next step."),
             advise_fetching_again(replica.topic),
         ),
         refuted_by="another copy of the same file that is not damaged",

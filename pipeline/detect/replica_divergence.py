@@ -378,8 +378,8 @@ def _describe_difference(
     other = facts.replica_by_id[difference.replica_id]
     name = f"{replayed.topic}-{replayed.partition}"
     offset = difference.first_offset
-    broker = format_value(replayed.broker_id)
-    other_broker = format_value(other.broker_id)
+    broker = replayed.broker_name
+    other_broker = other.broker_name
     advice = Advice(
         _ADVICE.get(label)
         or Advice(
@@ -408,11 +408,12 @@ def _describe_difference(
         advice = _advise_after_election(
             name
         )  # The checkpoint of the high watermark may be some seconds old.
+    high_watermark = "not known" if other.high_watermark is None else other.high_watermark
     title = f"The replicas of {name} on brokers {broker} and {other_broker} differ from offset {offset} on"
     explanation = (
         f"Broker {broker} (leader epoch {format_value(replayed.max_leader_epoch)}) and broker "
         f"{other_broker} (leader epoch {format_value(other.max_leader_epoch)}) hold different batches from offset "
-        f"{offset} on. The high watermark of the older replica is {other.high_watermark or 0}."
+        f"{offset} on. The high watermark of the older replica is {high_watermark}."
     )
     if losses:
         count = sum(loss.record_count for loss in losses)

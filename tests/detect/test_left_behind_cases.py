@@ -116,3 +116,8 @@ def test_the_start_time_is_checked_before_the_id_is_fenced():
 @pytest.mark.parametrize(("start_ms", "is_found"), [(0, False), (1, True)])
 def test_any_positive_time_is_a_start(start_ms, is_found):
     assert bool(find(ongoing=[ONGOING._replace(start_ms=start_ms)])) == is_found
+
+
+def test_the_end_of_a_dump_gives_no_command_to_fence_it():
+    (left_behind,) = find(txns=[OPEN._replace(reason_code="end_of_text")]).values()
+    assert not any(step.command for step in left_behind.list_steps())

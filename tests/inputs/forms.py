@@ -35,7 +35,8 @@ def read_dumps(name: str) -> list[list[str]]:
     """Returns the lines that kafka-dump-log has printed for each segment of a recording with one broker."""
     files = sorted((recording(name) / "dump").glob("*/*/*.log.txt*"))
     texts = (
-        gzip.decompress(file.read_bytes()) if file.suffix == ".gz" else file.read_bytes() for file in files
+        gzip.decompress(file.read_bytes()) if file.suffix == ".gz" else file.read_bytes()
+        for file in files
     )
     return [text.decode("latin-1").removesuffix("\n").split("\n") for text in texts]
 

@@ -34,17 +34,25 @@ def audited(root, name):
             folder.mkdir()
             dumps = shorten(read_dumps(name), command, Random(f"{name} {folder.name}"))
             audits[folder.name] = write_dumps(dumps, folder), MUCH_LATER if seed % 2 else None
-    return dict(zip(audits, map_together(lambda audit: harness.read(*audit).detect(), audits.values())))
+    return dict(
+        zip(audits, map_together(lambda audit: harness.read(*audit).detect(), audits.values()))
+    )
 
 
-@pytest.mark.parametrize("name", ["54a", *(pytest.param(name, marks=pytest.mark.full) for name in FURTHER)])
+@pytest.mark.parametrize(
+    "name", ["54a", *(pytest.param(name, marks=pytest.mark.full) for name in FURTHER)]
+)
 def test_a_shortened_dump_proves_nothing_false_and_advises_no_abort(audited):
     true = set(map(identify, audited.pop("whole")))
     wrong = [
         f"{case}: {finding.code}/{finding.label}: {finding.title}"
         for case, findings in audited.items()
         for finding in findings
-        if (finding.certainty == PROVEN and finding.severity != INFO and identify(finding) not in true)
+        if (
+            finding.certainty == PROVEN
+            and finding.severity != INFO
+            and identify(finding) not in true
+        )
         or "--start-offset" in str(finding.advice)
     ]
     assert not wrong, "\n".join(wrong)

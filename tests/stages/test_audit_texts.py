@@ -28,7 +28,7 @@ def test_a_dump_redirected_by_powershell(
     (tmp_path / "ticket.txt").write_bytes(text.encode("utf-16"))
     result = run_audit(spark, tmp_path / "ticket.txt", tmp_path / "out")
     assert [finding["class"] for finding in list_findings(result)] == classes
-    assert result.verdict is (Verdict.UNKNOWN if classes else Verdict.PASSED)
+    assert result.verdict is (Verdict.FAILED if classes else Verdict.PASSED)
 
 
 @pytest.mark.parametrize(

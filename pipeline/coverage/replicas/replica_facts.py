@@ -22,7 +22,7 @@ from pipeline.inputs.inventory import LogDir, Plan, Replica
 from pipeline.model.keys import PartitionKey
 from pipeline.replay.log_coverage import Coverage
 from pipeline.wire.altered import ALTERED
-from pipeline.wire.batch import NOT_JUDGED, is_damage, is_read_failure
+from pipeline.wire.batch import MISSING_LINES, NOT_JUDGED, is_damage, is_read_failure
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 
 STOPPED_TOGETHER_MS = 10_000
@@ -42,6 +42,7 @@ class ReplicaFacts(NamedTuple):
         unbroken_offset: The files hold every batch from here on, also below the log start.
         skipped_count: How many offsets the service used for transactions and does not serve.
         has_unread_records: Some of its batches are intact, but hold records that could not be decoded.
+        log_dir_name: Its log directory or dump, as reports name it.
     """
 
     replica_id: int
@@ -73,6 +74,7 @@ class ReplicaFacts(NamedTuple):
     unbroken_offset: int = 0
     skipped_count: int = 0
     has_unread_records: bool = False
+    log_dir_name: str = ""
 
     @classmethod
     def from_row(cls, row: Mapping[str, Any]) -> ReplicaFacts:
@@ -89,6 +91,11 @@ class ReplicaFacts(NamedTuple):
         """Whether retention has left a batch, and DeleteRecords has not moved the start beyond it."""
         has_batch = self.max_leader_epoch is not None
         return has_batch and self.log_end_offset > (self.listed_start_offset or 0)
+
+    @property
+    def broker_name(self) -> str:
+        """The id of its broker. Bare `.log` files and dump texts have none, so their folder stands for it."""
+        return f'"{self.log_dir_name}"' if self.broker_id is None else str(self.broker_id)
 
     @property
     def key(self) -> PartitionKey:
@@ -110,9 +117,14 @@ def describe_replicas(
     unusable = {row.replica_id for row in unreadable if row.reason in (ALTERED, "io")}
     whole = [segment for segment in segments if segment.replica_id not in unusable]
     unread = {row.replica_id for row in unreadable if row.reason in (*NOT_JUDGED, "bad_record")}
+    # No rule may take the lines that a text lacks for the work of the cleaner.
+    with_holes = {row.replica_id for row in unreadable if row.reason == MISSING_LINES}
     return [
-        replica._replace(has_unread_records=replica.replica_id in unread)
-        for replica in collect_replica_facts(plan, whole, damaged)
+        replica._replace(
+            has_unread_records=replica.replica_id in unread,
+            lacks_segment=replica.lacks_segment or replica.replica_id in with_holes,
+        )
+        for replica in collect_replica_facts(plan, whole, damaged | with_holes)
     ]
 
 
@@ -199,6 +211,7 @@ def _build_facts(
         lacks_segment=bool(replica.lost_segments) or _lacks_segment(log, log_start, cleaner),
         unbroken_offset=start,
         skipped_count=skipped_count or 0,
+        log_dir_name=log_dir.name,
     )
 
 

@@ -19,7 +19,7 @@ from pipeline.coverage.replicas.replica_facts import (
 from pipeline.inputs.inventory import EXPORT
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
-from pipeline.model.text import format_value, plural
+from pipeline.model.text import plural
 from pipeline.silver.facts import Facts
 from schemas.codes import METADATA_TOPIC
 
@@ -162,7 +162,7 @@ def get_partition_key(replica: ReplicaFacts) -> PartitionKey:
 
 def name_brokers(replicas: Iterable[ReplicaFacts]) -> str:
     """Returns a text such as `broker 2` or `brokers 2 and 3`."""
-    names = sorted({format_value(replica.broker_id) for replica in replicas})
+    names = sorted({replica.broker_name for replica in replicas})
     return f"{plural(len(names), 'broker')} {' and '.join(names)}"
 
 
