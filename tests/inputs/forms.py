@@ -26,8 +26,11 @@ def make_input(name: str, form: str, folder: Path) -> Path:
                 target = folder / file.relative_to(logs)
                 target.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(file, target)
+    elif form == "dump":
+        # The folder `cli` holds the output of other tools.
+        shutil.copytree(recording(name) / "dump", folder, ignore=shutil.ignore_patterns("cli"))
     else:
-        return recording(name) / form
+        return logs
     return folder
 
 

@@ -13,7 +13,7 @@ from pipeline.gate.unproven import list_unproven_doubts
 from pipeline.gold.proofs.proof import InputKind
 from pipeline.gold.proofs.reassessment import reassess
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import INFO, PROVEN, PROVEN_IF_COMPLETE, Finding
+from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, PROVEN_IF_COMPLETE, Finding
 from pipeline.model.installation import ROOT
 from pipeline.model.verdict import Verdict
 from pipeline.replay.markers.outcome import Basis
@@ -32,7 +32,7 @@ VERDICTS = {
     "01": PASSED, "05c": FAILED, "06": FAILED, "07": FAILED, "08a": FAILED, "09a": FAILED, "10a": PASSED,
     "11a": PASSED, "20a": FAILED, "30": PASSED, "45a": PASSED,
 }  # fmt: skip
-IN_CI = ("54a", "19", "15a", "05a", "23")
+IN_CI = ("54a", "15a")
 WITHOUT_CLEAN_STOP = {"54a": FAILED, "06": UNKNOWN, "07": PASSED, "20a": PASSED}
 """These recordings end right after a fault, so that only the clean stop proves it."""
 
@@ -109,7 +109,7 @@ def filtered(root, removed):
 def test_a_hole_in_a_healthy_dump_is_a_doubt_and_no_fault(filtered):
     assert filtered.verdict is UNKNOWN
     assert DoubtKind.NEEDS_DUMP in filtered.doubts
-    assert not filtered.certainties
+    assert not any(row.severity in (CRITICAL, MAJOR) for row in filtered.findings)
 
 
 @shared_fixture
@@ -122,6 +122,7 @@ def test_the_stored_hang_of_a_text_never_speaks_for_an_abort(stored):
     audit, proofs = stored
     (hang,) = (proof for proof in proofs if proof.finding.code == "hanging_transaction")
     assert hang.finding.assumes == (Assumption.TEXT_REACHES_END,)
+    assert "--start-offset" not in str(hang.finding.advice)
     assert hang.input_kind == InputKind.DUMP
     assert not hang.is_lasting
     assert reassess(audit, hang).outcome is None

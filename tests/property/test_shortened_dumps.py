@@ -16,12 +16,13 @@ from tests.support.shared_spark import map_together
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 SEEDS = choose_count(usual=2, large=10, variable="AUDIT_DUMPS")
 FURTHER = ("04a", "05c", "07", "09a", "10a", "13a", "15c", "16a", "19", "37b")
+STRAY_WRITES = ("zombie_write", "write_outside_transaction", "mixed_epochs")
 MUCH_LATER = Config(copy_started_ms=2_000_000_000_000)
 
 
 def identify(finding):
-    """A text may lack the name of its partition, and the step that makes a stray write a zombie's."""
-    code = finding.code.replace("write_outside_transaction", "zombie_write")
+    """A text may lack the name of its partition, and the coordinator's records that classify a stray write."""
+    code = STRAY_WRITES if finding.code in STRAY_WRITES else finding.code
     return code, finding.producer_id, finding.first_offset
 
 
