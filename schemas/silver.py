@@ -547,7 +547,8 @@ PARTITION_TXN = Table(
             "The reason as a fixed value, where findings or advice depend on it; else null. For an open transaction: "
             "lost_commit, lost_abort, last_epoch, overdue, listed_later, old_without_owner, disputed or broken_log. "
             "For one that the marker of "
-            "another transaction ended: late_copy, skipped, may_be_skipped, later_epoch or aborted_by_hand.",
+            "another transaction ended: late_copy, skipped, may_be_skipped, later_epoch, aborted_by_hand or "
+            "surplus_abort.",
             True,
         ),
         Column(

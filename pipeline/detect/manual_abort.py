@@ -21,6 +21,7 @@ from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.text import format_value
 from pipeline.replay.markers.labels import MarkerAlignment
+from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import Facts
 from schemas.gold import Effect
 
@@ -48,7 +49,10 @@ _SEND_AGAIN = Advice(
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each such marker."""
     for txn in facts.select(UNUSUAL_TXNS):
-        if txn.alignment == MarkerAlignment.MANUAL_ABORT:
+        if (
+            txn.alignment == MarkerAlignment.MANUAL_ABORT
+            and txn.reason_code != Reason.SURPLUS_ABORT
+        ):
             may_be_committed = txn.basis is not None and txn.basis.points_to_commit
             yield txn.describe_marker(
                 label=MANUAL_ABORT.name,

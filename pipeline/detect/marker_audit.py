@@ -25,7 +25,8 @@ first marker in each partition.
   or the marker of the previous transaction never arrived. In that case, an epoch, a broker's time or an
   [earlier run](../concepts/proofs.md#how-a-hang-ends) must prove that it wrote the records. An operator's abort of
   an active transaction also tears it, if the producer then commits. Under transaction.version 2, the epochs prove that
-  even if the abort came within `clock_skew_ms` of the transaction's start. If the cleaner has removed the decision, the
+  even if the abort came within `clock_skew_ms` of the transaction's start. Otherwise, if only the order of the
+  markers shows an ABORT without a decision, the finding is unproven. If the cleaner has removed the decision, the
   audit compares the markers of a transaction with each other. That needs transaction.version 2, or an incremental
   audit whose previous run fetched the cluster while the transaction was open.
 * `split`: Before transaction.version 2, a late EndTxn request can end a later transaction early, and so split it in
@@ -175,7 +176,9 @@ def find(facts: Facts) -> Iterator[Finding]:
         label = "duplicate" if txn.alignment == MarkerAlignment.RESENT else txn.alignment
         if label == WRONG_OUTCOME.name and _get_transaction(txn) in right_elsewhere:
             label = "torn"
-        if label in _TITLES and txn.reason_code != Reason.SKIPPED:
+        if txn.reason_code == Reason.SURPLUS_ABORT:
+            yield _describe_surplus_abort(txn)
+        elif label in _TITLES and txn.reason_code != Reason.SKIPPED:
             yield _describe_marker(txn, label)
     yield from find_torn_by_next_marker(
         facts, [txn for txn in txns if txn.reason_code in AFTER_LOST_MARKER], missing
@@ -216,6 +219,26 @@ def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
         refuted_by="a record of __transaction_state that is not in the copy and decided otherwise",
         places=[txn.cite(txn.marker_offset, "marker"), txn.cite_transaction()],
         ranges=ranges,
+    )
+
+
+def _describe_surplus_abort(txn: PartitionTxn) -> Finding:
+    return txn.describe_marker(
+        label=TORN.name,
+        assumes=[Assumption.ABORT_WAS_WITHIN_COMMIT],
+        title=f"An ABORT marker may have hidden records of a committed transaction ({_name_place(txn)})",
+        explanation=f"The ABORT marker at offset {txn.marker_offset} of {txn.name} ended records of producer "
+        f"{txn.producer_id} epoch {txn.marker_epoch}. By the order of this producer's markers, {txn.reason}. That "
+        "happens if an operator aborts an active transaction, and its producer then commits it.",
+        advice=Advice(
+            Step("Check in the application's log whether it committed these records."),
+            Case("It did not: suppress this finding, and stop."),
+            Step("Check whether someone has already repaired this. If so, skip the last step."),
+            Step(REMEDIES[False].choose_repair(txn)),
+        ),
+        refuted_by="a PrepareAbort record of that time that is not in the copy",
+        places=[txn.cite(txn.marker_offset, "marker"), txn.cite(txn.first_offset, FIRST_ENDED)],
+        ranges=txn.name_records(Effect.LOST, is_partial=True),
     )
 
 

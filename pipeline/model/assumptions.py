@@ -77,6 +77,11 @@ class Assumption(Enum):
         "a neighbouring transaction that lacks its marker instead, or clocks that differ by more than clock_skew_ms",
         "Compare the application's log of that time with what a read_committed consumer gets.",
     )
+    ABORT_WAS_WITHIN_COMMIT = Terms(
+        "The aborted records belong to the transaction that their producer committed next.",
+        "records that were written outside any transaction, or clocks that differ by more than clock_skew_ms",
+        "Look in the application's log for the records that it committed.",
+    )
     COPY_FOLLOWED_MARKER = Terms(
         "The replica was in sync, and was copied after the marker was due.",
         "a coordinator whose clock is behind the time of the copy, or a lagging follower",

@@ -12,7 +12,7 @@ from tests.support import builders, log_layout, metadata_records
 from tests.support.builders import ABORT, COMMIT, EMPTY, NOW_MS, ONGOING
 
 HEALTHY = ("healthy", "event-time", "recreated")
-FAULTS = ("duplicate", "zombie", "lost-commit", "lost-abort", "hang", "race")
+FAULTS = ("duplicate", "zombie", "lost-commit", "lost-abort", "hang", "race", "operator")
 END_MS = NOW_MS + 600_000
 
 
@@ -131,6 +131,15 @@ class Story:
     def _plant_lost_abort(self):
         self._plant_hang(ABORT)
         self._begin()
+        self._end(COMMIT)
+
+    def _plant_operator(self):
+        """An operator aborts an active transaction. Its producer may write more, and then commits."""
+        self._begin(is_damaged=True)
+        self.now += self.rng.choice([0, 0, 5_000])
+        self.data.append(self._make("marker", outcome=ABORT, coordinator_epoch=0))
+        for _ in range(self.rng.randint(0, 1)):
+            self._write()
         self._end(COMMIT)
 
     def _plant_race(self):

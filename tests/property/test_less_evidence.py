@@ -26,6 +26,7 @@ TRUE_CLASSES = {
     "lost-commit": _LOST_MARKER,
     "lost-abort": _LOST_MARKER,
     "hang": {"missing", "epoch_mismatch", "snapshot_only"},
+    "operator": {"torn", "wrong_outcome"},
 }
 
 
@@ -52,7 +53,10 @@ def is_impossible(story, cluster):
     lacks_marker = not all(
         (row.epoch, row.outcome) in left for row in due if row.time_ms < until_ms
     )
-    return has_repeat or has_two_epochs or lacks_marker
+    # With all decisions and all markers of a producer, each ABORT that ends records needs a decision.
+    is_whole = states.issuperset(story.states) and not story.start
+    has_surplus_abort = story.kind == "operator" and is_whole
+    return has_repeat or has_two_epochs or lacks_marker or has_surplus_abort
 
 
 def is_true(finding, story):
@@ -71,7 +75,13 @@ def is_true(finding, story):
 def read_promise(story, coordinators):
     """Returns the cell of the manual's table."""
     lost = f"Lost marker, {'if the epoch changes' if story.version == 2 else 'within one epoch'}"
-    names = {"duplicate": "Duplicate", "zombie": "Zombie", "hang": "Hanging", "race": "Offset race"}
+    names = {
+        "duplicate": "Duplicate",
+        "zombie": "Zombie",
+        "hang": "Hanging",
+        "race": "Offset race",
+        "operator": "Operator",
+    }
     (row,) = re.findall(
         rf"^\| {names.get(story.kind, lost)}[^|]*\|(.*)", MANUAL.read_text(), re.MULTILINE
     )

@@ -158,19 +158,20 @@ class PartitionTxn(NamedTuple):
         )
 
 
+_MAY_BE_TORN = (Reason.MAY_BE_SKIPPED, Reason.SURPLUS_ABORT)
 UNUSUAL_TXNS = Query(
     PartitionTxn,
     f"""SELECT * FROM {{partition_txn}}
     WHERE is_open OR judgement IS NOT NULL OR outside IS NOT NULL OR zombie IS NOT NULL
         OR alignment NOT IN {format_list(_PLAIN_ALIGNMENTS + UNJUDGED_ALIGNMENTS)}
-        OR marker_coordinator_epoch < coordinator_epoch_before OR reason_code = '{Reason.MAY_BE_SKIPPED}'""",
+        OR marker_coordinator_epoch < coordinator_epoch_before OR reason_code IN {format_list(_MAY_BE_TORN)}""",
     needs=("partition_txn",),
     limit=RowLimit(
         "unusual transactions and markers",
         kinds=f"""if(is_open, '{NO_MARKER}', NULL), judgement, outside, zombie,
             if(alignment IN {format_list(_PLAIN_ALIGNMENTS)}, NULL, alignment),
             if(marker_coordinator_epoch < coordinator_epoch_before, 'stale_coordinator', NULL),
-            if(reason_code = '{Reason.MAY_BE_SKIPPED}', reason_code, NULL)""",
+            if(reason_code IN {format_list(_MAY_BE_TORN)}, reason_code, NULL)""",
         order="coalesce(first_offset, marker_offset), producer_id, marker_offset",
         unless=f"judgement IN {format_list(_WILL_END)} AND outside IS NULL AND zombie IS NULL",
     ),

@@ -103,7 +103,8 @@ class _Count(NamedTuple):
             partition.markers.ms[self.markers] == NONE
         )
         has_clock = do_clocks_agree and not is_untimed.any()
-        unserved = list(_assign(alignment, self.markers, self.rows, has_clock=has_clock))
+        earliest = assign_markers(alignment, self.markers, self.rows, has_clock=has_clock)
+        unserved = self.rows[earliest < 0].tolist()
         due = [row for row in unserved if self.make_judge(row).is_due()]
         proven = set(self._select_proven(due, has_clock=has_clock)) if due else set()
         for row in proven:
@@ -163,8 +164,8 @@ class _Count(NamedTuple):
         return not is_own_kind and bool(is_of_later.any())
 
 
-def _assign(alignment: Alignment, markers: Longs, due: Longs, *, has_clock: bool) -> Iterator[int]:
-    """Yields the transactions for which no marker is left. A clock only rules out markers beyond the skew."""
+def assign_markers(alignment: Alignment, markers: Longs, due: Longs, *, has_clock: bool) -> Longs:
+    """Returns the first marker that is left for each transaction, or -1. A clock counts only beyond the skew."""
     expected = alignment.expected
     positions = defaultdict(list)
     for position, key in enumerate(zip(*alignment.markers.get_keys(markers))):
@@ -174,7 +175,8 @@ def _assign(alignment: Alignment, markers: Longs, due: Longs, *, has_clock: bool
     latest_ms = np.maximum.accumulate(ms).tolist()
     earliest_ms = np.minimum.accumulate(ms[::-1])[::-1].tolist()
     next_free = 0
-    for row, key in zip(due.tolist(), zip(*expected.get_keys(due)), strict=True):
+    assigned = np.full(len(due), -1)
+    for number, (row, key) in enumerate(zip(due.tolist(), zip(*expected.get_keys(due)))):
         start, end = next_free, len(markers)
         if has_clock:
             start = bisect_left(latest_ms, expected.prepare_ms[row] - alignment.skew_ms, next_free)
@@ -183,5 +185,5 @@ def _assign(alignment: Alignment, markers: Longs, due: Longs, *, has_clock: bool
         first = bisect_left(fitting, start)
         if first < len(fitting) and fitting[first] < end:
             next_free = fitting[first] + 1
-        else:
-            yield row
+            assigned[number] = markers[fitting[first]]
+    return assigned

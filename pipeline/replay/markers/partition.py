@@ -166,9 +166,12 @@ class PartitionHistory:
         may_precede = markers.offset < self.coverage.history_start_offset
         self.is_evidence = np.zeros_like(may_precede)
         for group in group_row_numbers(markers.coordinator_partition):
-            coordinator = self.get_coordinator(markers.coordinator_partition[group[0]])
-            if coordinator.is_read:
+            number = markers.coordinator_partition[group[0]]
+            coordinator = self.get_coordinator(number)
+            # A log that may end early can lack its beginning too.
+            if coordinator.is_read or self.has_coordinator_log(number):
                 may_precede[group] |= markers.ms[group] <= coordinator.frontier_ms + skew_ms
+            if coordinator.is_read:
                 self.is_evidence[group] = is_covered(markers.ms[group], coordinator, skew_ms)
         self.is_evidence &= ~may_precede
         self.alignment = Alignment(

@@ -29,6 +29,7 @@ class Reason(StrEnum):
     MAY_BE_SKIPPED = "may_be_skipped"
     LATER_EPOCH = "later_epoch"
     ABORTED_BY_HAND = "aborted_by_hand"
+    SURPLUS_ABORT = "surplus_abort"
 
 
 SENTENCES = {
@@ -48,4 +49,5 @@ SENTENCES = {
     Reason.MAY_BE_SKIPPED: "an earlier transaction with the opposite outcome may have written some of its records",
     Reason.LATER_EPOCH: "its marker belongs to a transaction of a later producer epoch",
     Reason.ABORTED_BY_HAND: "the coordinator did not send this ABORT, and committed the transaction afterwards",
+    Reason.SURPLUS_ABORT: "the coordinator has no decision for this ABORT, and the next marker is a COMMIT",
 }

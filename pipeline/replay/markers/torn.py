@@ -27,6 +27,7 @@ from pipeline.replay.markers.intervals import NONE, OPEN_END
 from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus, MissingSign
 from pipeline.replay.markers.partition import PartitionHistory
 from pipeline.replay.markers.reasons import Reason
+from pipeline.replay.markers.surplus_aborts import find_surplus_aborts
 
 _SURPLUS = (MarkerAlignment.RESENT, MarkerAlignment.UNEXPECTED, MarkerAlignment.TORN)
 """Alignments of markers that no transaction of the coordinator needs."""
@@ -37,6 +38,12 @@ _UNNEEDED = (
     MarkerAlignment.WRONG_OUTCOME,
 )
 """Alignments that an operator's ABORT may have got."""
+_DECIDED = (
+    MarkerAlignment.ALIGNED,
+    MarkerAlignment.TORN,
+    MarkerAlignment.WRONG_OUTCOME,
+    MarkerAlignment.WRONG_EPOCH,
+)
 AFTER_LOST_MARKER = (Reason.SKIPPED, Reason.MAY_BE_SKIPPED)
 
 
@@ -44,7 +51,8 @@ class ForeignMarker(NamedTuple):
     """The row of such a marker, and that of the transaction that it is reported for.
 
     The alignment is `torn` if the records' transaction was decided otherwise, `unexpected` if it is still open, and
-    else `resent`. If that is not proven (`MAY_BE_SKIPPED`), the marker keeps its own transaction and alignment.
+    else `resent`. If that is not proven (`MAY_BE_SKIPPED`, `SURPLUS_ABORT`), the marker keeps its own transaction and
+    alignment.
     """
 
     marker: int
@@ -82,7 +90,13 @@ def find_foreign_markers(
         }
         by_hand = find_aborted(partition, alignments, ends_records)
         foreign += [row for row in by_hand if row.marker not in explained_markers]
-    return foreign
+    is_questioned = ends_records & ~np.isin(alignments, _DECIDED)
+    is_questioned[[row.marker for row in foreign]] = False
+    matches = partition.alignment.matches
+    return foreign + [
+        ForeignMarker(marker, matches[marker], alignments[marker], Reason.SURPLUS_ABORT)
+        for marker in find_surplus_aborts(partition, is_questioned)
+    ]
 
 
 def _find_aborted_by_epoch(
@@ -95,7 +109,15 @@ def _find_aborted_by_epoch(
     expected = partition.expected
     markers = partition.markers
     aborts = np.flatnonzero(ends_records & (markers.type == ABORT))
-    for marker in aborts[np.isin(alignments[aborts], _UNNEEDED)].tolist():
+    is_unneeded = np.isin(alignments[aborts], _UNNEEDED)
+    # A coordinator's log that may end early still shows which transactions came before a commit that it holds.
+    uncopied = np.flatnonzero(alignments[aborts] == MarkerAlignment.NOT_COPIED)
+    for group in group_row_numbers(markers.coordinator_partition[aborts[uncopied]]):
+        same = aborts[uncopied[group]]
+        frontier_ms = partition.get_coordinator(markers.coordinator_partition[same[0]]).frontier_ms
+        is_unneeded[uncopied[group]] = markers.ms[same] - partition.alignment.skew_ms > frontier_ms
+    is_unneeded &= np.isin(markers.producer_id[aborts], expected.producer_id)
+    for marker in aborts[is_unneeded].tolist():
         epoch = partition.txns.max_epoch[partition.txn_of_marker[marker]]
         rows = partition.select_by_producer(markers.producer_id[marker])
         start = bisect_left(rows, epoch, key=expected.producer_epoch.item)
@@ -141,7 +163,10 @@ def _find_aborted_by_time(
             continue
         row = partition.alignment.matches[commit]
         is_named = expected.transaction_version[row] == 2
-        if expected.end_ms[row] == OPEN_END and not (is_named or partition.is_evidence[commit]):
+        may_be_cut = expected.end_ms[row] == OPEN_END or (
+            expected.prepare_ms[row] - partition.alignment.skew_ms <= partition.whole_from_ms
+        )
+        if may_be_cut and not (is_named or partition.is_evidence[commit]):
             continue  # Retention may have taken its marker, and both of these may be of later transactions.
         if (
             expected.added_ms[row] == NONE
