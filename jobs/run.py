@@ -215,6 +215,8 @@ def hold_finished_output(config: Config, wait_s: float) -> Iterator[None]:
             unfinished.describe_next_step(config.output, config.run_id)
             or f"--output {config.output} has no finished run. Run an audit with this --output first."
         )
+    if self_check.is_root(config.output):
+        print_message("note", self_check.NOTE)
     if set_up.is_partial() and _lacks_figures(config):
         print(
             "note: this run lacks the figures of its page, and Spark computes them", file=sys.stderr

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 from typing import TYPE_CHECKING
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
 SAMPLE = DEFAULT_SAMPLE
 CLUSTER_ID = "sample-shop-cluster-0A"
+NOTE = "This is about the bundled sample, not about your cluster."
 _FOLDER = "self-check"
 _SECOND_FOLDER = "self-check-shop"
 
@@ -28,6 +30,11 @@ _SECOND_FOLDER = "self-check-shop"
 def list_roots(output: str) -> list[str]:
     """Returns the folders of an output that can hold a self-check. The one that would be newer comes first."""
     return [store.join(output, name) for name in (_SECOND_FOLDER, _FOLDER)]
+
+
+def is_root(output: str) -> bool:
+    """Whether an output is one of `list_roots`, so that its runs are about the sample."""
+    return os.path.basename(os.path.abspath(output)) in (_FOLDER, _SECOND_FOLDER)
 
 
 def configure(config: Config) -> Config:

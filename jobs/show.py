@@ -20,6 +20,7 @@ from pipeline.answers.expired_rows import READ_AGAIN
 from pipeline.answers.paste.events import Paste, read_paste
 from pipeline.answers.record_checks import suggest_declaration
 from pipeline.answers.texts.absent_names import is_whole
+from pipeline.answers.texts.dump_origin import list_foreign_logs
 from pipeline.answers.texts.mentions import find_mentions, parse_place
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.answers.texts.pasted_answers import answer_errors, answer_text, answer_tickets
@@ -209,6 +210,13 @@ def _show_subject(
     copies = open_copies(
         _allow_unneeded(newest.tables, summary, question, paste), summary, findings
     )
+    foreign_logs = [list_foreign_logs(copy, paste.dump_lines) for copy in copies]
+    if copies and all(foreign_logs):
+        _print_answers(answer_errors(paste), ask, is_spaced=True)
+        names = join_some([name or "an unnamed partition" for name in foreign_logs[0]])
+        reason = f"the dump of {names} does not match any log of run {newest.run_id}."
+        return _show_text_alone(paste, reason)
+    copies = [copy for copy, names in zip(copies, foreign_logs, strict=True) if not names]
     may_be_name = len(question) <= _MAX_NAME_LENGTH
     is_answered = may_be_name and _show_answer(
         question, newest, copies, findings, ask, summary=judgement
@@ -237,7 +245,9 @@ def _show_subject(
 
 
 def _list_limits(stored: StoredRun, summary: Summary | None) -> Iterator[str]:
-    """Yields why an answer may be older, or know less, than its reader expects."""
+    """Yields why an answer may be about other logs, be older, or know less than its reader expects."""
+    if self_check.is_root(stored.root):
+        yield self_check.NOTE
     if not stored.is_named and unfinished.is_marked(stored.root):
         yield f"A later audit has not finished. This answer is about the earlier run {stored.run_id}."
     if summary and summary.get("selection"):
@@ -305,7 +315,7 @@ def find_run(output: str, run_id: str) -> StoredRun:
 
 
 def _list_runs(output: str) -> list[StoredRun]:
-    """Returns the runs of an output and of its self-check, the newest first.
+    """Returns the runs of an output and then those of its self-check, each with the newest first.
 
     Copying an output changes the times of its files, so `gold.run` orders the runs of one root.
     """
@@ -319,7 +329,7 @@ def _list_runs(output: str) -> list[StoredRun]:
     ]
     by_time = [run for _, run in sorted(runs, reverse=True)]
     ordered = []
-    for root in dict.fromkeys(run.root for run in by_time):
+    for root in sorted(dict.fromkeys(run.root for run in by_time), key=lambda root: root != output):
         sequences = {row["run_id"]: row["sequence"] for row in read_completed_runs(root)}
         of_root = [run for run in by_time if run.root == root]
         ordered += sorted(of_root, key=lambda run: -sequences.get(run.run_id, 0))

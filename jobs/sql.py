@@ -114,12 +114,10 @@ def choose_run(output: str, run_id: str | None) -> ChosenRun:
             raise UsageError(
                 sanitise(f"{root} has no run {run_id}. Its newest completed runs are: {newest}")
             )
-        warning = (
-            ""
-            if root == output
-            else "these results are from the bundled sample, not from your cluster"
-        )
-        if run_id is None and root == output and unfinished.is_marked(root):
+        warning = ""
+        if self_check.is_root(root):
+            warning = "these results are from the bundled sample, not from your cluster"
+        elif run_id is None and unfinished.is_marked(root):
             warning = f"a later audit has not finished, so these results are from the earlier run {runs[-1]}"
         return ChosenRun(root, run_id or runs[-1], warning)
     raise UsageError(f"there is no completed run in {sanitise(output)}. Run an audit first.")

@@ -13,6 +13,7 @@ from pipeline.detect.files.broker_files import find_log_places
 from pipeline.detect.served_aborts import extent as served_extent
 from pipeline.detect.served_offsets.comparison import count_uncompared_offsets
 from pipeline.detect.served_offsets.coordinators import count_unasked_logs
+from pipeline.inputs.inventory import TEXT
 from pipeline.model.finding import Finding
 from pipeline.model.limits import Limit
 from pipeline.model.query import Query
@@ -23,15 +24,24 @@ from schemas import gold
 from schemas.codes import METADATA_TOPIC
 
 
-class _PlainBatches(NamedTuple):
+class _BatchCount(NamedTuple):
     batch_count: int
 
 
 _PLAIN_BATCHES = Query(
-    _PlainBatches,
+    _BatchCount,
     """SELECT /*+ BROADCAST(logs) */ count(*) AS batch_count
     FROM {batch} LEFT SEMI JOIN {logs} AS logs USING (replica_id)
     WHERE :logs AND (producer_id < 0 OR producer_id IS NULL)""",
+    needs=("batch", "logs"),
+    inputs={"logs": "replica_id bigint"},
+)
+# A marker that the cleaner has emptied has no type in any dump.
+_UNTYPED_MARKERS = Query(
+    _BatchCount,
+    """SELECT /*+ BROADCAST(logs) */ count(*) AS batch_count
+    FROM {batch} LEFT SEMI JOIN {logs} AS logs USING (replica_id)
+    WHERE :logs AND is_control AND control_type IS NULL AND records_count IS DISTINCT FROM 0""",
     needs=("batch", "logs"),
     inputs={"logs": "replica_id bigint"},
 )
@@ -49,6 +59,7 @@ def count_limits(facts: Facts, findings: Iterable[Finding] = ()) -> dict[str, in
             for log in logs
         ),
         Limit.OLD_MARKERS: sum(row.old_markers for row in totals),
+        Limit.UNTYPED_MARKERS: _count_untyped_markers(facts, logs),
         Limit.NEW_MARKERS: sum(row.new_markers for row in totals),
         Limit.MARKERS_WITHOUT_COORDINATOR: sum(row.markers_without_coordinator for row in totals),
         Limit.LOG_ENDS: sum(not log.is_one_instant for log in logs),
@@ -86,6 +97,13 @@ def _count_plain_batches(facts: Facts, logs: Iterable[ReplicaFacts]) -> int:
     """Counts the batches without a producer id."""
     replica_ids = [(log.replica_id,) for log in logs]
     return sum(row.batch_count for row in facts.select(_PLAIN_BATCHES, logs=replica_ids))
+
+
+def _count_untyped_markers(facts: Facts, logs: Iterable[ReplicaFacts]) -> int:
+    """Counts the markers of dump texts that are not known to be a COMMIT or an ABORT."""
+    dumped = {replica.replica_id for replica in facts.plan.replicas if replica.source == TEXT}
+    replica_ids = [(log.replica_id,) for log in logs if log.replica_id in dumped]
+    return sum(row.batch_count for row in facts.select(_UNTYPED_MARKERS, logs=replica_ids))
 
 
 def _is_assumed_in_sync(facts: Facts, log: ReplicaFacts) -> bool:

@@ -22,6 +22,11 @@ class _Text(NamedTuple):
 
 
 _TEXTS = {
+    Limit.UNTYPED_MARKERS: _Text(
+        "the type of {} (dump with --deep-iteration)",
+        "marker",
+        "Neither the text nor its checksum shows whether such a marker is a COMMIT or an ABORT.",
+    ),
     Limit.POSSIBLE_SKIPS: _Text(
         "possible skips of {}",
         "declared group",

@@ -130,7 +130,19 @@ def retry_without_idempotence(root):
         disk.finish()
 
 
+def dumped_marker_without_type(root):
+    """No type and no usual coordinator epoch gives this checksum."""
+    root.mkdir(parents=True, exist_ok=True)
+    (root / "dump.txt").write_text(
+        "Dumping orders-0/00000000000000000000.log\nLog starting offset: 0\n"
+        "baseOffset: 0 lastOffset: 0 count: 1 baseSequence: -1 lastSequence: -1 producerId: 1 producerEpoch: 0 "
+        "partitionLeaderEpoch: 0 isTransactional: true isControl: true deleteHorizonMs: OptionalLong.empty "
+        f"position: 0 CreateTime: {NOW_MS} size: 78 magic: 2 compresscodec: none crc: 1234567 isvalid: true\n"
+    )
+
+
 FAULTS = {
+    Limit.UNTYPED_MARKERS: (dumped_marker_without_type, 1),
     Limit.WITHOUT_IDEMPOTENCE: (retry_without_idempotence, 2),
     Limit.REMOVED_HISTORY: (duplicate_of_deleted_batch, 1),
     Limit.OLD_MARKERS: (wrong_marker_of_compacted_decision, 1),

@@ -12,7 +12,7 @@ from pipeline.answers.answer import OLD_MARKERS, Fact, Part
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, describe_counted_logs
 from pipeline.answers.logs.contents import Content, count_contents, describe_contents
-from pipeline.answers.producers.endings import summarise_end
+from pipeline.answers.producers.endings import DUMP_DEEPLY, summarise_end
 from pipeline.answers.producers.transactions import (
     advise_on_open,
     describe_open,
@@ -511,7 +511,7 @@ def _list_aborts(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Fact]:
     )
     text += " A transaction counts once for each of its partitions." if replicas[1:] else ""
     if counts[None]:
-        text += f" The outcome of {counts[None]:,} is unknown."
+        text += f" The outcome of {counts[None]:,} is unknown. {DUMP_DEEPLY}"
     yield Fact("Aborts", text + (" The most recent are:" if counts[ControlType.ABORT] else ""))
     for row in copy.read_last(
         silver.PARTITION_TXN,

@@ -19,6 +19,7 @@ from schemas import silver
 from schemas.codes import TXN_TOPIC, ControlType
 
 OUTCOMES = {ControlType.ABORT: "aborted", ControlType.COMMIT: "committed"}
+DUMP_DEEPLY = "If the input is a dump, make it again with --deep-iteration."
 _SUBJECT = "the transaction"
 _BY_COORDINATOR = frozenset({"client", "late_request", "timeout", "fence"})
 _WITHOUT_DECISION = {
@@ -145,7 +146,7 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
         return [_weigh_abort(frozenset({"operator"}))]
     if partition_txn["reason_code"] == Reason.SKIPPED:
         return [_weigh_abort(frozenset({"lost_marker"}))]
-    if alignment in _AGAINST_DECISION:
+    if alignment in _AGAINST_DECISION or partition_txn["reason_code"] == Reason.SURPLUS_ABORT:
         return [_weigh_abort(frozenset({"operator", "stray_marker"}))]
     if _has_torn_finding(copy, partition_txn):
         return [_weigh_abort(frozenset({"operator", "stray_marker", "lost_marker"}))]
@@ -188,9 +189,14 @@ def describe_end(partition_txn: Row) -> str:
     alignment = partition_txn["alignment"]
     when = f"{format_at(partition_txn['marker_ms'])} (marker at offset {partition_txn['marker_offset']})."
     if marker_type not in OUTCOMES:
-        return f"ended{when} The input does not show whether that marker is a COMMIT or an ABORT."
+        return (
+            f"ended{when} The input does not show whether that marker is a COMMIT or an ABORT. "
+            + DUMP_DEEPLY
+        )
     if partition_txn["reason_code"] == Reason.SKIPPED:
         return f"{OUTCOMES[marker_type]}{when} {_MERGED}"
+    if partition_txn["reason_code"] == Reason.SURPLUS_ABORT:
+        return f"{OUTCOMES[marker_type]}{when} Its coordinator seems to have decided the opposite."
     if _may_end_two_transactions(partition_txn) and alignment not in _AGAINST_DECISION:
         return f"{OUTCOMES[marker_type]}{when} {_MAYBE_MERGED}"
     remarks = _AGAINST_DECISION | (_WITHOUT_DECISION if marker_type == ControlType.ABORT else {})
