@@ -49,10 +49,10 @@ def can_fail(code: str, topic: str | None, gate: Gate) -> bool:
     """Whether a proven critical finding of a detector would fail in a topic. None means in any topic."""
     for rule in gate.rules:
         if fits(code, rule.code):
-            fails = (rule.severity or gate.severity) != "none"
+            fails = rule.severity != "none"
             if rule.topic is None or (fails if topic is None else fits(topic, rule.topic)):
                 return fails
-    return gate.severity != "none"
+    return True
 
 
 def find_idle_rules(gate: Gate, topics: Collection[str]) -> list[str]:

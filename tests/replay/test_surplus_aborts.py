@@ -39,7 +39,8 @@ def write(story, pause=lambda: 50, ahead_ms=0, version=0):
                 "producer_epoch": old_epoch, "prepare_epoch": epoch, "transaction_version": version,
             })  # fmt: skip
         txns.append(TXN | {
-            "first_offset": None if letter.islower() else 2 * number, "first_sequence": number, "owner_is_current": True,
+            "first_offset": None if letter.islower() else 2 * number, "first_sequence": number,
+            "owner_is_current": True,
             "first_append_ms": None, "min_epoch": old_epoch, "max_epoch": old_epoch, "marker_epoch": epoch,
             "marker_offset": 2 * number + 1, "marker_type": outcome, "marker_ms": ms + ahead_ms,
         })  # fmt: skip

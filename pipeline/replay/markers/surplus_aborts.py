@@ -98,7 +98,7 @@ class _ProducerOrder:
         ms = self._partition.markers.ms[aborts]
         begun_counts = expected.added_ms[rows].searchsorted(ms - alignment.low_ms[aborts], "right")
         end_ms = take_or_none(np.maximum.accumulate(expected.end_ms[rows]), begun_counts - 1)
-        return end_ms >= ms - alignment.high_ms[aborts]
+        return np.asarray(end_ms >= ms - alignment.high_ms[aborts])
 
     def _select_due(self) -> Longs:
         """Returns the completed transactions whose markers cannot precede the partition's history.
@@ -114,7 +114,7 @@ class _ProducerOrder:
             is_due |= (expected.prepare_epoch[rows] >= partition.txns.marker_epoch[first_txn]) & (
                 expected.end_ms[rows] >= partition.history_from_ms - self._skew_ms
             )
-        return rows[is_due]
+        return np.asarray(rows[is_due])
 
     def _list_undecided(self, served: Longs, earliest_markers: Longs) -> Iterator[int]:
         """Gives each marker that ends records the first decision that is left, and yields those that get none.
