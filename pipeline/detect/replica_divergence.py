@@ -62,6 +62,7 @@ from pipeline.detect.replicas.truncated_logs import (
 )
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding, Place
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
@@ -377,8 +378,8 @@ def _describe_difference(
     other = facts.replica_by_id[difference.replica_id]
     name = f"{replayed.topic}-{replayed.partition}"
     offset = difference.first_offset
-    broker = format_value(replayed.broker_id)
-    other_broker = format_value(other.broker_id)
+    broker = replayed.broker_name
+    other_broker = other.broker_name
     advice = Advice(
         _ADVICE.get(label)
         or Advice(
@@ -397,15 +398,22 @@ def _describe_difference(
             ),
         )
     )
+    may_be_loss = label == UNCOMMITTED_TAIL.name and other.high_watermark is None
+    if may_be_loss:
+        advice = Advice(
+            "This is normal after a change of the leader, unless the election was unclean.",
+            Step(Assumption.TAIL_WAS_NOT_REPLICATED.value.how_to_settle),
+        )
     if cause and label == UNCOMMITTED_TAIL.name:
         advice = _advise_after_election(
             name
         )  # The checkpoint of the high watermark may be some seconds old.
+    high_watermark = "not known" if other.high_watermark is None else other.high_watermark
     title = f"The replicas of {name} on brokers {broker} and {other_broker} differ from offset {offset} on"
     explanation = (
         f"Broker {broker} (leader epoch {format_value(replayed.max_leader_epoch)}) and broker "
         f"{other_broker} (leader epoch {format_value(other.max_leader_epoch)}) hold different batches from offset "
-        f"{offset} on. The high watermark of the older replica is {other.high_watermark or 0}."
+        f"{offset} on. The high watermark of the older replica is {high_watermark}."
     )
     if losses:
         count = sum(loss.record_count for loss in losses)
@@ -435,6 +443,7 @@ def _describe_difference(
         title=title,
         explanation=explanation,
         advice=advice,
+        assumes=Assumption.TAIL_WAS_NOT_REPLICATED.unless(not may_be_loss),
         refuted_by="a copy in which the older replica had been truncated before",
         places=places,
         # These offsets are those of the other replica, and nothing shows which of its records were committed.

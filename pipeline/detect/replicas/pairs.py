@@ -16,10 +16,10 @@ from pipeline.coverage.replicas.replica_facts import (
     has_stood_still,
     is_unlisted,
 )
-from pipeline.inputs.inventory import LOG
+from pipeline.inputs.inventory import EXPORT
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
-from pipeline.model.text import format_value, plural
+from pipeline.model.text import plural
 from pipeline.silver.facts import Facts
 from schemas.codes import METADATA_TOPIC
 
@@ -162,7 +162,7 @@ def get_partition_key(replica: ReplicaFacts) -> PartitionKey:
 
 def name_brokers(replicas: Iterable[ReplicaFacts]) -> str:
     """Returns a text such as `broker 2` or `brokers 2 and 3`."""
-    names = sorted({format_value(replica.broker_id) for replica in replicas})
+    names = sorted({replica.broker_name for replica in replicas})
     return f"{plural(len(names), 'broker')} {' and '.join(names)}"
 
 
@@ -205,7 +205,7 @@ def _describe_logs(facts: Facts) -> Iterator[ComparedLog]:
         if is_unlisted(log_dir, replica.topic, replica.partition):
             continue
         folder = folders[replica.replica_id]
-        is_unreadable = replica.is_damaged or replica.has_unread_records or folder.source != LOG
+        is_unreadable = replica.is_damaged or replica.has_unread_records or folder.source == EXPORT
         has_overlap = any(segment.segment_id in facts.keep_from for segment in log)
         obstacle = None
         if facts.get_night_log(replica.replica_id).start_offset:
