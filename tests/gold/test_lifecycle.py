@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from pipeline.gold.lifecycle import Memory
 from pipeline.report.examples import covers
 from tests.detect.small import OTHER, STATE_TOPIC, TOPIC, start
 from tests.support import harness, log_layout
@@ -107,6 +108,19 @@ def test_only_the_right_marker_resolves_a_hang(after_hang, is_torn):
         assert torn == [(status, "critical", "proven")] * is_torn
     assert not select(third, HANG)
     assert all(covers(row, TOPIC, 0, FAULT_OFFSET) for row in select(third, "torn"))
+
+
+@shared_fixture
+def aborted_under_new_key(root, earlier_fault):
+    (earlier,) = follow(read(begin(earlier_fault), root / "1"), codes=CODES)
+    present = read(begin(lost_abort), root / "2")
+    return follow(present, memory=Memory(other_keys=earlier.proofs), codes=CODES)[0]
+
+
+@pytest.mark.parametrize(("earlier_fault", "has_abort"), [(lost_commit, False), (lost_abort, True)])
+def test_a_commit_under_another_redaction_key_prevents_an_abort(aborted_under_new_key, has_abort):
+    (hang,) = select(aborted_under_new_key, HANG)
+    assert any(" abort " in command for command in hang.advice.commands) == has_abort
 
 
 @shared_fixture

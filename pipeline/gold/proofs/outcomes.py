@@ -58,9 +58,9 @@ class OpenRecords:
             for txn in self._list_open(proof.finding)
         }
         self._held_back = {
-            txn
+            txn: proof.outcome.basis
             for proof in unusable
-            if proof.points_to_commit
+            if proof.outcome and proof.points_to_commit
             for txn in self._list_open(proof.finding)
         }
 
@@ -89,7 +89,10 @@ class OpenRecords:
             is_same = self._has_same_batches(txn, proof.outcome, proof.as_of_ms)
             return combine_outcomes(proof.outcome.basis, present, has_same_batches=is_same)
         if txn in self._held_back:
-            return combine_outcomes(Basis.SIGNS_OF_LOST_COMMIT, present, has_same_batches=False)
+            # Such a proof counts in full only against this run's "not committed", which would overrule a mere sign.
+            allows_abort = present is not None and present.outcome is RecordOutcome.NOT_COMMITTED
+            earlier = self._held_back[txn] if allows_abort else Basis.SIGNS_OF_LOST_COMMIT
+            return combine_outcomes(earlier, present, has_same_batches=False)
         return present
 
     def remember(self, finding: Finding) -> ProvenOutcome | None:
