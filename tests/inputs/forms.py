@@ -27,8 +27,10 @@ def make_input(name: str, form: str, folder: Path) -> Path:
                 target.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(file, target)
     elif form == "dump":
-        # The folder `cli` holds the output of other tools.
-        shutil.copytree(recording(name) / "dump", folder, ignore=shutil.ignore_patterns("cli"))
+        # Leaves out the output of other tools, and second dumps without the decoders.
+        shutil.copytree(
+            recording(name) / "dump", folder, ignore=shutil.ignore_patterns("cli*", "*.shallow.*")
+        )
     else:
         return logs
     return folder

@@ -134,3 +134,9 @@ def test_an_incomplete_console_line_is_reported(tmp_path):
     (file,) = plan_inputs(tmp_path).unread
     assert (file.reason, file.text_kind) == ("bad_record", TextKind.FLAWED_DUMP)
     assert "line 1" in file.detail
+
+
+def test_the_tools_notes_about_a_compacted_log_are_no_renamed_segment(tmp_path):
+    notes = f"Non-consecutive offsets in orders-0/{0:020d}.log\n  3 is followed by 7\n"
+    (tmp_path / f"{0:020d}.log.stderr.txt").write_text(notes)
+    assert not plan_inputs(tmp_path).unread

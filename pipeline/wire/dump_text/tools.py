@@ -73,6 +73,10 @@ def describe_non_dump(lines: Iterable[str]) -> NonDump | None:
                 return NonDump(f"the output of {tool}, which the audit cannot check", tool)
         if read_line(raw).kind == DUMPING:
             return NonDump(EMPTY_DUMP, has_heading=True)
+        if line.startswith("Non-consecutive offsets in "):
+            return NonDump(
+                "the notes of kafka-dump-log.sh about gaps, which the dump itself shows too"
+            )
         is_logged = is_logged or _LOGGED.match(raw) is not None
         folders |= dict.fromkeys(_LOGGED_PARTITION.findall(line))
     if not is_logged:
