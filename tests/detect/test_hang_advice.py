@@ -1,5 +1,7 @@
 """Whether the advice for a hang offers an abort, a commit or neither, and which costs it names."""
 
+from dataclasses import replace
+
 import pytest
 
 from pipeline.detect.hangs import advice_texts as texts
@@ -76,6 +78,19 @@ def test_the_cost_comes_before_the_first_step(basis):
         steps = make_hang(outcome_basis=basis, can_commit=can_commit).list_steps()
         first = [step.role for step in steps].index(Role.STEP)
         assert steps[first - 1].stage == Stage.COST
+
+
+@pytest.mark.parametrize("can_commit", [True, False])
+@pytest.mark.parametrize("basis", Basis)
+def test_a_dump_only_leads_to_the_running_cluster(basis, can_commit):
+    """The marker may follow just after the end of the text."""
+    hang = make_hang(outcome_basis=basis, can_commit=can_commit)
+    steps = replace(hang, outlook=hang.outlook._replace(is_from_text=True)).list_steps()
+    assert [step.stage for step in steps if step.role is Role.STEP] == [Stage.CHECK]
+    advice = str(Advice(*steps))
+    assert " blocked --" in advice
+    assert " abort --" not in advice
+    assert says(advice, texts.ABORT_MAY_LOSE_RECORDS) == (STEPS[basis][0] == SAVE_AND_COMMIT)
 
 
 @pytest.mark.parametrize("judgement", TxnJudgement)

@@ -116,6 +116,18 @@ ONGOING_CASES = [
         ("a decided transaction cannot time out", "transactions.0", PREPARED, IN_FLIGHT),
     ),
     *vary(
+        "a late dump still lists it, and only its data partitions are dated",
+        change(RUNNING, {"partition.copied_ms": OVERDUE_FROM, "partition.is_text": True}),
+        OVERDUE,
+        (
+            "the dump is just in time",
+            "partition.copied_ms",
+            OVERDUE_FROM - 1,
+            (TxnJudgement.OPEN, Reason.END_OF_TEXT),
+        ),
+        ("in log files, the coordinator's time counts", "partition.is_text", False, OPEN),
+    ),
+    *vary(
         "the partition should have the ABORT of the timeout",
         change(
             RUNNING,
