@@ -174,7 +174,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         _show_applications(newest, ask, is_asked=False)
     if doubts := summary.get("could_not_judge"):
         count = format_count(len(doubts), "thing")
-        text = f"The audit could not check {count}. See could_not_judge in summary.json."
+        text = f"The audit could not check {count}. See `report --details`."
         screen.print_line(target, text, "yellow")
     return 0
 

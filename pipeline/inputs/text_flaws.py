@@ -149,7 +149,10 @@ def _describe_other_tool(text: bytes, tally: FlawedLines, has_dump: bool) -> Fla
             kind,
         )
     return Flaw(
-        OTHER_TOOL, f"the output of {tools}, which the audit cannot check{content}. {_ADVICE}", kind
+        OTHER_TOOL,
+        f"the output of {tools}, which the audit cannot check{content}. "
+        f"Read this file yourself, and leave it out of the input. {_ADVICE}",
+        kind,
     )
 
 

@@ -352,4 +352,5 @@ def add_known_causes(advice: Advice, finding_class: str, version: Version | None
         "which can cause it:"
     )
     cited = "; ".join(defect.cite(with_upgrade=False) for defect in causes)
-    return Advice(advice, f"{opening} {cited}.", advise_upgrade(*causes, at_least=version))
+    note = f"{opening} {cited}. An upgrade helps only if your release is affected."
+    return Advice(advice, note, advise_upgrade(*causes, at_least=version))

@@ -99,7 +99,7 @@ def print_details(
             target,
             f"This finding belongs to the same problem as {format_reference(cause)}:"
             if cause.code == finding.code or is_other_damage(finding, cause)
-            else f"This finding follows from {format_reference(cause)}. Start there:",
+            else f"The main finding of this problem is {format_reference(cause)}. Start there:",
             prefix="  ",
         )
         print_whole(

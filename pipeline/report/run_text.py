@@ -17,6 +17,7 @@ from pipeline.coverage.doubts import (
     select_for_groups,
 )
 from pipeline.detect import mirror
+from pipeline.inputs.inventory import TEXT
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import INFO, PROVEN
 from pipeline.model.summary import (
@@ -48,6 +49,7 @@ from schemas.gold import SEVERITIES
 REPORTED_ELSEWHERE = ("gate.findings", "gate.coverage")
 """The evidence of these expectations is the list of findings, and the list of what could not be checked."""
 _MAX_TOPICS = 20
+DUMP_MAY_BE_CUT = "A dump may end before its log does"
 _IDLE_STATES = {
     "expired": "has expired",
     "unused": "matches no finding",
@@ -404,6 +406,8 @@ def describe_coverage(summary: Summary, *, with_sizes: bool = True) -> Iterator[
             f". The input has {copies} copies that were taken at different times. The evidence of a finding names "
             "the files of its copy"
         )
+    if TEXT in coverage.get("sources", {}):
+        text += f". {DUMP_MAY_BE_CUT}"
     yield Line("Read", f"{text}.")
     if "night" in summary:
         yield from (Line("Night", text) for text in describe_night(summary["night"]))

@@ -355,4 +355,6 @@ def _list_steps_for_text(summary: Summary) -> Iterator[Step]:
     elif DoubtKind.TOOL_TABLE in kinds:
         path, *others = summary["input"]["paths"]
         file = quote_words(path) if not others and os.path.isfile(path) else "FILE"
-        yield Step("To look up the rows of the table:", f"{get_launcher()} show --from={file}")
+        yield Step(
+            "To look up the rows that Kafka's tool printed:", f"{get_launcher()} show --from={file}"
+        )

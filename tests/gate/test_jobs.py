@@ -209,7 +209,7 @@ def test_a_place_without_a_finding_is_not_called_clean(show):
     printed = show("orders-1@0")
     assert printed.startswith("COMMITTED orders-1@0 ")
     assert re.search(r"> 2026-11-26 02:00:00.000Z \D*orders-1\D+0\b", printed)
-    assert "could_not_judge" in printed.splitlines()[-1]
+    assert "report --details" in printed.splitlines()[-1]
     assert show("orders-1@99").startswith("UNWRITTEN ")
 
 
@@ -223,7 +223,7 @@ def test_show_alone_lists_the_findings(show):
     assert heading.endswith(": 3")
     severities = [line.split()[1] for line in lines if line.startswith("  ") and "/" in line]
     assert severities == ["critical", "major", "minor"]
-    assert "could_not_judge" in lines[-1]
+    assert "report --details" in lines[-1]
 
 
 @pytest.mark.parametrize(

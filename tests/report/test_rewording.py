@@ -20,10 +20,11 @@ from pipeline.coverage.doubts import (
 )
 from pipeline.detect.common.rows import PartitionTxn
 from pipeline.detect.hangs.open_transactions import advise_rescue, explain_deadline
-from pipeline.inputs.inventory import Skipped
+from pipeline.inputs.inventory import LOG, TEXT, Skipped
 from pipeline.inputs.plan import build_plan
 from pipeline.model.summary import parse_summary
 from pipeline.replay.markers.reasons import SENTENCES, Reason
+from pipeline.report.run_text import DUMP_MAY_BE_CUT
 from pipeline.tables.run_tables import RunTables
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 from tests.report.answered import ask
@@ -73,6 +74,12 @@ def test_the_screen_follows_the_kind_of_a_doubt(message, kind, label, ending):
     assert [command.endswith(ending) for command in list_next_commands(text)] == [True] * bool(
         ending
     )
+
+
+@pytest.mark.parametrize("source", [LOG, TEXT])
+def test_the_screen_says_that_a_dump_may_be_cut(source):
+    text = render_screen(change_summary(coverage={"sources": {source: 1}}))
+    assert (DUMP_MAY_BE_CUT in " ".join(text.split())) == (source == TEXT)
 
 
 def test_the_gate_drops_its_own_doubts_by_kind():
