@@ -19,11 +19,20 @@ from pipeline.model.finding import PROVEN_IF_COMPLETE, SUSPICION
 from pipeline.model.text import format_count
 from pipeline.wire.altered import is_altered
 from pipeline.wire.batch import MISSING_LINES, is_not_judged, is_read_failure
-from pipeline.wire.dump_text.reader import EDITED, ELIDED, NO_LOG, OTHER_TOOL
+from pipeline.wire.dump_text.section import EDITED, ELIDED, GARBLED, NO_LOG, OTHER_TOOL, TOOL_FAILED
 from pipeline.wire.log_dir import parse_file, parse_name
 from schemas.gold import CERTAINTIES
 
-TEXT_REASONS = (EDITED, ELIDED, OTHER_TOOL, "bad_record", "no_offsets", NO_LOG)
+TEXT_REASONS = (
+    EDITED,
+    ELIDED,
+    GARBLED,
+    TOOL_FAILED,
+    OTHER_TOOL,
+    "bad_record",
+    "no_offsets",
+    NO_LOG,
+)
 """With these reasons, the detail in `Plan.unread` completes the sentence "The file holds ..."."""
 NAMED = 5
 """So many unjudged files are named for each reason."""

@@ -14,6 +14,7 @@ from pipeline.collect import HEADERS_SUFFIX
 from pipeline.inputs import exports, remote, text_input
 from pipeline.inputs.inventory import EXPORT, LOG, TEXT, ListedFile, Skipped
 from pipeline.inputs.metadata import LOG_DIR_FILES, PARTITION_FILES, read_metadata
+from pipeline.inputs.missed_texts import find_missed_texts
 from pipeline.inputs.text_flaws import Flaw, describe_missing_log
 from pipeline.inputs.text_folders import DumpedDir, DumpedFile, assign_log_dirs, climb
 from pipeline.model.text import sanitise
@@ -95,6 +96,7 @@ class InputScanner:
         self.skipped: list[Skipped] = []
         self.unread: list[Skipped] = []
         self._others: dict[str, _OtherFile] = {}
+        self._unused: list[ListedFile] = []
         self._texts: set[str] = set()
         self._entered: set[tuple[int, int]] = set()
         self._base = ""
@@ -279,6 +281,7 @@ class InputScanner:
                 self._note_unknown(other)
 
     def _note_unknown(self, other: _OtherFile) -> None:
+        self._unused.append(other.file)
         if other.alteration:
             self.unread.append(Skipped(other.file.name, ALTERED, other.alteration, other.file.size))
         else:
@@ -326,8 +329,21 @@ class InputScanner:
                 doubts.append(describe_missing_log(open_txns, count))
             if not doubts and not (files and text.dumps):
                 self.skipped.append(Skipped(name, "foreign", text.instead, size, text.text_kind))
+                self._unused.append(self._others[path].file)
             self._texts.add(name)
             self.unread += [Skipped(name, reason, why, size, kind) for reason, why, kind in doubts]
+        if {folder.source for folder in self.partitions.values()} == {TEXT}:
+            self._note_missed_texts()
+
+    def _note_missed_texts(self) -> None:
+        missed = {
+            file.name: Skipped(file.name, flaw.reason, flaw.detail, file.size)
+            for file, flaw in zip(self._unused, find_missed_texts(self._unused), strict=True)
+            if flaw
+        }
+        self.skipped = [file for file in self.skipped if file.name not in missed]
+        self.unread = [file for file in self.unread if file.name not in missed]
+        self.unread += missed.values()
 
     def _read_texts(self) -> Iterator[tuple[str, text_input.Sections]]:
         """Texts beside log directories are not audited, so they are not downloaded either."""

@@ -10,7 +10,15 @@ from pipeline.inputs.inventory import TextKind
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count
 from pipeline.wire.dump_text.lines import KLOG, is_continuation
-from pipeline.wire.dump_text.section import EDITED, ELIDED, NO_LOG, OTHER_TOOL, NotRead
+from pipeline.wire.dump_text.section import (
+    EDITED,
+    ELIDED,
+    GARBLED,
+    NO_LOG,
+    OTHER_TOOL,
+    TOOL_FAILED,
+    NotRead,
+)
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND, describe_transactions
 from pipeline.wire.dump_text.tools import parse_tool_output
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -22,6 +30,7 @@ _BROKEN = "bad_record"
 _FLAWS = {
     ELIDED: "showing that text was left out",
     EDITED: "with values that no broker writes",
+    GARBLED: "with an unknown prefix, encoding or line ending, or filled with zeros",
     _BROKEN: "with missing or contradictory values",
 }
 WRAPPED = "lines that a terminal or a mail program seems to have wrapped"
@@ -103,6 +112,12 @@ def _describe_dump_lines(text: bytes, tallies: list[FlawedLines]) -> Iterator[Fl
             yield Flaw(
                 reason,
                 f"{WRAPPED} {where}. Paste them again without the line breaks, or use the original file",
+            )
+        elif reason == TOOL_FAILED:
+            yield Flaw(
+                reason,
+                f"an error that may have ended the dump early {where}. Fix its cause and dump the "
+                "file again. If the log is damaged, audit the .log file itself",
             )
         elif reason in _FLAWS:
             detail = f"{format_count(total, 'line')} {_FLAWS[reason]} {where}"

@@ -22,7 +22,7 @@ from pipeline.inputs.text_flaws import (
     read_line_starts,
     tally_flaws,
 )
-from pipeline.inputs.text_stream import TextPlace, is_gzip, read_blocks, read_head
+from pipeline.inputs.text_stream import TextPlace, is_gzip, read_blocks, read_file_size, read_head
 from pipeline.model.text import sanitise
 from pipeline.storage.files import describe_error
 from pipeline.wire.dump_text.encoding import UTF_8, detect_encoding, to_utf8
@@ -75,10 +75,10 @@ class Sections(NamedTuple):
 
 def read_texts(files: Sequence[ListedFile]) -> Iterator[Sections | Flaw | None]:
     """Yields for each file what `read_sections` returns, or why the file could not be read."""
-    return map_files(_try_read_sections, files, _estimate_text_cost)
+    return map_files(_try_read_sections, files, estimate_text_cost)
 
 
-def _estimate_text_cost(file: ListedFile) -> int:
+def estimate_text_cost(file: ListedFile) -> int:
     size = file.size * (_GZIP_RATIO if is_gzip(file.path) else 1)
     return estimate_cost(file.path, 2) + size * SHARE_COST // _SHARE_BYTES
 
@@ -111,6 +111,7 @@ def read_sections(path: str) -> Sections | None:
 
 
 def _scan_text(path: str, *, is_packed: bool) -> Sections:
+    file_size = read_file_size(path)
     digest = 0
 
     def read_and_digest() -> Iterator[bytes]:
@@ -142,7 +143,13 @@ def _scan_text(path: str, *, is_packed: bool) -> Sections:
             dump = Dump(
                 *_choose_names(section, path),
                 place=TextPlace(
-                    is_packed, section.position, size, digest=0, lines=starts, source=path
+                    is_packed,
+                    section.position,
+                    size,
+                    digest=0,
+                    file_size=file_size,
+                    lines=starts,
+                    source=path,
                 ),
                 is_log=is_empty or section.kind == "log",
                 is_empty=is_empty,

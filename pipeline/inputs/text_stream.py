@@ -31,6 +31,7 @@ class TextPlace(NamedTuple):
     Attributes:
         is_packed: The text is compressed or in UTF-16, so it can only be read from its beginning.
         digest: The checksum of the whole text.
+        file_size: The stored size of the whole text when its sections were found.
         lines: The line number at each position where a task can begin. They count from `start`, and include 0.
     """
 
@@ -38,6 +39,7 @@ class TextPlace(NamedTuple):
     start: int
     size: int
     digest: int
+    file_size: int
     lines: dict[int, int]
     source: str
 
@@ -45,18 +47,27 @@ class TextPlace(NamedTuple):
         """The places of one text sort by their position."""
         lines = ",".join(f"{position}:{line}" for position, line in self.lines.items())
         kind = PACKED_TEXT if self.is_packed else TEXT
-        return encode_place(kind, f"{self.start:020d}", self.size, self.digest, lines, self.source)
+        return encode_place(
+            kind, f"{self.start:020d}", self.size, self.digest, self.file_size, lines, self.source
+        )
 
     @classmethod
     def decode(cls, path: str) -> TextPlace:
-        kind, start, size, digest, listed, source = path.split(MARK, 5)
+        kind, start, size, digest, file_size, listed, source = path.split(MARK, 6)
         pairs = (pair.split(":") for pair in listed.split(","))
         lines = {int(position): int(line) for position, line in pairs}
-        return cls(kind == PACKED_TEXT, int(start), int(size), int(digest), lines, source)
+        return cls(
+            kind == PACKED_TEXT, int(start), int(size), int(digest), int(file_size), lines, source
+        )
 
 
 def is_gzip(source: str) -> bool:
     return source.lower().endswith(".gz")
+
+
+def read_file_size(source: str) -> int:
+    with open_input(source) as file:
+        return file.size
 
 
 def read_head(source: str) -> bytes:
@@ -97,8 +108,19 @@ def read_section(place: TextPlace, skipped_bytes: int) -> Generator[bytes]:
         raise OSError(errno.EIO, "the text became shorter while it was read. Audit it again")
 
 
+def _check_unchanged(place: TextPlace, file_size: int) -> None:
+    """In a text that was written again, another partition may lie at the positions of a section."""
+    if file_size != place.file_size:
+        raise OSError(
+            errno.EIO,
+            f"the text changed from {place.file_size:,} to {file_size:,} bytes during the audit. "
+            "Audit it again when it is complete",
+        )
+
+
 def _read_plain(place: TextPlace, start: int, end: int) -> Iterator[bytes]:
     with open_input(place.source) as file:
+        _check_unchanged(place, file.size)
         for position in range(start, end, _BLOCK_BYTES):
             yield file.read_at(position, min(_BLOCK_BYTES, end - position))
 
@@ -114,6 +136,7 @@ def _read_packed(place: TextPlace, start: int, end: int) -> Iterator[bytes]:
     paused = _paused.pop(key, None)
     _paused.clear()
     if paused is None or paused[0] > start:
+        _check_unchanged(place, read_file_size(place.source))
         paused = (0, b"", read_blocks(place.source))
     position, block, blocks = paused
     while position + len(block) < end:

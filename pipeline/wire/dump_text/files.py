@@ -15,6 +15,8 @@ SIDECARS = (lines.SNAPSHOT, lines.ABORTED, lines.OFFSET_INDEX, lines.TIME_INDEX)
 CONSOLE = (lines.CONSOLE_TXN, lines.CONSOLE_OFFSETS, lines.CONSOLE_JSON)
 DECODED_KEY = re.compile(rb' key: (?:\w+::|\{"type":)')
 """Matches at least the keys from which `detect_topic` tells a topic."""
+_SNAPSHOT_BITS = (63, 15, 31, 63, 31, 63, 31, 63)
+"""The width of each field of `SnapshotEntry`, without its sign."""
 _OPTIONAL = re.compile(r"None|OptionalLong\.empty|(?:Some\(|OptionalLong\[)-?\d+[)\]]")
 
 
@@ -54,7 +56,7 @@ def parse_snapshot(line: DumpLine) -> SnapshotEntry:
     ):
         raise WireError("the line of a producer is incomplete")
 
-    return SnapshotEntry(
+    entry = SnapshotEntry(
         producer_id,
         epoch,
         get_number(line.fields, "lastsequence"),
@@ -64,6 +66,9 @@ def parse_snapshot(line: DumpLine) -> SnapshotEntry:
         coordinator_epoch,
         get_number(line.fields, "currenttxnfirstoffset"),
     )
+    if not all(-(1 << bits) <= value < 1 << bits for value, bits in zip(entry, _SNAPSHOT_BITS)):
+        raise WireError("a value is too large or too small for its field")
+    return entry
 
 
 def parse_aborted(line: DumpLine) -> AbortedTxn:

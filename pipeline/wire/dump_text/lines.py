@@ -60,7 +60,7 @@ _OFFSET_INDEX = re.compile(r"offset: -?\d+ position: -?\d+$")
 _TIME_INDEX = re.compile(r"timestamp: -?\d+ offset: -?\d+$")
 _CONSOLE_TXN = re.compile(r".*::(?:TransactionMetadata\(|NULL$)")
 _CONSOLE_OFFSETS = re.compile(
-    r"\[.*,.*,\d+\]::(?:\[?OffsetMetadata\[|OffsetAndMetadata\(|\[OffsetMetadata|NULL$)"
+    r"\[[^,]*,.*,\d+\]::(?:\[?OffsetMetadata\[|OffsetAndMetadata\(|\[OffsetMetadata|NULL$)"
 )
 _CONSOLE_JSON = re.compile(r'\{"key":\{"(?:version|type)":')
 _BROKEN = re.compile(
@@ -98,9 +98,9 @@ _CONTENT = (
     r"|SnapshotHeader|SnapshotFooter|KRaftVersion|KRaftVoters) "
 )
 _HEAD_END = re.compile(rf" headerKeys: \[|{_CONTENT}")
-_HEADERS_END = re.compile(rf" headerKeys: \[.*?\](?={_CONTENT}|\}}?[ \t\r]*$)", re.DOTALL)
+_HEADERS_END = re.compile(rf"^ headerKeys: \[.*?\](?={_CONTENT}|\}}?[ \t\r]*$)", re.DOTALL)
 _NUMBER = re.compile(r"(?:OptionalLong\[|Some\()?(-?\d{1,20})[\])}]?")
-_FIELD = re.compile(r"(\w+): ?(OptionalLong\[-?\d+\]|Some\(-?\d+\)|\S+)")
+_FIELD = re.compile(r"\b(\w+): ?(OptionalLong\[-?\d+\]|Some\(-?\d+\)|\S+)")
 
 
 class DumpLine(NamedTuple):

@@ -21,11 +21,13 @@ from pipeline.wire.dump_text.cut_records import SectionEnding
 from pipeline.wire.dump_text.files import (
     CONSOLE,
     DECODED_KEY,
+    SIDECARS,
     detect_file_kind,
     detect_topic,
     parse_aborted,
     parse_snapshot,
 )
+from pipeline.wire.dump_text.garbled import is_failure, is_garbled
 from pipeline.wire.dump_text.keyed import Entry
 from pipeline.wire.dump_text.lines import DumpLine, parse_number
 from pipeline.wire.dump_text.marker import recover_marker
@@ -34,8 +36,10 @@ from pipeline.wire.dump_text.repair import InferredVersions, has_wrong_key_size,
 from pipeline.wire.dump_text.section import (
     EDITED,
     ELIDED,
+    GARBLED,
     NOT_UNDERSTOOD,
     OTHER_TOOL,
+    TOOL_FAILED,
     NotRead,
     Section,
 )
@@ -43,7 +47,7 @@ from pipeline.wire.dump_text.window import TextWindow
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics.txn_state import TxnEntry
 from pipeline.wire.limits import MIB
-from pipeline.wire.log_dir import parse_name
+from pipeline.wire.log_dir import parse_file, parse_name
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 MAX_HELD_BYTES = 256 * MIB
@@ -67,6 +71,8 @@ class SectionReader:
         parts = (section.path or "").replace("\\", "/").rsplit("/", 2)
         if len(parts) > 1 and (parsed := parse_name(parts[-2])):
             section.topic = parsed.topic
+        file = parse_file(parts[-1])
+        self._named_kind = file.kind if file else None
         self._chain = BatchChain(section, is_at_start=is_at_start)
         self._current: Batch | None = None
         self._records: list[tuple[TextRecord, NotRead]] = []
@@ -84,6 +90,8 @@ class SectionReader:
         kind = detect_file_kind(line)
         if None not in (line.origin, self._section.origin) and line.origin != self._section.origin:
             return True
+        if line.kind in (lines.BATCH, lines.BARE) and self._named_kind in SIDECARS:
+            return True  # The heading of the log is missing.
         if line.kind == lines.OFFSET_INDEX and self._is_bare:
             return False  # The beginning of a cut record looks like an entry of an index.
         return (
@@ -205,6 +213,16 @@ class SectionReader:
                 OTHER_TOOL,
                 "the line is output of another tool, which the audit cannot check",
             )
+        elif line.kind not in SIDECARS:
+            self._note_foreign_line(line, place)
+
+    def _note_foreign_line(self, line: DumpLine, place: NotRead) -> None:
+        # The tool also fails on the healthy index of a running broker, which the audit does not need.
+        is_index = self._named_kind in (lines.OFFSET_INDEX, lines.TIME_INDEX)
+        if is_garbled(line.text):
+            self._section.note(place, GARBLED, "the line has a form that the audit cannot read")
+        elif is_failure(line.text) and not is_index:
+            self._section.note(place, TOOL_FAILED, "the line shows that a program failed")
         elif line.kind == lines.OTHER:
             self._section.note(place, NOT_UNDERSTOOD, "the line is not output of kafka-dump-log.sh")
 

@@ -1,0 +1,40 @@
+"""Recognises, among the lines that were not understood, those that mean that a dump is not whole.
+
+Any other foreign line is a note or a log message, and does no harm.
+"""
+
+from __future__ import annotations
+
+import re
+
+_BATCH_FIELDS = re.compile(
+    rb"ffset: \d{1,19} (?:lastOffset: .{1,400} )?position: \d{1,19} .{1,200} magic: \d"
+)
+BATCH_FIELDS_BYTES = 2048
+"""More than the text that `find_batch_fields` needs to see, also in UTF-16."""
+_UNWRITTEN = "\0" * 16
+_FAILURE = re.compile(
+    r'Exception in thread "main" |at [\w.]+\.DumpLogSegments\b'
+    r"|command terminated with exit code \d"  # kubectl exec
+)
+
+
+def find_batch_fields(data: bytes) -> int | None:
+    """Returns the number of lines before the first with the fields of a batch, whatever surrounds them."""
+    data = data.replace(b"\0", b"")
+    match = _BATCH_FIELDS.search(data)
+    return data.count(b"\n", 0, match.start()) if match else None
+
+
+def is_garbled(line: str) -> bool:
+    """Whether a line holds a batch in a form that cannot be read, or zeros where a copy was not finished."""
+    # PowerShell appends UTF-16 to a file in UTF-8, and cmd.exe does the opposite.
+    encodings = ("utf-8",) if line.isascii() else ("utf-8", "utf-16-le")
+    return line.startswith(_UNWRITTEN) or any(
+        find_batch_fields(line.encode(encoding, "replace")) is not None for encoding in encodings
+    )
+
+
+def is_failure(line: str) -> bool:
+    """Whether a line says that the tool has died, as it does at a batch with an impossible size."""
+    return _FAILURE.match(line) is not None
