@@ -48,6 +48,7 @@ SPOILED = {
     "twice.gz": (gzip.compress(gzip.compress(SECOND)), "Unpack it"),
     "b.bz2": (bz2.compress(SECOND), "Unpack it"),
     "b.zip": (make_zip(SECOND), "Unpack the archive"),
+    "position.txt": (SECOND.replace(b"n: 100", b"n: %d" % (2**63 - 1)), "values (line 4)"),
     "epoch.txt": (
         print_heading("a-0", f"{2:020}.snapshot")
         + b"producerId: 1 producerEpoch: 32768 coordinatorEpoch: 0 currentTxnFirstOffset: None\n",
@@ -78,6 +79,12 @@ def test_notes_and_log_messages_are_no_doubt(tmp_path):
 def test_batches_after_the_heading_of_an_index_are_read(tmp_path):
     plan = plan_inputs(write_files(tmp_path, {"a.txt": FIRST + INDEX + print_batch(0)}))
     assert len(read_tasks(*list_tasks(plan))["batch"]) == 3
+
+
+def test_a_log_without_heading_is_not_the_empty_log_before_it(tmp_path):
+    text = print_heading("a-0") + b"Log starting offset: 0\n" * 2 + print_batch(0)
+    plan = plan_inputs(write_files(tmp_path, {"dump.txt": text}))
+    assert {log.topic: log.is_name_guessed for log in plan.replicas} == {"a": False, "dump": True}
 
 
 @pytest.mark.parametrize(("name", "pack"), [("a.txt", bytes), ("a.gz", gzip.compress)])

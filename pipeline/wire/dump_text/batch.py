@@ -168,7 +168,7 @@ def add_record_fields(batch: Batch, records: list[TextRecord]) -> Batch:
 _BITS = {
     "size_bytes": 31, "partition_leader_epoch": 31, "crc": 32, "producer_epoch": 15,
     "base_sequence": 31, "last_sequence": 31, "records_count": 31, "control_type": 15,
-    "coordinator_epoch": 31,
+    "coordinator_epoch": 31, "position": 62,
 }  # fmt: skip
 
 

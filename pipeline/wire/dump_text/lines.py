@@ -80,6 +80,7 @@ _CHATTER = re.compile(
     r"|Unknown record type \d+ at offset |Error at offset \d+, skipping|```|\$ |\S*[$%#] .*kafka"
     r"|\S*kafka-dump-log(?:\.sh)? |\S*kafka-run-class(?:\.sh)? |-{3,}"
 )
+LOG_STARTS = ("Starting offset: ", "Log starting offset: ")
 TORN_END = re.compile(r"Found (\d{1,10}) invalid bytes at the end of ")
 KLOG = "klog"
 _KLOG = re.compile(

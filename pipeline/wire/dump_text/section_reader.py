@@ -73,6 +73,7 @@ class SectionReader:
             section.topic = parsed.topic
         file = parse_file(parts[-1])
         self._named_kind = file.kind if file else None
+        self._has_start = False
         self._chain = BatchChain(section, is_at_start=is_at_start)
         self._current: Batch | None = None
         self._records: list[tuple[TextRecord, NotRead]] = []
@@ -92,6 +93,8 @@ class SectionReader:
             return True
         if line.kind in (lines.BATCH, lines.BARE) and self._named_kind in SIDECARS:
             return True  # The heading of the log is missing.
+        if self._has_start and not self._section.kind and line.text.startswith(lines.LOG_STARTS):
+            return True  # Likewise, after an empty log.
         if line.kind == lines.OFFSET_INDEX and self._is_bare:
             return False  # The beginning of a cut record looks like an entry of an index.
         return (
@@ -172,6 +175,7 @@ class SectionReader:
             if line.kind in (lines.RECORD, lines.BARE):
                 self._skip_payload(line, place, window)
         section.kind = section.kind or detect_file_kind(line)
+        self._has_start |= line.text.startswith(lines.LOG_STARTS)
         section.origin = line.origin or section.origin
         if self._held_bytes > MAX_HELD_BYTES:
             raise WireError(
