@@ -31,7 +31,9 @@ def test_the_readme_has_the_commands_of_the_manual():
 def test_the_dumps_have_the_partitions_and_offsets_of_the_logs(tmp_path):
     page = (ROOT / "docs/reference/inputs.md").read_text()
     commands = "\n".join(re.findall(r"(?m)^kafka-dump-log\.sh .*", page))
-    write_script(tmp_path / "kafka-dump-log.sh", f'exec {shlex.join(peer.build_command())} "$@"')
+    write_script(
+        tmp_path / "kafka-dump-log.sh", f'exec {shlex.join(peer.build_command())} "$@" 2>&1'
+    )
     (broker,) = SAMPLES["shop"].iterdir()
     done = run_command("sh", "-ec", commands, cwd=broker, PATH=f"{tmp_path}:{os.environ['PATH']}")
     assert done.returncode == 0, done.stderr
