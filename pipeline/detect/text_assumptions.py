@@ -15,7 +15,9 @@ from pipeline.detect import (
     declared_application,
     delivery,
     duplicate_batch,
+    fencing_storm,
     hanging_transaction,
+    marker_audit,
     mixed_epochs,
     sequence_gap,
     spark_checkpoint,
@@ -25,7 +27,6 @@ from pipeline.detect import (
 )
 from pipeline.detect.committed_offset import BLOCKED
 from pipeline.detect.lso_pinned import PINNED
-from pipeline.detect.marker_audit import lacks_marker
 from pipeline.detect.replicas.classes import MISSED_MARKER, RECORDS_ON_ONE_REPLICA
 from pipeline.inputs.inventory import TEXT
 from pipeline.model.assumptions import Assumption
@@ -39,6 +40,7 @@ _NEED_THE_END = (
     PINNED,
     BLOCKED,
     coordinator_state.PREPARE_WITH_ALL_MARKERS,
+    fencing_storm.EPOCH_BURN,
     delivery.STALLED,
     delivery.UNEXPECTED,
     spark_checkpoint.BEYOND_END,
@@ -51,6 +53,7 @@ _NEED_WHOLE_FILES = (
     RECORDS_ON_ONE_REPLICA,
 )
 """Nothing shows that lines are missing from a snapshot, from an index, or from the end of a compacted segment."""
+_NEED_HEADERS = (*duplicate_batch.CLASSES, *marker_audit.DETECTOR.classes)
 _NEED_NO_NAME = (
     *duplicate_batch.CLASSES,
     *sequence_gap.DETECTOR.classes,
@@ -70,6 +73,9 @@ def add_text_assumptions(facts: Facts, findings: Sequence[Finding]) -> list[Find
     if not texts:
         return list(findings)
     unnamed = {_get_partition(replica) for replica in texts if replica.is_name_guessed}
+    without_headers = {
+        key for key, log in facts.replayed_logs.items() if log.max_leader_epoch is None
+    }
     hangs = group_rows(
         (finding for finding in findings if finding.code == hanging_transaction.CODE), _get_producer
     )
@@ -77,12 +83,16 @@ def add_text_assumptions(facts: Facts, findings: Sequence[Finding]) -> list[Find
     def list_open(finding: Finding) -> Iterator[Assumption]:
         if (
             finding.is_of(*_NEED_THE_END)
-            or any(lacks_marker(hang, finding) for hang in hangs[_get_producer(finding)])
+            or any(
+                marker_audit.lacks_marker(hang, finding) for hang in hangs[_get_producer(finding)]
+            )
             or _counts_beyond_text(facts, finding)
         ):
             yield Assumption.TEXT_REACHES_END
         if finding.is_of(*_NEED_WHOLE_FILES):
             yield Assumption.TEXT_HAS_WHOLE_FILES
+        if finding.is_of(*_NEED_HEADERS) and _get_partition(finding) in without_headers:
+            yield Assumption.TEXT_NEEDS_NO_HEADERS
         needs_name = finding.severity != INFO and not finding.is_of(*_NEED_NO_NAME)
         if needs_name and _get_partition(finding) in unnamed:
             yield Assumption.TEXT_IS_OF_PARTITION

@@ -149,6 +149,13 @@ class Assumption(Enum):
         certainty=_PROVEN_IF_COMPLETE,
         is_temporary=True,
     )
+    TEXT_NEEDS_NO_HEADERS = Terms(
+        "The checksums and leader epochs, which a deep dump of Kafka 2.1 or older lacks, would not explain it.",
+        "a producer that began again at sequence 0, or a change of the coordinator",
+        "Dump the same files with a newer kafka-dump-log.sh, or audit the files.",
+        certainty=_PROVEN_IF_COMPLETE,
+        is_temporary=True,
+    )
     TEXT_IS_OF_PARTITION = Terms(
         "The batches belong to this partition, although their dump does not name it.",
         "a dump of another partition",

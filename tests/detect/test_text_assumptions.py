@@ -27,7 +27,7 @@ def make_finding(name, **fields):
     )
 
 
-def list_open(*findings, source=TEXT, is_name_guessed=False):
+def list_open(*findings, source=TEXT, is_name_guessed=False, leader_epoch=0):
     replica = Replica(
         1, 0, "", None, "", "orders", None, 0, "", source=source, is_name_guessed=is_name_guessed
     )
@@ -35,7 +35,11 @@ def list_open(*findings, source=TEXT, is_name_guessed=False):
     facts = SimpleNamespace(
         plan=SimpleNamespace(replicas=[replica]),
         config=SimpleNamespace(counted_applications=[application], clock_skew_ms=1_000),
-        replayed_logs={0: SimpleNamespace(topic="orders", partition=0, read_until_ms=END_MS)},
+        replayed_logs={
+            (0, "orders", 0): SimpleNamespace(
+                topic="orders", partition=0, read_until_ms=END_MS, max_leader_epoch=leader_epoch
+            )
+        },
     )
     first = add_text_assumptions(facts, findings)[0]
     assert first.certainty == (PROVEN_IF_COMPLETE if first.assumes else PROVEN)
@@ -49,6 +53,7 @@ def list_open(*findings, source=TEXT, is_name_guessed=False):
         ("zombie_write/after_fence", ()),
         ("marker_audit/missing", ()),
         ("hanging_transaction/epoch_mismatch", AT_END),
+        ("fencing_storm/epoch_burn", AT_END),
         ("committed_offset/blocked", AT_END),
         ("coordinator_state/prepare_with_all_markers", AT_END),
         ("visibility/outcome_removed", (Assumption.TEXT_HAS_WHOLE_FILES,)),
@@ -57,6 +62,11 @@ def list_open(*findings, source=TEXT, is_name_guessed=False):
 def test_only_a_text_opens_them(name, assumes):
     assert list_open(make_finding(name)) == assumes
     assert list_open(make_finding(name), source=LOG) == ()
+
+
+def test_without_checksums_a_duplicate_may_be_a_restart():
+    duplicate = make_finding("duplicate_batch/exact")
+    assert list_open(duplicate, leader_epoch=None) == (Assumption.TEXT_NEEDS_NO_HEADERS,)
 
 
 def test_the_missing_marker_of_a_hang_may_follow_the_end():

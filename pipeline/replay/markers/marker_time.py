@@ -28,6 +28,8 @@ CANDIDATES = 512
 """The number of transactions that one marker may vote for."""
 WIDE_CANDIDATES = 8192
 """The same, when clocks may differ by more than the configured skew."""
+_NOT_PRINTED = -1
+"""The leader epoch in a deep dump of Kafka 0.11 to 2.1. It may be that of any marker's coordinator."""
 _NEIGHBOURS = 4
 """Transactions of one epoch follow each other, so only the last few before a marker can hold it."""
 _ROUNDING_MS = 1
@@ -137,7 +139,8 @@ class TimeIndex:
         coordinator_epoch = self.markers.coordinator_epoch[voters][voter]
         is_possible = expected.outcome[rows] == self.markers.type[voters][voter]
         is_possible &= self._may_send(rows, coordinator_epoch)
-        is_own = is_possible & (expected.prepare_leader_epoch[rows] == coordinator_epoch)
+        prepared_by = expected.prepare_leader_epoch[rows]
+        is_own = is_possible & ((prepared_by == coordinator_epoch) | (prepared_by == _NOT_PRINTED))
         is_own &= expected.complete_leader_epoch[rows] <= coordinator_epoch
         can_vote = np.ones(len(voters), np.bool_)
         can_vote[voter[is_possible]] = False
@@ -174,7 +177,11 @@ class TimeIndex:
         sent again (Kafka: `TransactionStateManager.loadTransactionsForTxnTopicPartition`).
         """
         completed_by = self.expected.complete_leader_epoch[rows]
-        is_pending = (completed_by == NONE) | (completed_by >= coordinator_epoch)
+        is_pending = (
+            (completed_by == NONE)
+            | (completed_by == _NOT_PRINTED)
+            | (completed_by >= coordinator_epoch)
+        )
         return np.asarray(
             is_pending & (self.expected.prepare_leader_epoch[rows] <= coordinator_epoch)
         )
