@@ -45,8 +45,8 @@ def test_kafkas_own_decoder_prints_what_the_bytes_give():
 @pytest.mark.spark
 def test_a_dump_gives_owners_except_by_topic_id():
     classic, _, streams = OWNERS_OF_THREE_PROTOCOLS
-    # A text may lack the records of other members, so it does not give their number.
-    assert read_owners(DUMP) == [classic, ("unknown", *[None] * 4), (*streams[:-1], None)]
+    # The positions show that no line is missing, so the text also gives the number of members.
+    assert read_owners(DUMP) == [classic, ("unknown", None, None, "consumer", 1), streams]
 
 
 @pytest.mark.parametrize("version", range(5))
