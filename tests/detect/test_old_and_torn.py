@@ -172,17 +172,17 @@ def torn_by_quick_aborts(root, version, outcome, aborted_epochs):
     logs.state(20_010, COMPLETE[outcome], epoch=last_epoch, **tags)
     logs.write_one_broker(root).finish()
     findings = harness.find_with("marker_audit", root)
-    return {row["first_offset"] for row in findings if row["class"] == "torn"}
+    return {row["first_offset"]: row["certainty"] for row in findings if row["class"] == "torn"}
 
 
 @pytest.mark.parametrize(
     ("version", "outcome", "aborted_epochs", "markers"),
     [
-        pytest.param(2, COMMIT, (1,), {1}, id="one abort"),
-        pytest.param(2, COMMIT, (1, 1), {1, 3}, id="two aborts"),
-        pytest.param(2, ABORT, (1,), set(), id="the producer aborts too"),
-        pytest.param(2, COMMIT, (0,), set(), id="a hang of an older epoch"),
-        pytest.param(0, COMMIT, (1,), set(), id="maybe a hang of the same epoch"),
+        pytest.param(2, COMMIT, (1,), {1: "proven"}, id="one abort"),
+        pytest.param(2, COMMIT, (1, 1), {1: "proven", 3: "proven"}, id="two aborts"),
+        pytest.param(2, ABORT, (1,), {}, id="the producer aborts too"),
+        pytest.param(2, COMMIT, (0,), {}, id="a hang of an older epoch"),
+        pytest.param(0, COMMIT, (1,), {1: "consistent_with"}, id="maybe a hang of the same epoch"),
     ],
 )
 def test_under_version_2_the_epochs_prove_a_quick_wrong_abort(torn_by_quick_aborts, markers):

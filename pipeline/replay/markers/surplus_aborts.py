@@ -24,7 +24,7 @@ from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.markers.alignment import ABORT, COMMIT
 from pipeline.replay.markers.counting import assign_markers
-from pipeline.replay.markers.intervals import NONE, OPEN_END, take_or_none
+from pipeline.replay.markers.intervals import NONE, OPEN_END
 from pipeline.replay.markers.partition import PartitionHistory
 
 
@@ -91,14 +91,26 @@ class _ProducerOrder:
         return sorted(undecided.intersection(aborts[is_covered].tolist()))
 
     def _may_be_within_commit(self, aborts: Longs) -> Mask:
-        """Whether a transaction that was later committed may have been open at the time of each marker."""
-        expected, alignment = self._partition.expected, self._partition.alignment
+        """Whether a transaction that was later committed may have been open at the time of each marker.
+
+        It must also have lasted from that marker to the next one, which holds however far the clocks are apart.
+        Otherwise the ABORT came before it, as when an operator ends a hang.
+        """
+        partition = self._partition
+        expected, alignment, markers = partition.expected, partition.alignment, partition.markers
         rows = self._rows[expected.outcome[self._rows] == COMMIT]
         rows = rows[np.argsort(expected.added_ms[rows])]
-        ms = self._partition.markers.ms[aborts]
-        begun_counts = expected.added_ms[rows].searchsorted(ms - alignment.low_ms[aborts], "right")
-        end_ms = take_or_none(np.maximum.accumulate(expected.end_ms[rows]), begun_counts - 1)
-        return np.asarray(end_ms >= ms - alignment.high_ms[aborts])
+        added_ms, end_ms = expected.added_ms[rows], expected.end_ms[rows]
+        ms = markers.ms[aborts]
+        starts = np.maximum.accumulate(end_ms).searchsorted(ms - alignment.high_ms[aborts])
+        ends = added_ms.searchsorted(ms - alignment.low_ms[aborts], "right")
+        next_offsets = partition.txns.marker_offset[partition.txn_of_marker[aborts] + 1]
+        pauses_ms = np.maximum(markers.ms[markers.offset.searchsorted(next_offsets)], ms) - ms
+        is_long_enough = [
+            (end_ms[start:end] - pause_ms >= added_ms[start:end]).any()
+            for start, end, pause_ms in zip(starts, ends, pauses_ms, strict=True)
+        ]
+        return np.array(is_long_enough, dtype=bool)
 
     def _select_due(self) -> Longs:
         """Returns the completed transactions whose markers cannot precede the partition's history.
