@@ -232,7 +232,7 @@ def test_the_first_line_names_unproven_findings(tmp_path, capsys):
         accuse("b"),
         accuse("c", severity="info"),
         accuse("d", severity="minor", certainty="proven"),
-        stored_output.finding(certainty="suspicion"),
+        stored_output.finding(certainty="suspicion", severity="major"),
     ]
     output = write_run(tmp_path, findings, group_topic=make_service("a"))
     statement = describe_unproven({"gate": {"unproven": 3, "unproven_applications": 2}})

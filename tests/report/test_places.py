@@ -43,6 +43,10 @@ def test_the_last_good_page_stays_and_the_next_run_works(
 
 @pytest.mark.parametrize("home", ["unset HOME", "export HOME=/nonexistent"])
 def test_without_a_home_and_a_place_for_temp_files(tmp_path: Path, home: str) -> None:
-    no_temp = "mount -t tmpfs -o size=4k,ro tmpfs /dev/shm; export TMPDIR=/nonexistent"
+    # The test's own folder may lie in /dev/shm, and has to stay writable.
+    no_temp = (
+        'mount --rbind /dev/shm /dev/shm; mount --rbind "$1" "$1"; '
+        "mount -o remount,bind,ro /dev/shm; export TMPDIR=/nonexistent"
+    )
     (step,) = _run(tmp_path, f"{home}; {no_temp}; job report")
     assert step.exit_code == 0, step
