@@ -65,7 +65,7 @@ def judge(path):
 def read_excepted_codes(evidence):
     manual = (ROOT / "docs/reference/inputs.md").read_text()
     (cell,) = re.findall(rf"(?m)^\| {evidence}[^|]*\|[^|]*\|([^|]*)", manual)
-    return set(re.findall(r"`(\w+)`", cell))
+    return set(re.findall(r"`([\w/]+)`", cell))
 
 
 @shared_fixture
@@ -89,7 +89,7 @@ def test_all_forms_agree_except_as_the_manual_says(results, name):
 
     at_end = read_excepted_codes("The end of the log")
     assert dump.certainties == {
-        key: PROVEN_IF_COMPLETE if key[0] in at_end else certainty
+        key: PROVEN_IF_COMPLETE if at_end & {key[0], "/".join(key[:2])} else certainty
         for key, certainty in bare.certainties.items()
     }
     assert dump.doubts - {DoubtKind.UNPROVEN_FAULT} == bare.doubts
