@@ -66,6 +66,7 @@ _SETTINGS = {
     ),
     # On a busy machine, Spark would log the start of a job at INFO, with all settings and their secrets.
     "spark.scheduler.listenerbus.logSlowEvent": "false",
+    "spark.speculation": "false",  # With it, only the driver could fetch.
     "spark.sql.ui.explainMode": "simple",
     "spark.python.sql.dataFrameDebugging.enabled": "false",
     "spark.sql.dataFrameQueryContext.enabled": "false",
