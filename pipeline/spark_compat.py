@@ -157,12 +157,12 @@ def repartition_by_id(rows: DataFrame, count: int, column: str) -> DataFrame:
     return rows.repartition(count, column)
 
 
-def checkpoint_for_joins(rows: DataFrame) -> DataFrame:
-    """Returns a local checkpoint that a query can join with itself, and with the tables that it was made of.
+def prepare_for_joins(rows: DataFrame) -> DataFrame:
+    """Returns rows that, once kept, a query can join with themselves and with the tables that they were made of.
 
     On Spark 3.5 such a join fails with "conflicting references". So there the columns get new ids, and `coalesce`
     makes the rows forget their order and partitioning, without a shuffle.
     """
     if read_release() < (4, 0):
         rows = rows.toDF(*rows.columns).coalesce(_MAX_CHECKPOINT_PARTITIONS)
-    return rows.localCheckpoint()
+    return rows

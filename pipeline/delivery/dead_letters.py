@@ -24,6 +24,7 @@ from pipeline.replay.pseudonyms import is_private_topic
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import Run
 from pipeline.silver.topic_graph import TopicGraph
+from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.delivery import DEAD_LETTER, DeliveryObstacle
 
@@ -96,7 +97,7 @@ class LetterMatcher(NamedTuple):
         matches = recalled.union(self._match_headers(new_letters, self._list_connectors(letters)))
         if records is not None:
             matches = matches.union(self._match_ids(new_letters.where("NOT has_headers"), records))
-        matches = matches.localCheckpoint()
+        matches = keep_rows(matches)
         places = matches.where("offset IS NOT NULL").select(_PLACE).distinct()
         expired_count = self._count_expired(matches, letters)
         owner = {"group_id": F.lit(self.entry.name), "output": F.lit(self.entry.output_name)}
@@ -137,12 +138,11 @@ class LetterMatcher(NamedTuple):
             f"{_format_header('connector.name')} AS connector",
         )
         has_headers = F.expr("(topic != '' AND partition >= 0 AND offset >= 0) IS TRUE")
-        return (
+        return keep_rows(
             letters.withColumns({"key": hash_kafka_key(hash_key), "has_headers": has_headers})
             .join(self._describe_logs(), _LETTER_LOG)
             # A transaction that is open in the copy may have committed since.
             .where("is_committed IS NOT FALSE OR letter_offset >= stable_end")
-            .localCheckpoint()
         )
 
     def _hide_topics(self, letters: DataFrame) -> DataFrame:
@@ -186,7 +186,7 @@ class LetterMatcher(NamedTuple):
         )
         is_older = F.col("letter_ms") + self.run.config.clock_skew_ms < F.col("record_ms")
         pairs = letters.join(records, _PLACE)
-        return pairs.where(is_older).where("letter_hash != record_hash").localCheckpoint()
+        return keep_rows(pairs.where(is_older).where("letter_hash != record_hash"))
 
     def _cover_old_letters(self, letters: DataFrame) -> list[LogWindow]:
         """Returns the offsets whose letters are older than their whole log. Usually there is none to read."""

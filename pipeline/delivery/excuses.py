@@ -17,6 +17,7 @@ from pipeline.delivery.lake.stored_causes import has_losses_by_highest_version
 from pipeline.delivery.overlay import Zone, overlay
 from pipeline.delivery.results import ranges
 from pipeline.silver.run import Run
+from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.delivery import DELIVERY_RANGE, MissingCause
 
@@ -82,7 +83,7 @@ def excuse_losses(run: Run, windows: PipelineWindows, missing: DataFrame) -> Dat
         pieces = _excuse_first(pieces, letters.expired_count, "before_expiry")
         pieces = _excuse_first(pieces, letters.unmatched_count, "true")
     of_former_topics = missing.where(is_former).select(ranges.COLUMNS)
-    return pieces.select(ranges.COLUMNS).union(of_former_topics).localCheckpoint()
+    return keep_rows(pieces.select(ranges.COLUMNS).union(of_former_topics))
 
 
 def _list_layers(run: Run, windows: PipelineWindows) -> dict[str, DataFrame | Zone]:
@@ -122,14 +123,12 @@ def _list_deleted(windows: PipelineWindows) -> DataFrame:
     """Returns the records whose Kafka key was deleted later, unless the table has kept a row from before that."""
     of_key = "PARTITION BY topic, partition, kafka_key"
     records = windows.read_records().rows.where("is_committed AND kafka_key IS NOT NULL")
-    deleted = (
+    deleted = keep_rows(
         records.selectExpr(
             *(*_LOG, "offset", "kafka_key", "key"),
             f"max(if({ENDS_ROW}, offset, NULL)) OVER ({of_key}) AS last_delete",
             f"max(offset) OVER ({of_key}, key) AS last_of_id",
-        )
-        .where("offset <= last_delete")
-        .localCheckpoint()
+        ).where("offset <= last_delete")
     )
     if deleted.isEmpty():
         return deleted

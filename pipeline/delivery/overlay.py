@@ -15,6 +15,7 @@ from pyspark.sql import functions as F
 
 from pipeline.model.keys import Partition
 from pipeline.spark.unions import unite
+from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.spark_reader import make_local_frame
 
 Zone = Mapping[Partition, range]
@@ -42,8 +43,8 @@ def overlay(spark: SparkSession, layers: Mapping[str, DataFrame | Zone]) -> Data
     frames = {name: layer for name, layer in layers.items() if not isinstance(layer, Mapping)}
     noted = [name for name, frame in frames.items() if "note" in frame.columns]
     named = [frame.withColumn("layer", F.lit(name)) for name, frame in frames.items()]
-    # Without the checkpoint, the plans of the callers would be too deep for Spark Connect.
-    ranges = unite([make_zones(spark, zones), *named]).localCheckpoint(eager=False)
+    # Unless the rows are kept, the plans of the callers would be too deep for Spark Connect.
+    ranges = keep_rows(unite([make_zones(spark, zones), *named]), is_lazy=True)
     edges = ranges.selectExpr(
         "*", "stack(2, first_offset, 1, last_offset + 1, -1) AS (offset, step)"
     )

@@ -33,6 +33,7 @@ from pipeline.model.query import Span
 from pipeline.records.request import Need, Request
 from pipeline.silver.run import Run
 from pipeline.spark.unions import unite
+from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.spark_reader import format_replica_filter, make_local_frame
 from schemas import bronze, silver
 from schemas.codes import ControlType
@@ -75,8 +76,8 @@ def reduce_to_blocks(rows: DataFrame, *, is_pinned: bool) -> DataFrame:
     """
     bits = _place_in_blocks(rows)
     if not is_pinned:
-        return _count_each_offset(bits).localCheckpoint()
-    blocks = _compute_parities(bits).localCheckpoint()
+        return keep_rows(_count_each_offset(bits), is_repeatable=False)
+    blocks = keep_rows(_compute_parities(bits))
     # An offset has at least one row if their number is odd, and else two. If that explains all rows, it is exact.
     has_more = F.expr("(row_count > 2 * bit_count(delivered) - bit_count(odd)) IS TRUE")
     counted = _count_by_parity(blocks.where(~has_more))
@@ -84,9 +85,14 @@ def reduce_to_blocks(rows: DataFrame, *, is_pinned: bool) -> DataFrame:
     if not (block_count := repeating.count()):
         return counted
     if block_count > _MAX_BROADCAST_BLOCKS:
-        return _count_each_offset(bits).localCheckpoint()
+        return keep_rows(_count_each_offset(bits))
     recounted = _count_each_offset(bits.join(F.broadcast(repeating), _BLOCK, "left_semi"))
-    return counted.unionByName(recounted.localCheckpoint())
+    return counted.unionByName(keep_rows(recounted))
+
+
+def reduce_kept_rows(rows: DataFrame) -> DataFrame:
+    """Does what `reduce_to_blocks` does, in one query, for rows that are computed from kept rows."""
+    return keep_rows(_count_each_offset(_place_in_blocks(rows)))
 
 
 def _place_in_blocks(rows: DataFrame) -> DataFrame:

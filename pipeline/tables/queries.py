@@ -18,9 +18,10 @@ import schemas
 from pipeline.model import row_limit
 from pipeline.model.query import Argument, Cuts, Query, RowT, build_row
 from pipeline.model.row_limit import RowCount, RowLimit
-from pipeline.spark_compat import checkpoint_for_joins, collect_arrow, make_nullable
+from pipeline.spark_compat import collect_arrow, make_nullable, prepare_for_joins
 from pipeline.storage import store
 from pipeline.storage.arrow import parse_ddl
+from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.run_tables import Memo, RunTables
 from pipeline.tables.search import Search
 from pipeline.tables.spark_reader import format_replica_filter, make_local_frame, to_frame
@@ -75,9 +76,9 @@ class RunQueries:
         return views
 
     def _keep_result(self, query: Query[Any], inputs: Arguments) -> str:
-        """Returns a view of the result. Unlike a cache, a checkpoint also spares its readers the planning."""
+        """Returns a view of the result."""
         with _plan_query(self._spark, query, self._open_views(query, inputs), inputs) as rows:
-            return self._views.enter_context(register_view(checkpoint_for_joins(rows)))
+            return self._views.enter_context(register_view(keep_rows(prepare_for_joins(rows))))
 
     def _fetch_limited(self, query: Query[Any], limit: RowLimit, arguments: Arguments) -> pa.Table:
         def fetch(sql: str, row_type: type = query.row_type) -> pa.Table:

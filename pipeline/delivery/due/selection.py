@@ -29,6 +29,7 @@ from pipeline.records.request import LogWindow, Need
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import Run
 from pipeline.spark_compat import silence_query_log
+from pipeline.tables.kept_rows import keep_rows
 from schemas.delivery import DeliveryObstacle, OutputCount
 
 _OF_CHANGE = ("version", "kind", "content", "data", "has_source", "source_table", "problem")
@@ -126,15 +127,17 @@ def read_input(
         is_read = (
             "is_committed AND value IS NOT NULL" if entry.tombstones == "ignore" else "is_committed"
         )
-        rows = records.select(
-            "topic",
-            "partition",
-            "offset",
-            "is_committed",
-            *of_change,
-            F.col("value").isNull().alias("is_tombstone"),
-            F.when(F.expr(is_read), F.expr(where)).alias("is_selected"),
-        ).localCheckpoint()
+        rows = keep_rows(
+            records.select(
+                "topic",
+                "partition",
+                "offset",
+                "is_committed",
+                *of_change,
+                F.col("value").isNull().alias("is_tombstone"),
+                F.when(F.expr(is_read), F.expr(where)).alias("is_selected"),
+            )
+        )
     except (PySparkException, Py4JJavaError) as error:
         if not entry.where:
             raise
@@ -161,7 +164,7 @@ def _identify_deletes(rows: DataFrame, entry: DeclaredApplication) -> DataFrame:
         "key": F.expr(f"if({lacks_id} AND {is_unique}, max(key) {of_key}, key)"),
         "may_be_deleted": F.expr(f"offset < {last_delete}"),
     }
-    return rows.withColumns(columns).localCheckpoint()
+    return keep_rows(rows.withColumns(columns))
 
 
 def _check_input(rows: DataFrame, entry: DeclaredApplication) -> str | None:

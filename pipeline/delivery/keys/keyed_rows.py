@@ -12,8 +12,9 @@ from pyspark.sql import functions as F
 from pipeline.delivery.lake import tables
 from pipeline.delivery.lake.tables import OpenedTable, TableOffsets
 from pipeline.records.changes import VERSION, ChangeKind, hash_ids, rank_versions
-from pipeline.records.offsets import measure_partitions, reduce_to_blocks
+from pipeline.records.offsets import measure_partitions, reduce_kept_rows
 from pipeline.spark.unions import unite
+from pipeline.tables.kept_rows import keep_rows
 
 _PLACE_TYPES = {"topic": "string", "partition": "bigint", "offset": "bigint"}
 
@@ -31,9 +32,10 @@ def read_without_offsets(opened: Sequence[OpenedTable], hash_key: bytes) -> Data
     with tables.explain_failure(tables.name_together(opened)):
         rows = unite([_convert(table, hash_key) for table in opened])
         rows = rows.withColumn("key", tables.hash_kafka_key(hash_key))
-        return rows.selectExpr(
+        rows = rows.selectExpr(
             "*", "string(NULL) AS topic", "int(NULL) AS partition", "bigint(NULL) AS offset"
-        ).localCheckpoint()
+        )
+        return keep_rows(rows, is_repeatable=tables.are_pinned(opened))
 
 
 def infer_offsets(rows: DataFrame, records: DataFrame) -> TableOffsets:
@@ -51,7 +53,7 @@ def infer_offsets(rows: DataFrame, records: DataFrame) -> TableOffsets:
         .groupBy("key", "topic", "partition")
         .agg(F.expr(f"{offset} AS offset"))
     )
-    blocks = reduce_to_blocks(places, is_pinned=False)
+    blocks = reduce_kept_rows(places)
     extents = tables.list_extents(measure_partitions(blocks).collect())
     return TableOffsets(blocks, extents, 0, rows)
 

@@ -12,6 +12,7 @@ from pyspark.sql import functions as F
 from pipeline.delivery.keys.newest_records import IS_TRUNCATE, mark_passed
 from pipeline.model.keys import Partition
 from pipeline.settings.applications import DeclaredApplication
+from pipeline.tables.kept_rows import keep_rows
 
 _LOG = ["topic", "partition"]
 _PLACE = [*_LOG, "offset"]
@@ -28,7 +29,7 @@ class TruncateEvents:
         if entry.version and entry.version.input.split(",")[0].endswith("pos"):
             # MySQL's position begins again in each file, so it does not order two partitions.
             events = events.withColumn("version", F.lit(None).cast("array<bigint>"))
-        self._events = events.localCheckpoint()
+        self._events = keep_rows(events)
 
     def find_last_passed(self) -> dict[Partition, int]:
         rows = self._events.where("is_passed").groupBy(_LOG).max("offset").collect()

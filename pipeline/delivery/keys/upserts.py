@@ -30,11 +30,12 @@ from pipeline.delivery.keys.truncate_events import TruncateEvents
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.model.keys import Partition
 from pipeline.model.text import format_count
-from pipeline.records.offsets import reduce_to_blocks
+from pipeline.records.offsets import reduce_kept_rows
 from pipeline.records.request import LogWindow, Need
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import Run
+from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, OutputCount
 
@@ -87,9 +88,9 @@ def select_newest(
     truncates = TruncateEvents(changes, bounds, entry) if record_totals.has_truncates else None
     if truncates:
         keys = join_keys(changes.unionByName(truncates.copy_to_keys()), rows, bounds, entry)
-        keys = truncates.add_other_partitions(keys).localCheckpoint()
+        keys = keep_rows(truncates.add_other_partitions(keys))
     else:
-        keys = join_keys(changes, rows, bounds, entry).localCheckpoint()
+        keys = keep_rows(join_keys(changes, rows, bounds, entry))
     totals = upsert_totals.measure_keys(keys, has_truncates=bool(truncates))
     if not (has_matched or record_totals.unread_count):
         upsert_totals.require_match(entry, totals)
@@ -100,7 +101,7 @@ def select_newest(
     elif outrun and earlier_losses is not None:
         keys = _confirm_losses(keys, earlier_losses)
     traits = upsert_totals.find_traits(entry, totals, has_truncates=bool(truncates))
-    keys = add_states(keys.where("key IS NOT NULL"), entry, traits).localCheckpoint()
+    keys = keep_rows(add_states(keys.where("key IS NOT NULL"), entry, traits))
     doubt = upsert_totals.find_doubt(entry, totals, record_totals, is_complete=is_complete)
     if record_totals.is_debezium or truncates:
         doubt = doubt or upsert_totals.find_state_doubt(keys)
@@ -113,8 +114,8 @@ def select_newest(
         if record_totals.has_single_table:
             doubt = doubt or _describe_older_rows(truncates.count_older_rows(keys))
     return Selection(
-        needs=needs.localCheckpoint(eager=False),
-        offset_blocks=reduce_to_blocks(delivered, is_pinned=False),
+        needs=keep_rows(needs, is_lazy=True),
+        offset_blocks=reduce_kept_rows(delivered),
         doubt=doubt or records.doubt,
         keys=keys,
         excused=_list_excused(keys)

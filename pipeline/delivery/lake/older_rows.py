@@ -28,6 +28,7 @@ from pipeline.model.delivery import Delivery
 from pipeline.records.comparison import compare
 from pipeline.records.request import Fate
 from pipeline.silver.run import Run
+from pipeline.tables.kept_rows import keep_rows
 
 
 class OlderRows(NamedTuple):
@@ -118,7 +119,7 @@ def _count_ids(
     request = windows.make_request(is_whole=True)
     assert request.row_hashes is not None
     kept = hash_rows(after, hash_key).union(request.row_hashes)
-    removed = hash_rows(before, hash_key).subtract(kept).localCheckpoint()
+    removed = keep_rows(hash_rows(before, hash_key).subtract(kept))
     if removed.isEmpty():
         return 0
     # `explain_missing_rows` names those that still have a record. A record that `where` excludes needs no row.

@@ -29,6 +29,7 @@ from pipeline.settings.locations import Location
 from pipeline.settings.values import quote_name, split_schema_name
 from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
+from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.queries import register_view
 from schemas.delivery import DeliveryObstacle
 
@@ -101,6 +102,11 @@ def find_written_ms(tables: Sequence[OpenedTable]) -> int | None:
     """Returns when the last of some tables was changed, if all of them tell."""
     times = [table.written_ms or 0 for table in tables]
     return max(times) if all(times) else None
+
+
+def are_pinned(tables: Sequence[OpenedTable]) -> bool:
+    """Whether a second read gives the same rows."""
+    return all(table.version is not None for table in tables)
 
 
 class Extent(NamedTuple):
@@ -327,11 +333,12 @@ def read_offsets(
         hash_key: Also read the column `key`, for `keyed_rows`.
     """
     location = name_together(tables)
-    is_pinned = all(table.version is not None for table in tables)
+    is_pinned = are_pinned(tables)
     with explain_failure(location):
         rows = unite([_place_rows(table, topics) for table in tables])
         if hash_key:
-            rows = rows.withColumn("key", hash_kafka_key(hash_key)).localCheckpoint()
+            rows = rows.withColumn("key", hash_kafka_key(hash_key))
+            rows = keep_rows(rows, is_repeatable=is_pinned)
         blocks = reduce_to_blocks(rows, is_pinned=is_pinned)
     topic_name = F.get(F.array(*map(F.lit, ["", *topics.values()])), "topic")
     blocks = blocks.withColumn("topic", topic_name)
@@ -405,7 +412,7 @@ def hash_rows(tables: Sequence[OpenedTable], hash_key: bytes) -> DataFrame:
     hash_batches = partial(_hash_batches, tables[0].by.input, hash_key)
     with explain_failure(name_together(tables)):
         hashes = [table.rows.mapInArrow(hash_batches, _HASHES) for table in tables]
-        return unite(hashes).localCheckpoint()
+        return keep_rows(unite(hashes), is_repeatable=are_pinned(tables))
 
 
 def _hash_batches(
