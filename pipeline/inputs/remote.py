@@ -51,7 +51,7 @@ def list_files(url: str) -> list[RemoteFile]:
     except (ArrowException, OSError) as error:
         cause = find_cause(str(error))
         if cause in (FailureCause.THROTTLED, FailureCause.SERVER_ERROR, FailureCause.TIMED_OUT):
-            raise StorageError(f"{failed}: {cause.explain(url)}") from None
+            raise StorageError(f"{failed}: {cause.explain(url)}", is_transient=True) from None
         raise UsageError(f"{failed}: {_explain_error(url, str(error))}") from None
     files = [entry for entry in entries if entry.type == fs.FileType.File]
     if not files:

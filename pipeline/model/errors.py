@@ -60,14 +60,22 @@ class LostTable(UsageError):
 
 
 class StorageError(AuditError):
-    """An object store or the log of a Delta table cannot be read or written."""
+    """An object store or the log of a Delta table cannot be read or written.
+
+    Attributes:
+        is_transient: The store was overloaded or did not answer. The same work may succeed later or on another host.
+    """
+
+    def __init__(self, *args: str, is_transient: bool = False) -> None:
+        super().__init__(*args)
+        self.is_transient = is_transient
 
 
 class InputReadError(StorageError):
     """An object store did not deliver a file of the input. The message lacks its `path`, which may be private."""
 
-    def __init__(self, cause: str, path: str) -> None:
-        super().__init__(cause, path)
+    def __init__(self, cause: str, path: str, *, is_transient: bool = False) -> None:
+        super().__init__(cause, path, is_transient=is_transient)
         self.cause = cause
         self.path = path
 
@@ -76,7 +84,9 @@ class InputReadError(StorageError):
 
     def name_file(self, name: str) -> StorageError:
         """Returns the error with a name of the file that may be shown."""
-        return StorageError(f"{name} of the input could not be read: {self.cause}")
+        return StorageError(
+            f"{name} of the input could not be read: {self.cause}", is_transient=self.is_transient
+        )
 
 
 class OutputChanged(AuditError):

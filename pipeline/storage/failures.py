@@ -35,6 +35,12 @@ class FailureCause(Enum):
         return f"{self.value} ({settings})" if settings else self.value
 
 
+TRANSIENT = (
+    FailureCause.THROTTLED,
+    FailureCause.SERVER_ERROR,
+    FailureCause.TIMED_OUT,
+    FailureCause.UNREACHABLE,
+)
 _ENDPOINTS = {
     Store.S3: "AWS_ENDPOINT_URL, AWS_REGION",
     Store.AZURE: "the name of the account, AZURE_STORAGE_ENDPOINT",
@@ -81,4 +87,4 @@ def describe_failure(address: str, error: Exception) -> StorageError:
     text = " ".join(re.sub(r"\x1b\[[0-9;]*m", "", str(error)).split())
     cause = find_cause(text)
     explanation = cause.explain(address) if cause else redact_message(text)[:400]
-    return StorageError(sanitise(f"{address}: {explanation}"))
+    return StorageError(sanitise(f"{address}: {explanation}"), is_transient=cause in TRANSIENT)

@@ -28,7 +28,7 @@ from pipeline.model.address import Address, Store, parse_address
 from pipeline.model.errors import InputReadError
 from pipeline.model.text import sanitise
 from pipeline.storage import azure, clients
-from pipeline.storage.failures import FailureCause, find_cause
+from pipeline.storage.failures import TRANSIENT, FailureCause, find_cause
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import DEFAULT_LIMITS, MIB, describe_excess
 
@@ -308,5 +308,5 @@ def _request(send: Callable[[], _Result], address: str, key: str) -> _Result:
             message = (
                 cause.explain(address) if cause else "the request to the remote storage failed"
             )
-            raise InputReadError(message, sanitise(key))
+            raise InputReadError(message, sanitise(key), is_transient=cause in TRANSIENT)
         time.sleep(pauses_s.pop(0))
