@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from enum import Enum
+from enum import Enum, StrEnum
 from typing import Generic, NamedTuple, TypeVar
 
 from pipeline.model.advice import Step
@@ -16,6 +16,40 @@ EvidenceT_contra = TypeVar("EvidenceT_contra", contravariant=True)
 EvidenceT = TypeVar("EvidenceT")
 OLD_MARKERS = "old_markers"
 """The kind of the fact that some transactions could not be checked. It counts as a warning."""
+
+
+class Word(StrEnum):
+    """The label of a fact that states an outcome. An answer begins with one."""
+
+    CLEAR = "CLEAR"
+    UNBLOCKED = "UNBLOCKED"
+    COMMITTED = "COMMITTED"
+    WRITTEN = "WRITTEN"
+    WARNING = "WARNING"
+    BLOCKED = "BLOCKED"
+    WAITING = "WAITING"
+    REFUSED = "REFUSED"
+    REMOVED = "REMOVED"
+    SKIPPED = "SKIPPED"
+    UNKNOWN = "UNKNOWN"
+    ABORTED = "ABORTED"
+    OPEN = "OPEN"
+    IDLE = "IDLE"
+    ABSENT = "ABSENT"
+    INTERNAL = "INTERNAL"
+    MARKER = "MARKER"
+    TRUNCATED = "TRUNCATED"
+    UNWRITTEN = "UNWRITTEN"
+    DIFFERS = "DIFFERS"
+
+
+class Aside(StrEnum):
+    """The label of a fact that is no outcome, but on which the rest of the answer depends."""
+
+    COPY = "Copy"
+    REMOVED = "Removed"
+    TIMEOUTS = "Timeouts"
+    WARNING = "Warning"
 
 
 class Uncompared(NamedTuple):
@@ -29,18 +63,22 @@ class Fact(NamedTuple):
     """Something that the logs or a pasted text show.
 
     Attributes:
-        label: At most nine characters. A label in capitals is an outcome, such as COMMITTED.
+        label: At most nine characters. No code reads a label that is a plain text.
         text: The sentences for people. No code reads them.
         kind: Tells facts with the same label apart.
         finding_id: The finding that the text refers to.
         uncompared: The subject, if the text says that only blocking was checked.
     """
 
-    label: str
+    label: Word | Aside | str
     text: str
     kind: str = ""
     finding_id: str | None = None
     uncompared: Uncompared | None = None
+
+    @property
+    def is_outcome(self) -> bool:
+        return isinstance(self.label, Word)
 
 
 class Status(Enum):

@@ -4,10 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from pipeline.answers.answer import OLD_MARKERS, Answer, Fact
+from pipeline.answers.answer import OLD_MARKERS, Answer, Aside, Fact, Word
 
-_GOOD_WORDS = ("CLEAR", "UNBLOCKED", "COMMITTED", "WRITTEN")
-_WARNINGS = ("WARNING", "BLOCKED", "WAITING", "REFUSED", "REMOVED", "SKIPPED", "UNKNOWN")
+_GOOD_WORDS = (Word.CLEAR, Word.UNBLOCKED, Word.COMMITTED, Word.WRITTEN)
+_WARNINGS = (
+    Word.WARNING,
+    Word.BLOCKED,
+    Word.WAITING,
+    Word.REFUSED,
+    Word.REMOVED,
+    Word.SKIPPED,
+    Word.UNKNOWN,
+)
 
 
 def settle_first_word(
@@ -36,19 +44,19 @@ def settle_first_word(
 
 
 def _is_warning(fact: Fact) -> bool:
-    return fact.label.upper() in _WARNINGS or fact.kind == OLD_MARKERS
+    return fact.label in (*_WARNINGS, Aside.WARNING, Aside.REMOVED) or fact.kind == OLD_MARKERS
 
 
 def _locate_first_word(answer: Answer) -> int:
     """If a run has several copies, each answer first says which one it is about."""
-    return 1 if answer.facts[0].label == "Copy" else 0
+    return 1 if answer.facts[0].label is Aside.COPY else 0
 
 
 def _withdraw_clear(answer: Answer) -> None:
     start = _locate_first_word(answer)
     facts = answer.facts[start:]
-    if facts[0].label == "CLEAR":  # A name can be both a topic and a group.
+    if facts[0].label is Word.CLEAR:  # A name can be both a topic and a group.
         facts.sort(key=lambda fact: fact.label not in _WARNINGS)
     answer.facts[start:] = [
-        fact._replace(label="UNBLOCKED") if fact.label == "CLEAR" else fact for fact in facts
+        fact._replace(label=Word.UNBLOCKED) if fact.label is Word.CLEAR else fact for fact in facts
     ]

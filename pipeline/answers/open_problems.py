@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from operator import attrgetter
 
-from pipeline.answers.answer import Fact
+from pipeline.answers.answer import Fact, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.partitions import cite_finding
 from pipeline.answers.producers.clients import belongs_to
@@ -26,15 +26,15 @@ def cite_open_problems(copy: CopyTables, subject: Writer) -> list[Fact]:
     facts = [_cite(first) for first, *_ in alike][:MAX_NAMED]
     if other_count := len(findings) - len(facts):
         text = f"It has {format_count(other_count, 'more finding')}. `show` alone lists them."
-        facts.append(Fact("WARNING", text))
+        facts.append(Fact(Word.WARNING, text))
     return facts
 
 
 def _cite(finding: Finding) -> Fact:
     if finding.status == "not_seen":
-        fact = cite_finding("UNKNOWN", finding)
+        fact = cite_finding(Word.UNKNOWN, finding)
         return fact._replace(text=f"{fact.text} This run could not check that again.")
-    return cite_finding("UNKNOWN" if finding.severity == INFO else "WARNING", finding)
+    return cite_finding(Word.UNKNOWN if finding.severity == INFO else Word.WARNING, finding)
 
 
 def _list_findings(copy: CopyTables, subject: Writer) -> list[Finding]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 
-from pipeline.answers.answer import Answer, Fact, Part
+from pipeline.answers.answer import Answer, Aside, Fact, Part
 from pipeline.answers.consumers.groups import answer_group
 from pipeline.answers.consumers.spark_jobs import answer_spark_job
 from pipeline.answers.consumers.wrong_offsets import warn_of_wrong_offsets
@@ -117,7 +117,9 @@ def _ask_each(
             continue
         if copies[1:]:
             age = "The newest" if copy is copies[0] else "An older one"
-            result.facts.insert(0, Fact("Copy", f"{age} of {len(copies)} copies: {copy.log_dir}"))
+            result.facts.insert(
+                0, Fact(Aside.COPY, f"{age} of {len(copies)} copies: {copy.log_dir}")
+            )
         if answers:
             result.steps.clear()
         answers.append(result)

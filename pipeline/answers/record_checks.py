@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Answer, Fact, Part, Uncompared
+from pipeline.answers.answer import Answer, Fact, Part, Uncompared, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.detect.declared_application import COUNTED
 from pipeline.model.advice import ANY_CLUSTER, Step
@@ -27,10 +27,10 @@ def describe_clear_group(copy: CopyTables, name: str) -> Fact:
     scope = "This covers the partitions for which it has committed offsets."
     if any(row.group_id == name for row in copy.deliveries):
         text = f"{lead}, and its output was compared with its input as declared. {scope}"
-        return Fact("CLEAR", text, "compared")
+        return Fact(Word.CLEAR, text, "compared")
     if any(row.group_id == name and row.is_of(COUNTED) for row in copy.findings):
         text = f"{lead}, and its output was counted, but not compared record by record. {scope}"
-        return Fact("CLEAR", text, "counted")
+        return Fact(Word.CLEAR, text, "counted")
     return _describe_undeclared(copy, lead, scope, Uncompared(group_id=name))
 
 
@@ -39,14 +39,14 @@ def describe_clear_topic(copy: CopyTables, topic: str, lead: str, scope: str) ->
     entries = map(read_stored_application, copy.declarations)
     if writers := sorted({entry.name for entry in entries if topic in entry.output_topics}):
         text = f"{lead}, but only the answer about {join_some(writers)} covers lost and repeated records. {scope}"
-        return Fact("CLEAR", text, "declared_output")
+        return Fact(Word.CLEAR, text, "declared_output")
     return _describe_undeclared(copy, lead, scope, Uncompared(topic=topic))
 
 
 def _describe_undeclared(copy: CopyTables, lead: str, scope: str, subject: Uncompared) -> Fact:
     exception = ", unless a rule of gate.records covers them" if copy.record_rules else ""
     text = f"{lead}, but {RECORDS_NOT_CHECKED}{exception}. {scope}"
-    return Fact("CLEAR", text, "only_blocking", uncompared=subject)
+    return Fact(Word.CLEAR, text, "only_blocking", uncompared=subject)
 
 
 def check_idempotence(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Part]:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Fact, Part, weigh
+from pipeline.answers.answer import Aside, Fact, Part, Word, weigh
 from pipeline.answers.consumers.offset_causes import (
     REMOVAL_CAUSES,
     REWIND_CAUSES,
@@ -152,7 +152,7 @@ def _describe_rewind(copy: CopyTables, row: Row, count: int, generations: Sequen
     )
     if finding_id := next(findings, None):
         text += f" See finding {finding_id[:12]}."
-    label = "WARNING" if examine_commit(copy, row).is_by_client else "Rewind"
+    label = Word.WARNING if examine_commit(copy, row).is_by_client else "Rewind"
     return Fact(label, text, "rewind_at_rebalance" if is_rebalanced else "rewind", finding_id)
 
 
@@ -174,10 +174,10 @@ def describe_removals(copy: CopyTables, tool: GroupTool, commits: dict[Key, Row]
             " together with the group. " if is_with_group else f"{format_at(row['append_ms'])}. "
         )
         text += "The group has committed again since then." if key in commits else AUTO_RESET
-        yield Fact("REMOVED" if needed else "Removed", text, row["outcome"])
+        yield Fact(Word.REMOVED if needed else Aside.REMOVED, text, row["outcome"])
     if keys[MAX_NAMED:]:
         others = join_some([name_partition(removed[key]) for key in keys[MAX_NAMED:]])
-        yield Fact("Removed", f"The offsets in {others} were also removed.")
+        yield Fact(Aside.REMOVED, f"The offsets in {others} were also removed.")
     if keys and (row := removed[keys[0]])["outcome"] == "deleted":
         evidence = Removal(_find_age(copy, row), _is_log_older(copy, row))
         yield weigh(f"the offset of {name_partition(row)} was removed", REMOVAL_CAUSES, evidence)

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Cause, Fact, Part, weigh
+from pipeline.answers.answer import Aside, Cause, Fact, Part, Word, weigh
 from pipeline.answers.consumers.group_history import (
     AUTO_RESET,
     REWIND_CLASSES,
@@ -166,16 +166,18 @@ def answer_group(copy: CopyTables, name: str) -> Iterator[Part]:
     if (group := _read_group(copy, name)) is None:
         return
     parts = list(_check_group(copy, group))
-    objections = [part for part in parts if isinstance(part, Fact) and part.label.isupper()]
+    objections = [part for part in parts if isinstance(part, Fact) and part.is_outcome]
     outcomes = [*objections, *_check_pipelines(copy, name)]
-    outcomes.sort(key=lambda fact: fact.label == "WAITING")
+    outcomes.sort(key=lambda fact: fact.label is Word.WAITING)
     yield from outcomes or [_describe_unhindered(copy, group)]
     yield from _describe_partitions(copy, group)
     yield from (part for part in parts if part not in objections)
     yield from _describe_history(copy, group, objections)
     offsets = {key: position.offset for key, position in group.positions.items()}
     yield from describe_counted_logs(copy, offsets)
-    may_be_blocked = any(fact.label in ("BLOCKED", "WAITING", "UNKNOWN") for fact in objections)
+    may_be_blocked = any(
+        fact.label in (Word.BLOCKED, Word.WAITING, Word.UNKNOWN) for fact in objections
+    )
     if not may_be_blocked:
         yield from _explain_lag(group.tool, _list_free_positions(copy, group))
 
@@ -217,7 +219,7 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
     yield from _cite_warnings(copy, group.name)
     yield from _cite_other_offsets(copy, group)
     for finding in _list_possible_losses(copy, group.name)[:MAX_NAMED]:
-        yield cite_finding("UNKNOWN", finding)
+        yield cite_finding(Word.UNKNOWN, finding)
     yield from describe_rewinds(copy, group.name, group.generations)
     yield from list_objections(copy, [position.replica for position in group.positions.values()])
     if not group.explained_partitions:
@@ -229,7 +231,7 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
         for doubt in copy.doubts
     ):
         text = f"The audit could not fully check group {group.name} against its declaration."
-        yield Fact("UNKNOWN", text, "declaration")
+        yield Fact(Word.UNKNOWN, text, "declaration")
 
 
 def _cite_waits(group: _Group) -> Iterator[Fact]:
@@ -239,9 +241,9 @@ def _cite_waits(group: _Group) -> Iterator[Fact]:
     notes.sort(key=lambda finding: finding.topic not in topics)
     for finding in notes[:MAX_NAMED]:
         if finding.topic in topics or not topics or not finding.is_of(NO_COMMIT):
-            yield cite_finding("UNKNOWN", finding)
+            yield cite_finding(Word.UNKNOWN, finding)
         else:
-            fact = cite_finding("Warning", finding)
+            fact = cite_finding(Aside.WARNING, finding)
             text = f"{fact.text} The group commits no partition of that topic, which is normal if it is a changelog."
             yield fact._replace(text=text)
 
@@ -271,7 +273,7 @@ def _check_last_commit(copy: CopyTables, group: _Group) -> Iterator[Part]:
             f"Group {group.name} has members and records to read, but it has not committed for "
             f"{format_span(copy.end_ms - since_ms)}. It may be stuck. Or it commits rarely, or only when it has output."
         )
-        yield Fact("UNKNOWN", text, "no_recent_commit")
+        yield Fact(Word.UNKNOWN, text, "no_recent_commit")
         yield Step(
             "Check in the application whether it has processed those records. This lists the possible causes:",
             f"{get_launcher()} explain offsets not committed",
@@ -298,14 +300,14 @@ def _check_pipelines(copy: CopyTables, name: str) -> Iterator[Fact]:
         obstacles = (f"The reason is that {row.obstacle_text}." for row in rows if row.obstacle)
         if reasons := [*obstacles, *list_gaps(rows)]:
             text = f"The delivery of group {name} to {output} was not fully checked. {reasons[0]}"
-            yield Fact("UNKNOWN", text, "unchecked_delivery")
+            yield Fact(Word.UNKNOWN, text, "unchecked_delivery")
 
 
 def _describe_unhindered(copy: CopyTables, group: _Group) -> Fact:
     if group.commits:
         return describe_clear_group(copy, group.name)
     text = f"Group {group.name} has no committed offset in these logs. Ask for the topics that it reads."
-    return Fact("IDLE", text)
+    return Fact(Word.IDLE, text)
 
 
 def _describe_partitions(copy: CopyTables, group: _Group) -> Iterator[Fact]:
@@ -396,7 +398,7 @@ def _check_rebalances(
             f"Group {group} has records to read, but it rebalanced {recent:,} times in the last hour without a "
             "commit."
         )
-        yield Fact("WARNING", text, "rebalances")
+        yield Fact(Word.WARNING, text, "rebalances")
         text = (
             "Look in the consumers' logs for the reason of the rebalances, such as a crash or an exceeded "
             "max.poll.interval.ms."
@@ -499,7 +501,7 @@ def _describe_blocks(copy: CopyTables, group: str, commits: dict[Key, Row]) -> I
     writers = find_pending_writers(copy, pending)
     are_writers_ordinary = bool(writers) and not select_unusual(copy, writers)
     for fact in describe_pending(copy, pending):
-        yield fact._replace(label="WAITING") if are_writers_ordinary else fact
+        yield fact._replace(label=Word.WAITING) if are_writers_ordinary else fact
     # A group that is blocked at the first offset of a partition never commits there.
     topics = {topic for topic, _ in commits}
     blocked = [(topic, partition) for topic, partition in copy.blockers if topic in topics]
@@ -520,7 +522,7 @@ def _describe_blocks(copy: CopyTables, group: str, commits: dict[Key, Row]) -> I
         elif commits[key]["committed_offset"] > blocker["last_stable_offset"]:
             text += " The group has nevertheless committed a later offset."
             yield weigh("the group is past the open transaction", _PAST_BLOCKER_CAUSES, None)
-        label = "BLOCKED" if key in unusual else "WAITING"
+        label = Word.BLOCKED if key in unusual else Word.WAITING
         yield Fact(label, text, "unread_partition" if is_unread else "open_transaction")
     blockers = [copy.blockers[key] for key in blocked]
     yield from advise_on_open(copy, [*writers, *blockers])
@@ -540,10 +542,10 @@ def _list_doubts(
             f"Group {group} depends on {join_some(unread)}. The audit did not get a complete replica of that "
             "which is known to be in sync."
         )
-        yield Fact("UNKNOWN", text, "partly_read")
+        yield Fact(Word.UNKNOWN, text, "partly_read")
     if undecided:
         text = f"The outcome of {format_count(undecided, 'offset commit')} is unknown."
-        yield Fact("UNKNOWN", text, "undecided")
+        yield Fact(Word.UNKNOWN, text, "undecided")
 
 
 def _cite_warnings(copy: CopyTables, group: str) -> Iterator[Fact]:
@@ -555,7 +557,7 @@ def _cite_warnings(copy: CopyTables, group: str) -> Iterator[Fact]:
         and not finding.is_of(*_DESCRIBED_CLASSES)
     ]
     for finding in findings[:MAX_NAMED]:
-        fact = cite_finding("WARNING", finding)
+        fact = cite_finding(Word.WARNING, finding)
         if finding.is_of(SKIPPED) and finding.topic and finding.partition is not None:
             log_start = find_log_start(copy, (finding.topic, finding.partition))
             first = finding.first_offset or 0
@@ -563,7 +565,7 @@ def _cite_warnings(copy: CopyTables, group: str) -> Iterator[Fact]:
             fact = fact._replace(text=f"{fact.text} {divide_offsets(first, last + 1, log_start)}")
         yield fact
     if others := findings[MAX_NAMED:]:
-        yield Fact("WARNING", f"The group has {format_count(len(others), 'more finding')}.")
+        yield Fact(Word.WARNING, f"The group has {format_count(len(others), 'more finding')}.")
 
 
 def _cite_other_offsets(copy: CopyTables, group: _Group) -> Iterator[Fact]:
@@ -576,7 +578,7 @@ def _cite_other_offsets(copy: CopyTables, group: _Group) -> Iterator[Fact]:
             and finding.code == replica_divergence.DETECTOR.code
             and finding.severity != "info"
         ):
-            fact = cite_finding("WARNING", finding)
+            fact = cite_finding(Word.WARNING, finding)
             yield fact._replace(
                 text=f"The group's offsets may depend on which broker is its coordinator. {fact.text}"
             )
@@ -590,7 +592,9 @@ def _check_position(copy: CopyTables, group: str, position: _Position) -> list[P
     marker = position.marker
     stands = f"Group {group} has committed offset {offset} of {name_partition(replica)}"
     if offset < 0:
-        return [Fact("WARNING", f"{stands}, which stands for no offset. {AUTO_RESET}", "no_offset")]
+        return [
+            Fact(Word.WARNING, f"{stands}, which stands for no offset. {AUTO_RESET}", "no_offset")
+        ]
     if offset < copy.find_start(replica):
         return _describe_below_start(copy, position, stands)
     if position.lag < 0:
@@ -606,7 +610,7 @@ def _check_position(copy: CopyTables, group: str, position: _Position) -> list[P
             "If the group does not move, update its client library. You can also set its offset in "
             f"{name_partition(replica)} to {offset + 1}, which skips no record."
         )
-        return [Fact("WARNING", text, "marker_ends_segment"), Step(advice, kind="pass_marker")]
+        return [Fact(Word.WARNING, text, "marker_ends_segment"), Step(advice, kind="pass_marker")]
     return []
 
 
@@ -621,7 +625,7 @@ def _describe_beyond_end(copy: CopyTables, position: _Position, stands: str) -> 
             "skips the records before it."
         )
     return [
-        Fact("WARNING" if replica["is_one_instant"] else "UNKNOWN", text, "beyond_end"),
+        Fact(Word.WARNING if replica["is_one_instant"] else Word.UNKNOWN, text, "beyond_end"),
         weigh(
             "the offset is beyond the end of the log",
             BEYOND_END_CAUSES,
@@ -639,7 +643,7 @@ def _describe_below_start(copy: CopyTables, position: _Position, stands: str) ->
             f"{stands}, but the copied log starts at {copy.find_start(replica)}. The older offsets may still exist, "
             "in tiered storage or in segments that were not copied."
         )
-        return [Fact("UNKNOWN", text, "before_copy")]
+        return [Fact(Word.UNKNOWN, text, "before_copy")]
     text = (
         f"{stands}, but the log starts at {start}. The log no longer holds "
         f"{format_count(start - offset, 'offset')} ({offset} to {start - 1}) that the group had not committed as "
@@ -650,7 +654,7 @@ def _describe_below_start(copy: CopyTables, position: _Position, stands: str) ->
         "are still in the log."
     )
     return [
-        Fact("REMOVED", text, "below_start"),
+        Fact(Word.REMOVED, text, "below_start"),
         weigh("the older offsets are gone", BELOW_START_CAUSES, LogStart(is_known=True)),
         Step(advice, kind="choose_offset"),
     ]

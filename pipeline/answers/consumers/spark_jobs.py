@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pipeline.answers.answer import Fact
+from pipeline.answers.answer import Aside, Fact, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.partitions import MAX_PARTITIONS
 from pipeline.model.text import format_count, format_utc
@@ -13,9 +13,9 @@ from schemas.spark_jobs import STATUS_TEXTS, JobStatus
 
 _ORDINARY = (JobStatus.WITHIN_LOG, JobStatus.AFTER_COPY)
 _LABELS = {
-    JobStatus.OVERTAKEN: "REMOVED",
-    JobStatus.BEYOND_END: "WARNING",
-    JobStatus.RECREATED: "WARNING",
+    JobStatus.OVERTAKEN: Word.REMOVED,
+    JobStatus.BEYOND_END: Word.WARNING,
+    JobStatus.RECREATED: Word.WARNING,
 }
 
 
@@ -29,7 +29,9 @@ def answer_spark_job(copy: CopyTables, checkpoint: str) -> Iterator[Fact]:
         return
     for status in dict.fromkeys(row["status"] for row in rows if row["status"] not in _ORDINARY):
         names = join_some([name_partition(row) for row in rows if row["status"] == status])
-        yield Fact(_LABELS.get(status, "UNKNOWN"), f"In {names}, {STATUS_TEXTS[status]}.", status)
+        yield Fact(
+            _LABELS.get(status, Word.UNKNOWN), f"In {names}, {STATUS_TEXTS[status]}.", status
+        )
     yield _describe_batch(rows)
     yield from (Fact("Partition", _describe_position(row)) for row in rows[:MAX_PARTITIONS])
     if rest := rows[MAX_PARTITIONS:]:
@@ -54,7 +56,7 @@ def _warn_of_unlisted_partitions(copy: CopyTables, rows: list[Row]) -> Iterator[
     if others := sorted(copied - listed):
         names = join_some([name_partition(copy.partitions[key]) for key in others])
         text = f"The checkpoint has no offset for {names}. The lag does not include those records."
-        yield Fact("Warning", text, "no_offset")
+        yield Fact(Aside.WARNING, text, "no_offset")
 
 
 def _describe_position(row: Row) -> str:

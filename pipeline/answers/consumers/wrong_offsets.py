@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from pipeline.answers.answer import Fact, Part
+from pipeline.answers.answer import Fact, Part, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.partitions import cite_finding
 from pipeline.gold.held_advice import list_wrong_offsets, refer_to
@@ -20,7 +20,7 @@ def warn_of_wrong_offsets(copy: CopyTables, name: str, parts: Iterable[Part]) ->
     of_groups = [row for row in findings if row.group_id in groups]
     of_input = [row for row in findings if name in (row.topic, row.partition_name)]
     for finding in (of_groups or of_input)[:MAX_NAMED]:
-        yield cite_finding("WARNING", finding)
+        yield cite_finding(Word.WARNING, finding)
     for finding in {row.group_id: row for row in (of_groups or of_input)[:MAX_NAMED]}.values():
         yield refer_to(finding)
     # Any other step or remedy for the application could restart it.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from pipeline.answers.answer import Answer, Fact
+from pipeline.answers.answer import Answer, Aside, Fact
 from pipeline.answers.paste.events import Paste
 from pipeline.model.advice import Step
 from pipeline.model.installation import get_launcher
@@ -51,7 +51,7 @@ def answer_defects(paste: Paste) -> list[Answer]:
         facts[defect.id] = Fact("Defect", text, "named_defect")
     for defect in find_logged(paste):
         text = f"The text has a line that {defect.cite()} can cause. {defect.title}. {LINE_IS_NO_PROOF}"
-        facts[defect.id] = Fact("Warning", text, "known_defect")
+        facts[defect.id] = Fact(Aside.WARNING, text, "known_defect")
     advice = "Read what this defect does, and which findings show it:"
     return [
         Answer([fact], steps=[Step(advice, f"{get_launcher()} explain {ticket}", kind="explain")])

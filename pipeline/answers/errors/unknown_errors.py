@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from pipeline.answers.answer import Answer, Fact
+from pipeline.answers.answer import Answer, Fact, Word
 from pipeline.answers.errors.client_errors import find_errors_by_event
 from pipeline.answers.errors.defects import find_logged
 from pipeline.answers.paste.events import Paste
@@ -46,7 +46,7 @@ def answer_unknown_error(paste: Paste, *, names_record: bool = False) -> Answer:
         f"The text {'also ' if has_known_error else ''}shows an error that this command does not understand. Nothing "
         "in this answer rules out that it has lost or repeated records."
     )
-    return Answer([Fact("UNKNOWN", text, "unknown_error")], steps=[advise_record_check()])
+    return Answer([Fact(Word.UNKNOWN, text, "unknown_error")], steps=[advise_record_check()])
 
 
 def advise_record_check() -> Step:

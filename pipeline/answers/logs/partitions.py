@@ -8,7 +8,7 @@ from itertools import chain
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import OLD_MARKERS, Fact, Part
+from pipeline.answers.answer import OLD_MARKERS, Aside, Fact, Part, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, describe_counted_logs
 from pipeline.answers.logs.contents import Content, count_contents, describe_contents
@@ -182,9 +182,9 @@ def describe_pending(copy: CopyTables, pending: Sequence[Row]) -> Iterator[Fact]
         text = f"When a consumer of group {group} starts, it cannot fetch its committed offset for {places}."
         for row in find_pending_writers(copy, commits)[:MAX_NAMED]:
             text += f" An offset commit is pending in {describe_open(copy, row)}"
-        yield Fact("BLOCKED", text, "pending_offsets")
+        yield Fact(Word.BLOCKED, text, "pending_offsets")
     if groups[MAX_NAMED:]:
-        yield Fact("BLOCKED", f"Offsets are also pending for {join_some(groups[MAX_NAMED:])}.")
+        yield Fact(Word.BLOCKED, f"Offsets are also pending for {join_some(groups[MAX_NAMED:])}.")
 
 
 def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
@@ -195,14 +195,14 @@ def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
         if (row["topic"], row["partition"]) not in copy.blockers
     }
     lines = [
-        cite_finding("BLOCKED" if finding.severity == "critical" else "UNKNOWN", finding)
+        cite_finding(Word.BLOCKED if finding.severity == "critical" else Word.UNKNOWN, finding)
         for finding in copy.findings
         if finding.is_of(hanging_transaction.SNAPSHOT_ONLY) and finding.partition_name in free
     ]
     free_keys = {(row["topic"], row["partition"]) for row in free.values()}
     lines += [
         Fact(
-            "UNKNOWN",
+            Word.UNKNOWN,
             f"The audit could not check everything here: {str(doubt).rstrip('.')}.",
             "doubt",
         )
@@ -211,13 +211,13 @@ def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
         if doubt.kind is not DoubtKind.CLOCKS_DIFFER and not doubt.partitions.isdisjoint(free_keys)
     ]
     lines += [
-        line._replace(label="WARNING")
+        line._replace(label=Word.WARNING)
         for replica in replicas
         for line in find_contradiction(copy, replica)
     ]
     lines += [
         Fact(
-            "WARNING",
+            Word.WARNING,
             f"The end of {name} is not replicated. {describe_high_watermark(replica)}",
             "not_replicated",
         )
@@ -330,7 +330,7 @@ def find_contradiction(copy: CopyTables, replica: Row) -> Iterator[Fact]:
         if is_relevant and is_here and finding.severity != "info":
             verb = "have received" if finding.is_of(TRUNCATED_LOG) else "receive"
             yield Fact(
-                "Warning",
+                Aside.WARNING,
                 f"Consumers may {verb} something other than this log holds. {cite_finding('', finding).text}",
                 "contradiction",
                 finding.finding_id,
@@ -372,10 +372,14 @@ def _describe_state(
     keys = dict.fromkeys((replica["topic"], replica["partition"]) for replica in replicas)
     blockers = [copy.blockers[key] for key in keys if key in copy.blockers]
     lines = (
-        [Fact("BLOCKED", describe_blockers(copy, blockers), "open_transaction")] if blockers else []
+        [Fact(Word.BLOCKED, describe_blockers(copy, blockers), "open_transaction")]
+        if blockers
+        else []
     )
     hangs = [row for row in list_replica_hangs(copy) if (row.topic, row.partition) in keys]
-    lines += [Fact("BLOCKED", f"{row.title}.", "open_on_replica", row.finding_id) for row in hangs]
+    lines += [
+        Fact(Word.BLOCKED, f"{row.title}.", "open_on_replica", row.finding_id) for row in hangs
+    ]
     lines += describe_pending(
         copy, [row for row in copy.pending_commits if (row["topic"], row["partition"]) in keys]
     )
@@ -407,7 +411,7 @@ def _cite_damage(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
         )
     ]
     findings += select_by_output(copy.findings, copy.declarations, replicas[0]["topic"])
-    return _shorten_each_kind([cite_finding("WARNING", finding) for finding in findings])
+    return _shorten_each_kind([cite_finding(Word.WARNING, finding) for finding in findings])
 
 
 def find_unchecked_offsets(copy: CopyTables, replicas: Sequence[Row]) -> dict[str, range]:
@@ -458,7 +462,7 @@ def _describe_unread(name: str, unread: Sequence[str], *, is_blocked: bool) -> F
         f"{lead} in {join_some(unread)}, because the audit did not get a complete replica that is known to "
         "be in sync."
     )
-    return Fact("UNKNOWN", text, "partly_read")
+    return Fact(Word.UNKNOWN, text, "partly_read")
 
 
 def _describe_unhindered(copy: CopyTables, name: str, replicas: Sequence[Row]) -> list[Fact]:
@@ -470,8 +474,8 @@ def _describe_unhindered(copy: CopyTables, name: str, replicas: Sequence[Row]) -
         return [describe_clear_topic(copy, topic, lead, scope)]
     text = f"{name} belongs to Kafka itself. Ask for a transactional id or group."
     if topic == OFFSETS_TOPIC:  # Transactions write to no other internal topic.
-        return [Fact("CLEAR", f"{lead}. {scope}"), Fact("INTERNAL", text)]
-    return [Fact("INTERNAL", text)]
+        return [Fact(Word.CLEAR, f"{lead}. {scope}"), Fact(Word.INTERNAL, text)]
+    return [Fact(Word.INTERNAL, text)]
 
 
 def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) -> Fact:

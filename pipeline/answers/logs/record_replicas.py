@@ -7,7 +7,7 @@ from operator import itemgetter
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Fact, Part
+from pipeline.answers.answer import Fact, Part, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.partitions import name_marker
 from pipeline.detect import replica_divergence
@@ -45,17 +45,17 @@ def compare_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part
     finding = _find_difference(copy, replica, offset, next(iter(batches.values())))
     if finding and finding.certainty == PROVEN:
         text = f"What a consumer gets at {place} depends on the broker. {finding.title}."
-        yield Fact("DIFFERS", text, "replicas_differ")
+        yield Fact(Word.DIFFERS, text, "replicas_differ")
     elif finding:
         text = f"What a consumer gets at {place} may depend on the broker. {finding.title}."
-        yield Fact("UNKNOWN", text, "replicas_may_differ")
+        yield Fact(Word.UNKNOWN, text, "replicas_may_differ")
     elif replica["replica_id"] not in batches and offset < replica["history_start_offset"]:
         text = (
             f"{place} is in a gap of the log on broker {format_value(replica['broker_id'])}, but another replica "
             "still has its batch. Each broker compacts its replica at its own time."
         )
         is_cleaned = offset < copy.find_cleaned_end(replica)
-        yield Fact("REMOVED" if is_cleaned else "UNKNOWN", text, "on_other_replica")
+        yield Fact(Word.REMOVED if is_cleaned else Word.UNKNOWN, text, "on_other_replica")
     else:
         return
     for peer in sorted(peers, key=itemgetter("log_dir")):

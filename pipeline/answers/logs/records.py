@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Cause, Fact, Part, decide, weigh
+from pipeline.answers.answer import Cause, Fact, Part, Word, decide, weigh
 from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES, LogStart
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, READ_AGAIN
@@ -67,7 +67,7 @@ def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]
     batch = find_batch(copy, replica, offset)
     if offset < log_start:
         text = f"{place} is no longer in the log, which starts at offset {log_start}."
-        yield Fact("REMOVED", text, "below_start")
+        yield Fact(Word.REMOVED, text, "below_start")
         yield from _describe_earlier_night(copy, replica, batch)
         yield from describe_consumers(copy, replica, offset)
         yield weigh("the offset was removed", BELOW_START_CAUSES, LogStart(is_known=True))
@@ -80,14 +80,14 @@ def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]
         yield from _describe_marker(copy, replica, batch)
     elif batch["records_count"] == 0:
         text = f"{place} was removed by compaction. Only the header of its batch is left."
-        yield Fact("REMOVED", text, "compacted")
+        yield Fact(Word.REMOVED, text, "compacted")
     else:
         if batch["is_transactional"]:
             yield from _describe_transactional(copy, replica, batch, offset)
         else:
             producer_id = batch["producer_id"]
             writer = "" if producer_id in (None, -1) else f" by producer {producer_id}"
-            yield Fact("WRITTEN", f"{place} was written{writer} without a transaction.")
+            yield Fact(Word.WRITTEN, f"{place} was written{writer} without a transaction.")
             yield from _describe_readers(copy, replica, batch, offset)
             yield from describe_consumers(copy, replica, offset)
         if _is_compacted(batch):
@@ -106,7 +106,7 @@ def _describe_expired(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
         f"This output no longer shows what {name}@{offset} holds. The runs that stored {name} before offset "
         f"{copy.get_kept_offset(key)} have expired."
     )
-    yield Fact("UNKNOWN", text, EXPIRED)
+    yield Fact(Word.UNKNOWN, text, EXPIRED)
     if (blocker := copy.blockers.get(key)) and blocker["last_stable_offset"] <= offset:
         yield from _describe_wait(copy, blocker)
     yield Step(
@@ -144,14 +144,15 @@ def _describe_absence(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
         yield _describe_beyond_end(copy, replica, offset)
     elif offset < (replica["local_log_start_offset"] or 0):
         text = f"{place} is older than the local log, and tiered storage was not read."
-        yield Fact("UNKNOWN", text, "tiered")
+        yield Fact(Word.UNKNOWN, text, "tiered")
     elif replica["topic"] in INTERNAL_TOPICS:
         yield Fact(
-            "INTERNAL", f"{place} is in a log of Kafka itself. Ask for a transactional id or group."
+            Word.INTERNAL,
+            f"{place} is in a log of Kafka itself. Ask for a transactional id or group.",
         )
     elif replica["is_damaged"]:
         yield Fact(
-            "UNKNOWN",
+            Word.UNKNOWN,
             f"{place} is in no batch that could be read, and the log is damaged.",
             "damaged",
         )
@@ -162,10 +163,10 @@ def _describe_absence(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
             f"{place} is in a gap of the broker's own log, such as compaction leaves. No consumer can read it "
             "from this broker, and its outcome is unknown."
         )
-        yield Fact("REMOVED", text, "not_served")
+        yield Fact(Word.REMOVED, text, "not_served")
     elif offset < first and offset >= (replica["cleaner_offset"] or 0):
         text = f"{place} is before the copied log, which begins at offset {first}."
-        yield Fact("UNKNOWN", text, "before_copy")
+        yield Fact(Word.UNKNOWN, text, "before_copy")
         yield weigh("the offset is missing", BELOW_START_CAUSES, LogStart(is_known=False))
     else:
         is_cleaned = offset < (replica["cleaner_offset"] or 0)
@@ -174,9 +175,9 @@ def _describe_absence(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
         if explanation.is_proven:
             text += f" The log was compacted up to offset {replica['cleaner_offset']}."
         yield (
-            Fact("REMOVED", text, "compacted")
+            Fact(Word.REMOVED, text, "compacted")
             if explanation.is_proven
-            else Fact("UNKNOWN", text, "gap")
+            else Fact(Word.UNKNOWN, text, "gap")
         )
         yield explanation
 
@@ -189,24 +190,26 @@ def _describe_beyond_end(copy: CopyTables, replica: Row, offset: int) -> Fact:
         is_here = finding.is_of(TRUNCATED_LOG) and finding.partition_name == name
         if is_here and (finding.first_offset or 0) <= offset <= (finding.last_offset or 0):
             text = f"{beyond} The log had this offset before it was truncated."
-            return Fact("TRUNCATED", text, "truncated", finding.finding_id)
+            return Fact(Word.TRUNCATED, text, "truncated", finding.finding_id)
     if offset < (replica["high_watermark"] or 0):
         text = (
             f"{beyond} It was written, because the high watermark is {replica['high_watermark']}. Copy {name} "
             "again to see it."
         )
-        return Fact("UNKNOWN", text, "not_copied")
+        return Fact(Word.UNKNOWN, text, "not_copied")
     for other in copy.replicas:
         if name_partition(other) == name and offset < other["log_end_offset"]:
             text = f"{beyond} An outdated replica in {other['log_dir']} is longer."
-            return Fact("UNKNOWN", text, "in_outdated_replica")
+            return Fact(Word.UNKNOWN, text, "in_outdated_replica")
     if replica["is_damaged"]:
-        return Fact("UNKNOWN", f"{beyond} The log is damaged and may have been longer.", "damaged")
+        return Fact(
+            Word.UNKNOWN, f"{beyond} The log is damaged and may have been longer.", "damaged"
+        )
     if replica["is_one_instant"]:
         text = f"{beyond} The brokers did not have this offset when they stopped or when their logs were fetched."
-        return Fact("UNWRITTEN", text, "beyond_end" if offset > end else "at_end")
+        return Fact(Word.UNWRITTEN, text, "beyond_end" if offset > end else "at_end")
     return Fact(
-        "UNKNOWN", f"{beyond} It may have been written after the logs were copied.", "after_copy"
+        Word.UNKNOWN, f"{beyond} It may have been written after the logs were copied.", "after_copy"
     )
 
 
@@ -216,7 +219,7 @@ def _describe_marker(copy: CopyTables, replica: Row, batch: Row) -> Iterator[Par
         f"{name_partition(replica)}@{offset} is {name_marker(batch)}, not a record. It takes up an offset, but a "
         "client library does not hand it to the application."
     )
-    yield Fact("MARKER", text, "marker")
+    yield Fact(Word.MARKER, text, "marker")
     if ended := find_partition_txn(copy, batch):
         yield Fact(
             "Ended", f"The transaction of {name_owner(copy, ended)} was {describe_end(ended)}"
@@ -343,11 +346,11 @@ def _describe_transactional(
             f"{place} was written in a transaction of producer {batch['producer_id']}. A later part of the log is "
             "missing or unreadable, and the marker of the transaction may be in that part."
         )
-        yield Fact("UNKNOWN", text, "marker_not_read")
+        yield Fact(Word.UNKNOWN, text, "marker_not_read")
         return
     marker_type = partition_txn["marker_type"]
     if partition_txn["is_open"]:
-        yield Fact("OPEN", f"{place} belongs to {describe_open(copy, partition_txn)}")
+        yield Fact(Word.OPEN, f"{place} belongs to {describe_open(copy, partition_txn)}")
         text = "read_committed consumers do not receive the record while its transaction is open."
         yield Fact("Readers", text, "held_back")
         yield from advise_on_open(copy, [partition_txn])

@@ -8,7 +8,7 @@ from typing import Any
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Cause, Explanation, Fact, Part, decide, weigh
+from pipeline.answers.answer import Cause, Explanation, Fact, Part, Word, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, describe_expired_of_writers
 from pipeline.answers.producers.endings import (
@@ -131,7 +131,7 @@ def _describe_producer(copy: CopyTables, producer_id: int) -> Iterator[Part]:
     is_transactional = pc.field("is_transactional") | pc.field("marker_offset").is_valid()
     if not any(copy.scan(silver.PARTITION_TXN, is_transactional, **only)):
         text = f"{wrote} It used no transactions there, so it blocks no consumer. {_NOT_ABOUT_LOSS}"
-        yield Fact("WRITTEN", text)
+        yield Fact(Word.WRITTEN, text)
         return
     yield from _describe_open_records(copy, "producer_id", {producer_id})
     yield Fact("Records", f"{wrote} No coordinator in the copy knows its transactional id.")
@@ -166,7 +166,7 @@ def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Part]:
     open_rows = _select_open(copy, writer_filter)
     for row in open_rows[:MAX_NAMED]:
         yield Fact(
-            "OPEN",
+            Word.OPEN,
             f"The records of {writer} in {name_offsets(row)} belong to {describe_open(copy, row)}",
         )
     yield from advise_on_open(copy, open_rows)
@@ -189,7 +189,7 @@ def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Part]:
                 yield from _answer_ended(copy, row, name_outcome(row, "outcome"), lead)
         elif not open_rows:
             yield Fact(
-                "OPEN", f"The transaction of {writer} is open. {describe_unfinished(copy, row)}"
+                Word.OPEN, f"The transaction of {writer} is open. {describe_unfinished(copy, row)}"
             )
     if not outcomes and not open_rows:
         yield from _describe_without_coordinator(copy, writer, owner)
@@ -229,7 +229,7 @@ def _describe_without_coordinator(
             f"Producer {row['producer_id']} wrote {name_offsets(row)} with epoch {row['max_epoch']}"
         )
         if row["is_open"]:
-            yield Fact("OPEN", f"{text} in {describe_open(copy, row)}")
+            yield Fact(Word.OPEN, f"{text} in {describe_open(copy, row)}")
         elif row["is_transactional"]:
             yield Fact(
                 name_outcome(row, "marker_type"),
@@ -237,12 +237,12 @@ def _describe_without_coordinator(
             )
             yield from [] if rows[1:] else explain_marker(copy, row)
         elif row["record_count"]:
-            yield Fact("WRITTEN", f"{text}, without a transaction.")
+            yield Fact(Word.WRITTEN, f"{text}, without a transaction.")
     if len(rows) == MAX_NAMED:
         yield Fact("", "These are the most recent. All are in silver.partition_txn.")
     if is_known and not rows:
         holder = "kept runs" if copy.expired_partitions else "logs"
-        yield Fact("UNKNOWN", f"The {holder} hold no transaction of {writer}.")
+        yield Fact(Word.UNKNOWN, f"The {holder} hold no transaction of {writer}.")
         yield weigh("there is none", _NO_TRANSACTION_CAUSES, copy)
 
 
@@ -253,7 +253,7 @@ def _describe_open_records(copy: CopyTables, column: str, values: Collection[Any
     text = f"The records in {name_offsets(rows[0])} belong to {describe_open(copy, rows[0])}"
     if rows[1:]:
         text += f" Records are also open in {join_some([name_offsets(row) for row in rows[1:]])}."
-    return [Fact("OPEN", text), *advise_on_open(copy, rows)]
+    return [Fact(Word.OPEN, text), *advise_on_open(copy, rows)]
 
 
 def _describe_writer(
@@ -266,7 +266,7 @@ def _describe_writer(
         _describe_open_records(copy, column, values)
         or [
             Fact(
-                "OPEN",
+                Word.OPEN,
                 f"A transaction of {name_owner(copy, row)} is open. {describe_unfinished(copy, row)}",
             )
             for row in copy.unfinished_transactions.values()
@@ -278,10 +278,10 @@ def _describe_writer(
     if not last:
         if not open_lines and _is_history_cut(copy, only):
             text = f"No transaction of {name} is open, and none has ended during the runs that are still kept."
-            yield Fact("IDLE", text, EXPIRED)
+            yield Fact(Word.IDLE, text, EXPIRED)
         elif not open_lines:
             yield Fact(
-                "IDLE", f"The coordinator knows {name}, but its log holds no transaction of it."
+                Word.IDLE, f"The coordinator knows {name}, but its log holds no transaction of it."
             )
         return
     lead = "The last ended transaction"
@@ -289,7 +289,7 @@ def _describe_writer(
         yield Fact("Last", f"{lead} of {describe_ended(copy, last[0])}")
         yield from explain_decision(last[0], "the last ended transaction, not the open one,")
     elif last[0]["outcome"] == ControlType.COMMIT and name not in copy.groups:
-        yield Fact("COMMITTED", f"{lead} of {describe_ended(copy, last[0])} {_NOT_ABOUT_LOSS}")
+        yield Fact(Word.COMMITTED, f"{lead} of {describe_ended(copy, last[0])} {_NOT_ABOUT_LOSS}")
     else:
         yield from _answer_ended(copy, last[0], name_outcome(last[0], "outcome"), lead)
     counts = copy.count_values(silver.TRANSACTION, "outcome", is_ended=[True], **only)
@@ -311,7 +311,7 @@ def _is_history_cut(copy: CopyTables, only: dict[str, Collection[Any]]) -> bool:
     return any(copy.get_kept_offset((TXN_TOPIC, row["coordinator_partition"])) for row in owners)
 
 
-def _answer_ended(copy: CopyTables, transaction: Row, label: str, lead: str) -> Iterator[Part]:
+def _answer_ended(copy: CopyTables, transaction: Row, label: Word, lead: str) -> Iterator[Part]:
     yield Fact(label, f"{lead} of {describe_ended(copy, transaction)}")
     yield from explain_decision(transaction)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from pipeline.answers.answer import Cause, Explanation, Fact, Status, decide, weigh
+from pipeline.answers.answer import Cause, Explanation, Fact, Status, Word, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.producers.transactions import format_at
 from pipeline.detect.markers.classes import TORN
@@ -104,9 +104,10 @@ _ABORT_CAUSES = (
 )
 
 
-def name_outcome(row: Row, column: str) -> str:
+def name_outcome(row: Row, column: str) -> Word:
     """Returns the label COMMITTED, ABORTED or UNKNOWN for a column that holds the type of a marker."""
-    return OUTCOMES.get(row[column], "unknown").upper()
+    words = {ControlType.COMMIT: Word.COMMITTED, ControlType.ABORT: Word.ABORTED}
+    return words.get(row[column], Word.UNKNOWN)
 
 
 def _list_fitting(transaction: Row) -> frozenset[str]:

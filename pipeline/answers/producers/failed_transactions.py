@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Fact, Part
+from pipeline.answers.answer import Fact, Part, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.errors.resending import Sender, WriteOutcome
 from pipeline.answers.producers.clients import answer_epoch, describe_ended
@@ -24,7 +24,7 @@ from pipeline.report.words import MAX_NAMED, format_utc, join_some
 from schemas import silver
 
 _MAX_COMPARED = 20
-_OUTCOMES = ("ABORTED", "OPEN", "UNKNOWN", "COMMITTED")
+_OUTCOMES = (Word.ABORTED, Word.OPEN, Word.UNKNOWN, Word.COMMITTED)
 """The order in which they are printed. COMMITTED is the first word only if it holds for every failure."""
 _LOOK_FOR_RECORDS = Step(
     "Before you send records again or count them as written, look for them in the topic with a read_committed "
@@ -115,11 +115,11 @@ def _identify_by_epoch(copy: CopyTables, failure: Failure) -> Fact | None:
         for part in answer_epoch(copy, writer)
         if isinstance(part, Fact) and part.label in _OUTCOMES
     }
-    if len(outcomes) != 1 or "UNKNOWN" in outcomes:
+    if len(outcomes) != 1 or Word.UNKNOWN in outcomes:
         return None
     (outcome,) = outcomes
     text = f"{_name_failure(writer, failure.error_names)} The transaction of that epoch is {outcome.lower()}."
-    if outcome == "COMMITTED" and not _is_of_flink_commit(failure):
+    if outcome is Word.COMMITTED and not _is_of_flink_commit(failure):
         if any(error.written is WriteOutcome.NO for error in failure.errors):
             return None
         text += " A record whose send failed may still be missing from it."
@@ -149,13 +149,13 @@ def _identify_by_fence(copy: CopyTables, failure: Failure) -> Fact | None:
         if not (is_history_whole and is_in_logs):
             return None
     text = f"{_name_failure(writer, failure.error_names)} That transaction of {describe_ended(copy, transaction)}"
-    return Fact("ABORTED", text, "failed_transaction")
+    return Fact(Word.ABORTED, text, "failed_transaction")
 
 
 def _read_outcome(failure: Failure) -> Fact | None:
     """Some errors state the outcome themselves, such as the broker's line about a timeout."""
     stated = {(error.sender, error.written) for error in failure.errors}
-    for written, outcome in ((WriteOutcome.NO, "ABORTED"), (WriteOutcome.YES, "COMMITTED")):
+    for written, outcome in ((WriteOutcome.NO, Word.ABORTED), (WriteOutcome.YES, Word.COMMITTED)):
         if stated == {(Sender.TRANSACTIONAL_PRODUCER, written)}:
             lead = _name_failure(failure.writer, failure.error_names)
             return Fact(
@@ -179,7 +179,7 @@ def _describe_unidentified(
         sentences.append("Its records may have been written, or may never have arrived.")
     if owner and writes:
         sentences += _describe_time(copy, owner, writes[0])
-    return Fact("UNKNOWN", " ".join(sentences), "failure_not_identified")
+    return Fact(Word.UNKNOWN, " ".join(sentences), "failure_not_identified")
 
 
 def _describe_time(copy: CopyTables, owner: Writer, failure: Failure) -> Iterator[str]:

@@ -10,7 +10,7 @@ from itertools import islice, product
 
 import pyarrow as pa
 
-from pipeline.answers.answer import Fact
+from pipeline.answers.answer import Aside, Fact
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.producers.endings import describe_timeout_effect
 from pipeline.answers.producers.transactions import name_offsets
@@ -66,7 +66,7 @@ def total_timeouts(copy: CopyTables, writers: Collection[Writer]) -> Iterator[Fa
         return not wanted.isdisjoint(fitting)
 
     if wanted and (text := describe_timeouts(copy, is_selected)):
-        yield Fact("Timeouts", text)
+        yield Fact(Aside.TIMEOUTS, text)
 
 
 def describe_timeouts(copy: CopyTables, is_selected: IsSelected) -> str:

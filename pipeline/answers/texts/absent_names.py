@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pipeline.answers.answer import Cause, Fact, Part, decide, weigh
+from pipeline.answers.answer import Cause, Fact, Part, Word, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, describe_expired
 from pipeline.answers.logs.partitions import is_partly_read
@@ -68,11 +68,11 @@ def answer_absent(copy: CopyTables, name: str, *, is_group: bool) -> Iterator[Pa
     )
     if is_group and copy.has_expired(topic):
         text = f"The kept runs hold nothing about group {name}. A group without committed offsets may still exist."
-        yield Fact("UNKNOWN", text, EXPIRED)
+        yield Fact(Word.UNKNOWN, text, EXPIRED)
         yield from describe_expired(copy, (key for key in copy.partitions if key[0] == topic))
     elif is_whole(copy, topic):
         text = f"The audit read {topic}, and it holds no {noun} {name}. You do not need to copy that topic again."
-        yield Fact("ABSENT", text)
+        yield Fact(Word.ABSENT, text)
         is_complete = all(copy.has_all_rows(key) for key in copy.partitions if key[0] == topic)
         # An incremental audit keeps the steps of an id that it has forgotten.
         if not is_group and any(copy.scan(silver.COORDINATOR_STEP, transactional_id=[name])):

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
 from pipeline.answers import questions
-from pipeline.answers.answer import Answer, Fact, Part
+from pipeline.answers.answer import Answer, Aside, Fact, Part, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.errors.client_errors import find_errors
 from pipeline.answers.errors.defects import answer_defects, find_named
@@ -135,8 +135,8 @@ def _compare_tickets(copy: CopyTables, paste: Paste) -> Iterator[Answer]:
 
 def _drop_repeats(answer: Answer, earlier: Sequence[Answer], subjects: Collection[str]) -> None:
     """An earlier total includes the timeouts of each id, and a step or a finding is needed only once."""
-    if any(fact.label == "Timeouts" for other in earlier for fact in other.facts):
-        answer.facts = [fact for fact in answer.facts if fact.label != "Timeouts"]
+    if any(fact.label is Aside.TIMEOUTS for other in earlier for fact in other.facts):
+        answer.facts = [fact for fact in answer.facts if fact.label is not Aside.TIMEOUTS]
     citations = {fact for other in earlier for fact in other.facts if fact.kind == "finding"}
     answer.facts = [fact for fact in answer.facts if fact not in citations] or answer.facts
     earlier_steps = [step for other in earlier for step in other.steps]
@@ -152,7 +152,7 @@ def _answer_failed_writes(
     copy: CopyTables, paste: Paste, answers: Mapping[str, list[Answer]]
 ) -> Answer:
     """If Kafka knows none of the names, ABSENT already says all that the logs show about the failure."""
-    if all(own and own[0].facts[0].label == "ABSENT" for own in answers.values()):
+    if all(own and own[0].facts[0].label is Word.ABSENT for own in answers.values()):
         return Answer()
     writers = [
         writer
@@ -240,8 +240,8 @@ def answer_errors(paste: Paste, clues: Clues | None = None) -> list[Answer]:
 
 def _is_ordinary(answers: Iterable[Answer]) -> bool:
     """Whether the answers about a subject show nothing unusual. Such subjects are printed last."""
-    labels = {fact.label for answer in answers for fact in answer.facts if fact.label.isupper()}
-    return labels <= {"CLEAR", "WRITTEN"}
+    labels = {fact.label for answer in answers for fact in answer.facts if fact.is_outcome}
+    return labels <= {Word.CLEAR, Word.WRITTEN}
 
 
 def _answer_absent(copies: Sequence[CopyTables], subject: str, mentions: Mentions) -> list[Answer]:
@@ -309,7 +309,7 @@ def _list_unanswered(
     if rest := subjects[MAX_QUESTIONS:]:
         yield Fact("More", f"The text also names {join_some(rest)}. Ask for them by name.")
     if absent := [subject for subject, subject_answers in answers.items() if not subject_answers]:
-        yield Fact("UNKNOWN", f"The run has nothing about {', '.join(absent)}.", "not_in_run")
+        yield Fact(Word.UNKNOWN, f"The run has nothing about {', '.join(absent)}.", "not_in_run")
         yield from describe_expired(copy, copy.expired_partitions)
         if advice := mentions.advise_copy(answered=set(subjects).difference(absent)):
             yield Step(f"Include them in a new audit. {advice}", kind="copy")
@@ -318,4 +318,4 @@ def _list_unanswered(
             f"These parts of the text were not used: {join_some(unused)}. Ask for TOPIC-PARTITION@OFFSET, or for "
             "TRANSACTIONAL_ID epoch N."
         )
-        yield Fact("Warning", text, "unused")
+        yield Fact(Aside.WARNING, text, "unused")

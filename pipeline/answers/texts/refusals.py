@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Fact
+from pipeline.answers.answer import Fact, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.paste.events import Paste
 from pipeline.model.text import format_count
@@ -91,7 +91,7 @@ def describe_refusal(copy: CopyTables, refusal: Refusal) -> Fact:
     previous = _find_previous_batch(copy, refusal)
     if previous is None:
         text = f"{lead} The run lacks the batch that the broker compared it with, so it cannot tell what became of it."
-        return Fact("UNKNOWN", text, Outcome.UNKNOWN)
+        return Fact(Word.UNKNOWN, text, Outcome.UNKNOWN)
 
     of_producer = _select_producer(previous["replica_id"], refusal)
     of_epoch = of_producer | {"producer_epoch": [previous["producer_epoch"]]}
@@ -100,14 +100,14 @@ def describe_refusal(copy: CopyTables, refusal: Refusal) -> Fact:
         place = f"in the batch at offset {stored['base_offset']}"
         if stored["base_offset"] < refusal.offset:
             return Fact(
-                "REFUSED", f"{lead} That sequence was already stored {place}.", Outcome.OLD_RETRY
+                Word.REFUSED, f"{lead} That sequence was already stored {place}.", Outcome.OLD_RETRY
             )
         return Fact(
-            "REFUSED", f"{lead} That sequence was stored later, {place}.", Outcome.STORED_LATER
+            Word.REFUSED, f"{lead} That sequence was stored later, {place}.", Outcome.STORED_LATER
         )
     if not _is_absence_proven(copy, refusal, of_epoch):
         text = f"{lead} The run lacks that sequence, but also older parts of the log, which may have held it."
-        return Fact("UNKNOWN", text, Outcome.UNKNOWN)
+        return Fact(Word.UNKNOWN, text, Outcome.UNKNOWN)
 
     ending = "Unless the application has sent these records again, they are lost."
     is_resumed = pc.field("producer_epoch") > previous["producer_epoch"]
@@ -118,14 +118,14 @@ def describe_refusal(copy: CopyTables, refusal: Refusal) -> Fact:
         text = f"{lead} It was not stored in that epoch before the log was copied. {ending}"
         if missing := _find_missing_before(copy, refusal, of_epoch):
             text += f" {_describe_missing(missing)}"
-        return Fact("REFUSED", text, Outcome.NOT_STORED)
+        return Fact(Word.REFUSED, text, Outcome.NOT_STORED)
     end = successor["base_sequence"]
     text = (
         f"Sequences {refusal.sequence} to {end - 1} ({format_count(end - refusal.sequence, 'record')}) were not "
         f"stored. {lead} The log shows that the batch with sequence {end} was accepted first, at offset "
         f"{successor['base_offset']}, as the defect KAFKA-15591 allows. {ending}"
     )
-    return Fact("REFUSED", text, Outcome.OVERTAKEN)
+    return Fact(Word.REFUSED, text, Outcome.OVERTAKEN)
 
 
 def _find_missing_before(copy: CopyTables, refusal: Refusal, of_epoch: dict[str, Any]) -> range:

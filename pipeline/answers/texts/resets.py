@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pyarrow.compute as pc
 
-from pipeline.answers.answer import Fact, Part
+from pipeline.answers.answer import Fact, Part, Word
 from pipeline.answers.consumers.group_history import find_log_start
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.paste.events import LogEvent, Paste
@@ -205,7 +205,7 @@ def describe_cut_resets() -> Iterator[Part]:
         "A line with `Fetch position` is incomplete. A consumer logs such a line when its offset is out of range, so "
         "it may have skipped records."
     )
-    yield Fact("UNKNOWN", text, "cut_reset")
+    yield Fact(Word.UNKNOWN, text, "cut_reset")
     yield Step("Repeat this command with the whole lines.", kind="paste_whole_lines")
 
 
@@ -217,14 +217,14 @@ def describe_order(resets: Sequence[LoggedReset]) -> Iterator[Part]:
             "The text also has lines with `Resetting offset`, but no times that show the order of the lines. So it is "
             "not known which of them belong together."
         )
-        yield Fact("UNKNOWN", text, "unknown_order")
+        yield Fact(Word.UNKNOWN, text, "unknown_order")
         yield Step("Export the log with its times, and repeat this command.", kind="paste_times")
     if Order.MIXED in orders:
         text = (
             "In this text, one reset of a partition begins before another has ended. The lines may come from several "
             "consumers, or some may be missing. So it is not known which of them belong together."
         )
-        yield Fact("UNKNOWN", text, "mixed_resets")
+        yield Fact(Word.UNKNOWN, text, "mixed_resets")
         yield Step(
             "Repeat this command with the whole log of each consumer alone.", kind="paste_each_log"
         )
@@ -248,7 +248,7 @@ def describe_reset(copy: CopyTables, reset: LoggedReset) -> Iterator[Part]:
         if end > 0:
             text += f" The consumer has then skipped any new records below offset {end}."
         text += f" It receives a record twice only if one that it had read is still at offset {end} or later."
-        yield Fact("WARNING", text, "logged_beyond_end")
+        yield Fact(Word.WARNING, text, "logged_beyond_end")
         return
     if end is not None and end > first:
         text = (
@@ -264,9 +264,9 @@ def describe_reset(copy: CopyTables, reset: LoggedReset) -> Iterator[Part]:
     else:
         if end is None:
             text = f"{lead}, but not at which offset it continued. It may have skipped records, or read some again."
-            yield Fact("UNKNOWN", text, "logged_reset")
+            yield Fact(Word.UNKNOWN, text, "logged_reset")
         return
-    yield Fact("SKIPPED", f"{text} {divide_offsets(first, end, start)}", "logged_skip")
+    yield Fact(Word.SKIPPED, f"{text} {divide_offsets(first, end, start)}", "logged_skip")
     yield Step(
         "Have the application process the skipped records that can still be read, before retention deletes them. "
         "If you set the group back for that, it also receives all later records again.",

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from pipeline.answers.answer import Fact, Part, weigh
+from pipeline.answers.answer import Fact, Part, Word, weigh
 from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES, JOB_AHEAD_CAUSES, LogStart
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.paste.events import Paste
@@ -88,7 +88,7 @@ def describe_job_offset(copy: CopyTables, job: JobOffset) -> Iterator[Part]:
                 f" The copied log ends at {end}. Either the copy is older than the error, the log has grown again, "
                 "or a broker gave Spark an outdated end."
             )
-        yield Fact("WARNING", text, "beyond_end")
+        yield Fact(Word.WARNING, text, "beyond_end")
         if end < job.offset:
             yield weigh("the job's offset is beyond the end of the log", JOB_AHEAD_CAUSES, None)
         yield from (Step(step, kind="job_beyond_end") for step in AFTER_LOWER_END)
@@ -99,7 +99,7 @@ def describe_job_offset(copy: CopyTables, job: JobOffset) -> Iterator[Part]:
         )
         if job.batch_end is not None and job.batch_end < start:
             text += f" The message itself is only about the offsets below {job.batch_end}."
-        yield Fact("REMOVED", text, "below_start")
+        yield Fact(Word.REMOVED, text, "below_start")
         yield weigh("the older offsets are gone", BELOW_START_CAUSES, LogStart(is_known=True))
         yield from (Step(step, kind="job_below_start") for step in AFTER_REMOVAL)
     elif job.is_failed and job.offset < copy.find_start(replica):
@@ -107,18 +107,18 @@ def describe_job_offset(copy: CopyTables, job: JobOffset) -> Iterator[Part]:
             f"{lead}, but the copied log starts at {copy.find_start(replica)}. The older offsets may be deleted, in "
             "tiered storage, or in segments that were not copied."
         )
-        yield Fact("UNKNOWN", text, "before_copy")
+        yield Fact(Word.UNKNOWN, text, "before_copy")
     elif job.offset > end:
         text = (
             f"{lead}, but the copied log ends at {end}. If the copy is newer than this message, the job is beyond "
             "the end of the log. Otherwise, audit the cluster again."
         )
-        yield Fact("UNKNOWN", text, "beyond_copy")
+        yield Fact(Word.UNKNOWN, text, "beyond_copy")
     elif job.is_failed:
         text = (
             f"{lead}. That is within the copied log, which starts at {start} and ends at {end}. If the copy is "
             "older than this message, audit the cluster again."
         )
-        yield Fact("UNKNOWN", text, "within_log")
+        yield Fact(Word.UNKNOWN, text, "within_log")
         place = f"{job.topic}-{job.partition}@{job.offset}"
         yield Step("See what that offset holds:", question=place, kind="ask_record")
