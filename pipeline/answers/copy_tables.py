@@ -27,6 +27,7 @@ from pipeline.model.summary import PartialSummary
 from pipeline.replay.application import IdentifiedApplication
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.replay.markers.labels import MarkerAlignment, TxnJudgement
+from pipeline.report.suspicions import is_suspicion
 from pipeline.report.words import Row
 from pipeline.tables.history import TopicPartition
 from pipeline.tables.run_tables import RunTables
@@ -108,9 +109,10 @@ class CopyTables:
         self.log_dir: str = min(row["log_dir"] for row in replicas)
 
     @cached_property
-    def possible_losses(self) -> list[Finding]:
-        """The findings that are only info, but list lost records. No answer about them is CLEAR."""
-        return list_possible_losses(self._tables, self.findings)
+    def doubtful_notes(self) -> list[Finding]:
+        """The findings that are only info, but suggest a loss or wrong results. No answer about them is CLEAR."""
+        losses = list_possible_losses(self._tables, self.findings)
+        return [*losses, *filter(is_suspicion, self.findings)]
 
     @cached_property
     def fencing_findings(self) -> list[Finding]:

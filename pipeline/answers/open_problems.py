@@ -43,7 +43,7 @@ def _list_findings(copy: CopyTables, subject: Writer) -> list[Finding]:
         for finding in copy.all_findings
         if finding.severity != INFO and finding.status in (*CURRENT, "not_seen")
     ]
-    findings += copy.possible_losses
+    findings += copy.doubtful_notes
     if not findings:
         return []
     names = _list_names(copy, subject)

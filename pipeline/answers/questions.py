@@ -46,9 +46,9 @@ def answer(copies: Sequence[CopyTables], question: str) -> list[Answer]:
     if not answers:
         return []
     exact, related = match_findings(copies[0].findings, question)
-    loss_ids = {finding.finding_id for finding in copies[0].possible_losses}
+    note_ids = {finding.finding_id for finding in copies[0].doubtful_notes}
     has_fault = any(
-        finding.severity != "info" or finding.finding_id in loss_ids for finding in exact + related
+        finding.severity != "info" or finding.finding_id in note_ids for finding in exact + related
     )
     problems = cite_problems(copies, question)
     for result in answers:

@@ -68,7 +68,7 @@ def check_idempotence(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Par
         yield Fact("Producers", text, "without_idempotence")
         rule = f"unique: {{topic: '{topic}', by: {PLACEHOLDERS['by']}}}"
         yield Step(
-            f'To find duplicates, put "gate: {{records: {{{rule}}}}}" into rules.yaml, with an id such as key or '
+            f'To find duplicates, put "gate: {{records: {{{rule}}}}}" into rules.yaml, with a unique id such as '
             "value.id. Then audit again:",
             f"{get_launcher()} {ANY_CLUSTER} --conf rules.yaml",
             kind="rule_unique",

@@ -162,6 +162,7 @@ def summarise_coverage(facts: ReadLogs) -> CoverageSummary:
     """Counts what was read and what was skipped, for `coverage` in the summary."""
     short_logs = [piece.what for piece in _select_missing_pieces(facts) if not piece.is_certain]
     missing = find_missing_brokers(facts.plan, facts.config.selection.topics)
+    assumed = {f"{log.topic}-{log.partition}" for log in facts.plan.replicas if log.is_name_guessed}
     return {
         "brokers": sorted(
             {replica.broker_id for replica in facts.replicas if replica.broker_id is not None}
@@ -189,6 +190,8 @@ def summarise_coverage(facts: ReadLogs) -> CoverageSummary:
         **fetched_copies.summarise_fetch(facts.plan),
         "short_logs": len(short_logs),
         "short_logs_named": short_logs[:NAMED],
+        "assumed_partitions": len(assumed),
+        "assumed_partitions_named": sorted(assumed)[:NAMED],
         "is_one_instant": {replica.is_one_instant for replica in facts.replicas} == {True},
         "coordinator_partitions": {
             str(copy): ("all read" if everything.is_read else "not all read")

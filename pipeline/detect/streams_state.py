@@ -154,6 +154,7 @@ CHANGED_AFTER_ABORT = FindingClass(
     SUSPICION,
     "A process computed other values when it repeated an aborted transaction. This is info if a record cache "
     "or a clock can also explain it.",
+    needs_review=True,
 )
 CLASSES = (
     CHANGELOG_TRIMMED,

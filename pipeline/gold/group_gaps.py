@@ -1,10 +1,12 @@
-"""What the summary says of each group. It reuses the query of the detectors about services, so Spark is not asked."""
+"""What the summary says of each group. It reuses the queries of the detectors about services, so Spark is not asked."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
 from pipeline.detect import application_offsets
+from pipeline.detect.applications.assessment import Assessment, assess_applications
+from pipeline.detect.applications.counting.accounts import UNDECLARED
 from pipeline.detect.applications.counting.profiles import read_profiles
 from pipeline.model.summary import GroupGaps
 from pipeline.model.text import sanitise
@@ -32,12 +34,19 @@ def find_steady_ratios(facts: Facts, unmet_needs: Mapping[str, str | None]) -> d
     if unmet_needs.get(application_offsets.DETECTOR.code):
         return {}
     return {
-        sanitise(profile.group_id): profile.usual_ratio
-        for profile in read_profiles(facts).values()
-        if profile.usual_ratio
-        and not profile.idle_count
-        and (
-            profile.steady_ratio == profile.usual_ratio
-            or profile.balanced_count >= _STEADY_SHARE * profile.consuming_count
-        )
+        sanitise(assessment.profile.group_id): ratio
+        for assessment in assess_applications(facts)
+        if (ratio := _find_steady_ratio(assessment))
     }
+
+
+def _find_steady_ratio(assessment: Assessment) -> int | None:
+    """If the totals show no ratio, the transactions between the restarts and aborts may still keep one."""
+    profile = assessment.profile
+    is_steady = (
+        profile.steady_ratio == profile.usual_ratio
+        or profile.balanced_count >= _STEADY_SHARE * profile.consuming_count
+    )
+    if profile.usual_ratio and is_steady and not profile.idle_count:
+        return profile.usual_ratio
+    return next((row.ratio for row in assessment.balances if row.number == UNDECLARED), None)

@@ -85,6 +85,11 @@ class Delivery(NamedTuple):
         return bool(self.lost_count or self.removed_count or surplus)
 
     @property
+    def has_result(self) -> bool:
+        """Whether this run or an earlier one has decided about a record."""
+        return bool(self.arrived_count or self.dropped_count or self.has_faults)
+
+    @property
     def unexplained_row_count(self) -> int:
         """The rows without a record that are no finding, because the table may reach further than the copy."""
         return (self.output_unmatched_count or 0) if self.unexpected_count is None else 0

@@ -42,6 +42,7 @@ class FetchCoverage(TypedDict, total=False):
     fetch_warnings: list[str]
     fetched_ms: int
     fetch_limits: list[str]
+    unread_settings: list[str]
 
 
 class RemoteHistory(TypedDict, total=False):
@@ -71,6 +72,8 @@ class CoverageSummary(FetchCoverage, RemoteHistory):
     missing_partitions_named: NotRequired[list[str]]
     short_logs: NotRequired[int]
     short_logs_named: NotRequired[list[str]]
+    assumed_partitions: NotRequired[int]
+    assumed_partitions_named: NotRequired[list[str]]
     is_one_instant: bool
     coordinator_partitions: dict[str, str]
     skipped_files: int
@@ -101,7 +104,7 @@ class Policy(TypedDict):
 
     Attributes:
         unproven: How many findings about applications, above `info`, are not proven and do not fail the run.
-        unproven_applications: How many applications they are about.
+        unproven_applications: How many applications they are about, with those whose info `needs_review`.
     """
 
     severity: str
@@ -175,6 +178,14 @@ class GroupGaps(TypedDict):
 
     commits: int
     transactions: int
+
+
+class UncomparedPipeline(TypedDict):
+    """Records were due, and none could be compared. If it `has_obstacle`, a doubt gives the reason."""
+
+    group_id: str
+    output: str
+    has_obstacle: bool
 
 
 class DoubtFacts(TypedDict):
@@ -281,6 +292,7 @@ class _Additions(TypedDict, total=False):
     main_judgement: MainJudgement
     has_unfinished_audit: bool
     lost_tables: list[str]
+    uncompared_pipelines: list[UncomparedPipeline]
 
 
 class ProofFacts(TypedDict):

@@ -10,7 +10,7 @@ from collections.abc import Hashable, Iterable, Iterator
 from typing import Any
 
 from pipeline.detect import delivery, get_class, get_detector, hanging_transaction
-from pipeline.detect.applications.classes import REPEATED_OUTPUT
+from pipeline.detect.applications.classes import REPEATED_OUTPUT, WITHOUT_PLUS_ONE
 from pipeline.detect.committed_offset import REGRESSED
 from pipeline.detect.declared_application import EXTRA_OUTPUT
 from pipeline.detect.markers.classes import MISSING, TORN
@@ -36,6 +36,11 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
         if finding.is_of(REPEATED_OUTPUT, EXTRA_OUTPUT, delivery.REPEATED)
         and finding.severity == MAJOR
     }
+    declared_repeat_by_group = {
+        finding.group_id: finding
+        for finding, _ in reversed(pairs)
+        if finding.is_of(EXTRA_OUTPUT, delivery.REPEATED) and finding.severity == MAJOR
+    }
     mixed_by_writer = {
         (finding.partition_name, finding.producer_id): finding
         for finding, _ in pairs
@@ -44,6 +49,8 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
     for finding, cause in pairs:
         if get_detector(finding.code).is_about_applications and finding.severity == MAJOR:
             damage_by_group.setdefault(finding.group_id, finding)
+            if finding.is_of(WITHOUT_PLUS_ONE):  # The declaration's check counts the same repeats.
+                cause = cause or declared_repeat_by_group.get(finding.group_id)
         elif finding.is_of(POSSIBLY_USED):  # Its `cause_rank` puts it after these.
             cause = damage_by_group.get(finding.group_id)
         elif finding.is_of(REGRESSED) and finding.severity == MINOR:

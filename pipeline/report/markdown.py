@@ -22,6 +22,7 @@ from pipeline.report.examples import (
     pick_examples,
 )
 from pipeline.report.problems import describe_result, find_problems, list_changes
+from pipeline.report.suspicions import list_suspected
 from pipeline.report.words import Line, join_some, mention_rest, shorten, spell_out
 from schemas.gold import CURRENT
 
@@ -82,13 +83,14 @@ def _render_lines(
 ) -> Iterator[str]:
     yield f"## Kafka transaction audit: {run_text.format_title(summary)}\n"
     problems = find_problems(summary, findings)
-    yield f"{describe_result(summary, problems)}\n"
+    yield f"{describe_result(summary, problems, _quote)}\n"
     if not summary["gate"]["failing"]:
         yield f"{run_text.describe_threshold(summary)}\n"
     yield from (f"{_quote(answer)}\n" for answer in run_text.list_record_answers(summary))
     if selection := run_text.describe_selection(summary):
         yield f"The verdict covers only {_quote(selection)}.\n"
     yield from _render_labelled(run_text.list_first_lines(summary))
+    yield from _render_labelled(list_suspected(findings))
     if "lost_tables" in summary:
         yield from _render_labelled([Line("Note", describe_loss(summary["lost_tables"]))])
     yield from _render_labelled(list_changes(summary, problems))

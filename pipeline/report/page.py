@@ -20,6 +20,7 @@ from pipeline.report import advice, defect_text, examples, health, limit_text, r
 from pipeline.report.applications import picture
 from pipeline.report.applications.read import read_applications
 from pipeline.report.applications.view import STATE_TEXTS, describe_finding, format_total
+from pipeline.report.fault_kinds import sum_up_kinds
 from pipeline.report.figures.connections import draw_connections
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
@@ -35,9 +36,11 @@ from pipeline.report.problems import (
     is_first_step,
 )
 from pipeline.report.range_text import list_first_ranges
+from pipeline.report.suspicions import list_suspected
 from pipeline.report.timeline.build import build_timelines
 from pipeline.report.timeline.plot import plot
 from pipeline.report.trend import build_trend
+from pipeline.report.uncompared import name_uncompared
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
 from schemas.gold import CURRENT
@@ -74,6 +77,7 @@ def render_page_files(
     timelines = build_timelines(run_tables, current[:MAX_TIMELINES])
     problems = find_problems(summary, findings)
     rows = build_rows(run_tables, summary, problems[:MAX_ROWS])
+    kinds = sum_up_kinds(run_tables, problems)
     applications = read_applications(run_tables, summary, findings)
     charts = draw_pictures(
         tables, config.report, summary["coverage"]["last_broker_ms"], config.clock_skew_ms
@@ -95,8 +99,10 @@ def render_page_files(
         headline=describe_result(summary, problems),
         problems=problems,
         problem_rows=rows,
+        kinds=kinds,
+        warnings=[*run_text.list_warnings(summary), *list_suspected(findings)],
         first_folded=sum(not problem.is_folded for problem in problems),
-        max_open_problems=_count_open_rows(rows),
+        max_open_problems=_count_open_rows(rows, MAX_PROBLEM_LINES - 2 * len(kinds)),
         applications=applications,
         connections=draw_connections(applications.views, problems),
         pictures=charts if tables.figures is None or any(chart.svg for chart in charts) else [],
@@ -145,16 +151,17 @@ def load_template(name: str) -> Template:
     environment.globals.update(
         defect_text=defect_text,
         limit_text=limit_text,
+        name_uncompared=name_uncompared,
         describe_rest=describe_rest,
         describe_folded=describe_folded,
     )
     return environment.get_template(name)
 
 
-def _count_open_rows(rows: Sequence[ProblemRow]) -> int:
+def _count_open_rows(rows: Sequence[ProblemRow], room: int) -> int:
     """Estimates the lines of each row from the characters that fit into its columns."""
     lines = (1 + max(len(row.title + row.consumers) // 95, len(row.where) // 24) for row in rows)
-    return max(sum(total <= MAX_PROBLEM_LINES for total in accumulate(lines)), 1)
+    return max(sum(total <= room for total in accumulate(lines)), 1)
 
 
 def _sanitise_value(value: Any) -> Any:

@@ -11,14 +11,14 @@ from rich.cells import cell_len, chop_cells, set_cell_size
 
 from pipeline.model.text import sanitise
 from pipeline.report.problems import ProblemRow, name_subject
-from pipeline.report.record_counts import NOT_COUNTED
 from pipeline.report.screen import COLOURS, wrap_text
 
 USUAL_LINES = 19
 """A problem that can wait gets no row after so many lines. The others always have at least this room."""
-MIN_PRESSING_ROWS = 25
-"""So many pressing problems get a row, even if the screen becomes too long."""
+MAX_ALL_NAMED = 25
+"""Up to so many pressing problems all get a row, even if the screen becomes too long."""
 _MAX_CELL_LINES = 6
+_MIN_PLACE_WIDTH = 12
 _HEADINGS = ("PROBLEM", "SEVERITY", "WHERE", "RECORDS", "FAILS THE RUN")
 _GAP = "  "
 
@@ -37,7 +37,7 @@ class ProblemTable:
         widths = [max(map(cell_len, column)) for column in zip(_HEADINGS, *map(_list_cells, rows))]
         widths[3] = min(widths[3], 16)
         excess = max(sum(widths) + len(_GAP) * (len(widths) - 1) - width, 0)
-        widths[2] = max(widths[2] - excess, 12)
+        widths[2] = max(widths[2] - excess, _MIN_PLACE_WIDTH)
         self._widths = widths
 
     def format_heading(self) -> list[TableLine]:
@@ -58,7 +58,8 @@ class ProblemTable:
     def format_within(self, room: int) -> list[list[TableLine]]:
         """Shortens the rows of pressing problems, the last one first, before it leaves any of them out."""
         pressing = [row for row in self._rows if row.problem.is_pressing]
-        del pressing[max(room, MIN_PRESSING_ROWS) :]
+        if len(pressing) > MAX_ALL_NAMED:
+            del pressing[max(room, USUAL_LINES) :]
         formatted = list(map(self._format_full, pressing))
         if sum(map(len, formatted)) < USUAL_LINES:
             return self.format_usual()
@@ -73,16 +74,19 @@ class ProblemTable:
         return [*cells, *(TableLine(_GAP + text) for text in texts)]
 
     def _format_short(self, row: ProblemRow) -> TableLine:
-        """The place and the records share their columns. The offsets give way first, and then the records."""
-        short_id, severity, where, records, fails = _list_cells(row)
-        if records == NOT_COUNTED:  # Nothing else in the row would say what happened.
-            records = row.problem.first.label
+        """The place and the damage share two columns. The offsets give way first, and then a part of the name."""
+        short_id, severity, where, damage, fails = _list_cells(row)
         id_width, severity_width, where_width, records_width, fails_width = self._widths
         width = where_width + len(_GAP) + records_width
+        if not row.has_effect or len(_GAP + damage) > width - _MIN_PLACE_WIDTH:
+            damage = row.problem.first.label
+        room = max(width - len(_GAP + damage), _MIN_PLACE_WIDTH)
         name = sanitise(name_subject(row.problem))
-        padding = min(where_width, width - len(_GAP) - len(records))
-        forms = (*(place.ljust(padding) + _GAP + records for place in (where, name)), name)
-        middle = next((text for text in forms if cell_len(text) <= width), _cut_middle(name, width))
+        fitting = (text for text in (where, name) if cell_len(text) <= room)
+        place = next(fitting, _cut_middle(name, room))
+        place_width = min(max(cell_len(place), where_width), room)
+        middle = set_cell_size(place, place_width) + _GAP + damage
+        width = max(width, cell_len(middle))
         widths = (id_width, severity_width, width, fails_width)
         return TableLine(_join((short_id, severity, middle, fails), widths), COLOURS[severity])
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -25,6 +25,9 @@ from pipeline.report import run_text
 from pipeline.report.causes import find_effects, get_cause_key, is_other_damage
 from pipeline.report.examples import format_location, sort_findings
 from pipeline.report.record_counts import format_records
+from pipeline.report.uncompared import (
+    name_uncompared,
+)
 from pipeline.report.urgency import Urgency, rate_urgency
 from pipeline.report.words import Line, join_some
 from pipeline.settings.sections import Gate
@@ -104,7 +107,7 @@ class Problem(NamedTuple):
 
 
 class ProblemRow(NamedTuple):
-    """The cells of a problem. `consumers` is a sentence, or empty."""
+    """The cells of a problem. `consumers` is a sentence, or empty. With `has_effect`, `records` names the damage."""
 
     problem: Problem
     title: str
@@ -112,6 +115,7 @@ class ProblemRow(NamedTuple):
     records: str
     fails: str
     consumers: str
+    has_effect: bool
 
 
 def find_problems(summary: Summary, findings: Iterable[Finding]) -> list[Problem]:
@@ -215,12 +219,15 @@ def is_first_step(summary: Summary, problem: Problem) -> bool:
     return summary["verdict"] == ("failed" if problem.is_failing else "passed")
 
 
-def describe_result(summary: Summary, problems: Sequence[Problem]) -> str:
+def describe_result(
+    summary: Summary, problems: Sequence[Problem], quote: Callable[[str], str] = str
+) -> str:
     """Returns the reason for the verdict. If some problems fail the run, it also counts the others."""
-    text = run_text.describe_verdict(summary)
+    text = run_text.describe_verdict(summary, quote)
     count = sum(not row.is_failing for row in problems)
     if 0 < count < len(problems) and not summary.get("shown"):
-        text += f" {format_count(count, 'other problem does', 'other problems do')} not fail it."
+        others = format_count(count, "other problem does", "other problems do")
+        text += f" {others} not fail {'the run' if name_uncompared(summary) else 'it'}."
     return text
 
 
@@ -321,6 +328,7 @@ def build_rows(
                 records=format_records([by_id[row.finding_id] for row in problem.findings]),
                 fails=("yes" if problem.is_failing else "no") + certainty,
                 consumers=f"{readers} {join_some(topics)}." if names else "",
+                has_effect=len({span.effect for span in by_id[first.finding_id].ranges}) == 1,
             )
         )
     return rows

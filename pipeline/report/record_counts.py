@@ -8,6 +8,7 @@ from pipeline.detect import (
     get_detector,
     streams_state,
 )
+from pipeline.detect.applications.classes import WITHOUT_PLUS_ONE
 from pipeline.detect.markers.classes import VANISHED
 from pipeline.model.affected_range import AffectedRange, join_ranges
 from pipeline.model.finding import PROVEN, Finding
@@ -26,14 +27,32 @@ def format_records(findings: Sequence[Finding]) -> str:
 
     A detector's unproven findings do not raise the count of its proven ones.
     """
-    first = findings[0]
+    findings = _drop_explanations(findings)
     of_all = _format_effects(findings)
-    if first.certainty != PROVEN:
-        return of_all
-    of_proven = _format_effects(
-        [row for row in findings if row.certainty == PROVEN or row.code != first.code]
-    )
+    of_proven = _format_effects(_drop_less_certain(findings))
     return of_all if of_proven == of_all else f"{of_proven}, more unproven"
+
+
+def format_total_records(problems: Sequence[Sequence[Finding]]) -> str:
+    """Does the same for the findings of several problems of one kind."""
+    problems = [_drop_less_certain(_drop_explanations(rows)) for rows in problems]
+    findings = [finding for problem in problems for finding in problem]
+    effects = list(dict.fromkeys(effect for rows in problems for effect in _list_effects(rows)))
+    if effects:
+        return _format_joined_ranges(findings, effects)
+    return _format_effects(findings)
+
+
+def _drop_explanations(findings: Sequence[Finding]) -> Sequence[Finding]:
+    """`without_plus_one` has the same repeats as the check of a declaration, but not always at the same offsets."""
+    return [row for row in findings if not row.is_of(WITHOUT_PLUS_ONE)] or findings
+
+
+def _drop_less_certain(findings: Sequence[Finding]) -> Sequence[Finding]:
+    first = findings[0]
+    if first.certainty != PROVEN:
+        return findings
+    return [row for row in findings if row.certainty == PROVEN or row.code != first.code]
 
 
 def _format_effects(findings: Sequence[Finding]) -> str:

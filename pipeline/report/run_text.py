@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Literal
 
 from pipeline.coverage.doubts import (
@@ -32,6 +32,10 @@ from pipeline.model.text import format_count, plural
 from pipeline.model.verdict import BROKEN_TABLES
 from pipeline.report.night_text import describe_night, list_night_warnings
 from pipeline.report.scope_text import ONLY_IN_CLUSTER, name_scope
+from pipeline.report.uncompared import (
+    list_remedies,
+    name_uncompared,
+)
 from pipeline.report.words import (
     MAX_NAMED,
     Line,
@@ -61,15 +65,15 @@ def has_no_log(summary: Summary) -> bool:
     return summary["verdict"] == "unknown" and not summary["coverage"]["replicas"]
 
 
-def describe_verdict(summary: Summary) -> str:
-    """Returns the reason for the verdict in whole sentences, which hold no name from the logs."""
-    text = _explain_verdict(summary)
+def describe_verdict(summary: Summary, quote: Callable[[str], str] = str) -> str:
+    """Returns the reason for the verdict in whole sentences. `quote` marks a name as text, for formats that need it."""
+    text = _explain_verdict(summary, join_some(list(map(quote, name_uncompared(summary)))))
     if get_scope(summary) == "cluster":
         return text
     return f"In {name_scope(summary['scope_topics'])}, {text[0].lower()}{text[1:]}"
 
 
-def _explain_verdict(summary: Summary) -> str:
+def _explain_verdict(summary: Summary, uncompared: str) -> str:
     if summary["exit_code"] == BROKEN_TABLES:
         return (
             "The audit's own tables failed their checks, so its findings may be wrong. Do not act on them. "
@@ -78,22 +82,26 @@ def _explain_verdict(summary: Summary) -> str:
     if has_no_log(summary):
         has_files = summary["coverage"].get("segments")
         return "No log of the input could be read." if has_files else "The input has no Kafka log."
+    gap = f"No record of {uncompared} could be compared." if uncompared else ""
     if summary["verdict"] == "failed":
-        return _describe_failure(summary)
+        return f"{_describe_failure(summary)} {gap}".rstrip()
     unproven = describe_unproven(summary)
     excused = _describe_excused(summary)
     if summary["verdict"] == "unknown":
         sentences = [
             "No problem fails the run, but the audit could not check everything.",
+            gap,
             unproven,
         ]
     else:  # The warning comes first, where a narrow terminal does not wrap it.
         result = (
-            "No problem fails the run."
+            "No problem fails the run"
             if unproven or _may_have_problems(summary)
-            else "The audit found no problem."
+            else "The audit found no problem"
         )
-        sentences = [unproven, result]
+        if uncompared:
+            result += f", but no record of {uncompared} could be compared"
+        sentences = [unproven, f"{result}."]
     return " ".join(filter(None, [*sentences, *excused]))
 
 
@@ -106,7 +114,7 @@ def _may_have_problems(summary: Summary) -> bool:
 def describe_unproven(summary: Summary) -> str:
     """Counts the applications with unproven findings that did not fail the run. Without any, the text is empty."""
     gate = summary["gate"]
-    if not gate.get("unproven"):
+    if not gate.get("unproven_applications"):
         return ""
     applications = format_count(gate["unproven_applications"], "application")
     return f"Review {applications} that may be faulty."
@@ -117,7 +125,7 @@ def format_title(summary: Summary) -> str:
     verdict = summary["verdict"].upper()
     if get_scope(summary) == "topics":
         verdict += f" for {name_scope(summary['scope_topics'])}"
-    if summary["verdict"] == "passed" and summary["gate"].get("unproven"):
+    if summary["verdict"] == "passed" and summary["gate"].get("unproven_applications"):
         return f"{verdict}, with unproven findings about applications"
     return verdict
 
@@ -205,6 +213,7 @@ def list_warnings(summary: Summary) -> Iterator[Line]:
         yield Line("Topics", ", ".join(topics) or "none")
         yield ONLY_IN_CLUSTER
     yield from list_possible_hangs(summary)
+    yield from list_remedies(summary)
     yield from (Line("Note", text) for text in _list_limits(summary))
 
 
@@ -230,6 +239,12 @@ def _list_limits(summary: Summary) -> Iterator[str]:
         yield (
             f"This copy does not include {_name_brokers(brokers)}, which "
             f"{plural(len(brokers), 'was', 'were')} in {f'run {run_id}' if run_id else 'the cluster'}."
+        )
+    if count := summary["coverage"].get("assumed_partitions"):
+        names = join_some(summary["coverage"]["assumed_partitions_named"], total=count)
+        yield (
+            f"The dump does not name {plural(count, 'its partition', 'all its partitions')}, so the audit assumed "
+            f"{names}. Give kafka-dump-log.sh each file with its folder."
         )
     for note in summary.get("finding_limit_notes", {}).values():
         yield f"For {note['code']}, {note['message']}."
@@ -392,7 +407,7 @@ def describe_idle_suppressions(entries: Iterable[SuppressionUsage]) -> Iterator[
             yield f"{text} Check it: {entry['hint']}" if entry.get("hint") else text
 
 
-def describe_coverage(summary: Summary, *, with_sizes: bool = True) -> Iterator[Line]:
+def describe_coverage(summary: Summary, *, with_details: bool = True) -> Iterator[Line]:
     """Says what was read, and what belongs to the logs but is normally not in a copy."""
     coverage = summary["coverage"]
     text = f"The audit read {format_count(coverage['partitions'], 'partition')}"
@@ -411,7 +426,7 @@ def describe_coverage(summary: Summary, *, with_sizes: bool = True) -> Iterator[
     yield Line("Read", f"{text}.")
     if "night" in summary:
         yield from (Line("Night", text) for text in describe_night(summary["night"]))
-    if with_sizes:
+    if with_details:
         sizes = (
             format_count(coverage["replicas"], "replica"),
             format_count(coverage["segments"], "segment"),
@@ -419,6 +434,7 @@ def describe_coverage(summary: Summary, *, with_sizes: bool = True) -> Iterator[
             format_count(coverage["bytes"], "byte"),
         )
         yield Line("Size", ", ".join(sizes))
+        yield from (Line("Fetched", text) for text in coverage.get("unread_settings", ()))
     yield from _list_omissions(summary, coverage.get("fetched", ()))
 
 
@@ -430,8 +446,11 @@ def describe_coverage_briefly(summary: Summary, *, with_count: bool) -> Iterator
         text += f" in {copies} copies"
     if coverage["last_broker_ms"] is not None:
         text += f", up to {format_utc(coverage['last_broker_ms'])}"
-    if with_count:
-        yield Line("Read", f"{text}.")
+    sentences = [text] if with_count else []
+    if TEXT in coverage.get("sources", {}):
+        sentences.append(DUMP_MAY_BE_CUT)
+    if sentences:
+        yield Line("Read", f"{'. '.join(sentences)}.")
     if "night" in summary:
         yield from (Line("Night", text) for text in list_night_warnings(summary["night"]))
     yield from _list_omissions(summary, coverage.get("fetch_warnings", coverage.get("fetched", ())))

@@ -22,7 +22,17 @@ COLOURS = {
     **dict.fromkeys(("failed", "critical", "blocked", "proven", "bad"), "red"),
     **dict.fromkeys(("unknown", "major", "aborted", "open", "timeouts", "warning"), "yellow"),
     **dict.fromkeys(
-        ("note", "unchecked", "partial", "not read", "gate", "suppress", "unproven", "look"),
+        (
+            "note",
+            "unchecked",
+            "partial",
+            "not read",
+            "gate",
+            "suppress",
+            "unproven",
+            "look",
+            "review",
+        ),
         "yellow",
     ),
     **dict.fromkeys(("info", "not run"), "dim"),

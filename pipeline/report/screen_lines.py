@@ -15,7 +15,7 @@ from pipeline.detect.slow_transaction import TIMED_OUT
 from pipeline.model.assumptions import Assumption
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding
-from pipeline.model.summary import NightFacts, Summary, WaitingKind
+from pipeline.model.summary import NightFacts, Summary, WaitingKind, get_scope
 from pipeline.model.text import format_count
 from pipeline.replay.application import Framework, identify_application
 from pipeline.report import defect_text, limit_text, run_text
@@ -46,7 +46,7 @@ class Brevity(IntEnum):
     BARE = auto()
     """Without the count of what was read."""
     CROWDED = auto()
-    """Pressing problems need the room. Without hints, purged offsets, and full reads that a problem explains."""
+    """Pressing problems need the room. Without hints, and full reads that a problem explains."""
 
 
 def list_lines(
@@ -82,8 +82,7 @@ def _drop_routine(night: NightFacts, problems: Sequence[Problem]) -> NightFacts:
         if reason != FullRead.SHORTER
         or len(truncated.intersection(reads["named"])) < reads["count"]
     }
-    gaps = [gap for gap in night.get("accepted_gaps", ()) if gap["purged_by"] is None]
-    return {**night, "full_reads": full_reads, "accepted_gaps": gaps}
+    return {**night, "full_reads": full_reads}
 
 
 def is_flink_timeout(summary: Summary, finding: Finding) -> bool:
@@ -156,13 +155,14 @@ def _list_partial(summary: Summary, brevity: Brevity) -> list[Line]:
 
 def _list_scope(summary: Summary, brevity: Brevity) -> Iterator[Line]:
     extents = list(summary["detector_extents"].values())
-    if count := extents.count(Extent.NOT_ATTEMPTED):
+    # For a team, the line Scope says what the other detectors would find.
+    if get_scope(summary) == "cluster" and (count := extents.count(Extent.NOT_ATTEMPTED)):
         detectors = f"{count} of {format_count(len(extents), 'detector')}"
         yield Line("Not run", f"{detectors} did not run with this input and these settings.")
     if text := limit_text.summarise_not_checked(summary):
         yield Line("Limits", text)
     if brevity < Brevity.NO_ROUTINE:
-        yield from run_text.describe_coverage(summary, with_sizes=False)
+        yield from run_text.describe_coverage(summary, with_details=False)
     else:
         yield from run_text.describe_coverage_briefly(summary, with_count=brevity < Brevity.BARE)
     if brevity < Brevity.CROWDED and (release := defect_text.describe_release(summary)):

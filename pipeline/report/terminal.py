@@ -22,11 +22,13 @@ from pipeline.model.summary import Summary
 from pipeline.report import run_text
 from pipeline.report.advice import format_question, format_run_options, format_show_command
 from pipeline.report.applications.deliveries import (
+    count_extra_copies,
     describe_uncounted,
     sum_deliveries,
     warn_of_wrong_reads,
 )
 from pipeline.report.examples import group_by_cause
+from pipeline.report.fault_kinds import FaultKind, list_kind_lines, sum_up_kinds
 from pipeline.report.finding_text import MAX_LISTED, print_list_entry
 from pipeline.report.problem_table import USUAL_LINES, ProblemTable
 from pipeline.report.problems import (
@@ -50,6 +52,7 @@ from pipeline.report.screen import (
     print_whole,
 )
 from pipeline.report.screen_lines import Brevity, is_flink_timeout, list_lines, shows_waiting
+from pipeline.report.suspicions import is_suspicion, list_suspected
 from pipeline.report.urgency import list_open_transactions
 from pipeline.report.words import COMMAND, Line, shorten
 from pipeline.storage import store
@@ -84,6 +87,7 @@ class _Content(NamedTuple):
     run_id: str | None
     problems: list[Problem]
     rows: list[ProblemRow]
+    kinds: list[FaultKind]
     pipelines: str
 
 
@@ -123,6 +127,7 @@ def render(
         run_id=run_id,
         problems=problems,
         rows=build_rows(tables, summary, listed),
+        kinds=sum_up_kinds(tables, problems),
         pipelines=_describe_pipelines(tables, result),
     )
     brevity = Brevity.DETAILS if with_details else _choose_brevity(content, target.width)
@@ -138,7 +143,8 @@ def _count_possible_rows(problems: list[Problem]) -> int:
 def _describe_pipelines(tables: RunTables, result: Result) -> str:
     if not (delivered := sum_deliveries(tables, result.summary)):
         return ""
-    text = delivered.describe() + describe_uncounted(delivered, result.findings)
+    text = delivered.describe(count_extra_copies(result.findings))
+    text += describe_uncounted(delivered, result.findings)
     return ". ".join([text, *warn_of_wrong_reads(result.findings, delivered.topics)])
 
 
@@ -193,10 +199,12 @@ def _print_top(target: Console, content: _Content) -> None:
     if selection := run_text.describe_selection(summary):
         headline += f" The verdict covers only {selection}."
     _print_verdict(target, summary, headline)
+    print_labelled(target, list_kind_lines(content.kinds))
     print_labelled(target, run_text.list_rule_lines(summary))
     if content.pipelines:
         print_labelled(target, [Line("Pipelines", content.pipelines)])
     print_labelled(target, run_text.list_warnings(summary))
+    print_labelled(target, list_suspected(content.result.findings))
     print_labelled(target, _list_open_checks(summary))
 
 
@@ -320,6 +328,7 @@ def _list_steps(content: _Content, problems: list[Problem], brevity: Brevity) ->
         purpose = "Start with the first problem. To see what to do, and the evidence:"
     for finding in findings[:1]:
         yield Step(purpose, format_show_command(finding, output, launcher, run_id))
+    findings += filter(is_suspicion, result.findings)
     accused = (finding.group_id for finding in findings if _can_show_application(finding))
     if group_id := next(accused, None):
         yield Step(

@@ -6,6 +6,7 @@ The transactional id payments-1 (producer 7) commits the offsets of group billin
 from pathlib import Path
 
 import pytest
+import yaml
 
 from jobs import show
 from pipeline.answers.consumers import groups
@@ -179,3 +180,20 @@ def test_each_placeholder_is_refused_until_it_is_replaced(tmp_path, forgotten):
     assert load_text(
         tmp_path, text.replace(PLACEHOLDERS[forgotten], values[forgotten])
     ).applications
+
+
+@pytest.mark.parametrize("question", ["billing", "payments-1"])
+def test_results_that_may_be_wrong_come_first(output, question):
+    note = {"code": "streams_state", "class": "changed_after_abort", "severity": "info"}
+    assert ask(_open(output, OF_GROUP | note), question).facts[0].label == "UNKNOWN"
+
+
+def test_the_declaration_offers_a_count_that_is_accepted(tmp_path):
+    *lines, offer = draft_declaration(
+        "billing", ["orders", "returns"], ["invoices"], can_be_counted=True
+    )
+    (entry,) = yaml.safe_load("\n".join(lines))["applications"]
+    kept = {name: value for name, value in entry.items() if name not in offer.split()}
+    text = yaml.safe_dump({"applications": [kept | {"outputs_per_input": 1}]})
+    (counted,) = load_text(tmp_path, text).counted_applications
+    assert counted.group == "billing"

@@ -177,3 +177,21 @@ def test_only_a_later_commit_of_its_subtask_leaves_a_transaction_behind(tmp_path
 def test_a_group_is_not_clear_if_the_replicas_of_its_commits_differ(tmp_path, partition, label):
     finding = make_finding(code="replica_divergence", topic=OFFSETS_TOPIC, partition=partition)
     assert _ask(tmp_path, build_rows(), "billing", [finding])[0] == label
+
+
+@pytest.mark.parametrize(
+    ("marker_type", "offset", "counts"), [(0, 2, [2]), (0, 1, [1]), (0, 0, []), (1, 2, [])]
+)
+def test_a_group_is_told_of_the_aborted_records_that_it_has_passed(
+    tmp_path, marker_type, offset, counts
+):
+    rows = build_rows()
+    rows["partition_history"][0] |= {
+        "marker_type": marker_type,
+        "last_offset": 1,
+        "record_count": 2,
+    }
+    rows["committed_offset"][0]["committed_offset"] = offset
+    _, result = _ask(tmp_path, rows, "billing")
+    assert ("aborted_input" in list_codes(result)) == bool(counts)
+    assert not counts or list_numbers(result, "Isolation") == counts

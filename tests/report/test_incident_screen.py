@@ -8,6 +8,7 @@ import pytest
 
 from pipeline.coverage.doubts import Doubt, DoubtKind, store_doubts
 from pipeline.detect.slow_transaction import _describe_timed_out
+from pipeline.inputs.inventory import TEXT
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.limits import Limit
 from pipeline.model.summary import WaitingKind
@@ -16,6 +17,7 @@ from pipeline.replay.known_defects import list_broker_defects
 from pipeline.report.finding_text import print_details
 from pipeline.report.problems import Problem, build_rows, find_problems
 from pipeline.report.record_counts import format_records
+from pipeline.report.run_text import DUMP_MAY_BE_CUT
 from pipeline.report.screen import make_console
 from pipeline.tables.run_tables import RunTables
 from schemas.gold import Effect
@@ -127,11 +129,15 @@ def test_what_the_run_could_not_tell_never_gives_way(findings):
         "fetch_warnings": ["word-4"],
         "fetch_limits": ["word-5"],
         "remote_partitions": 1,
+        "sources": {TEXT: 1},
+        "assumed_partitions": 1,
+        "assumed_partitions_named": ["word-8"],
         "remote_history": ["word-6"],
     }
     text = render_screen(run, findings)
-    assert sorted(re.findall(r"word-(\d)", text)) == list("01234567")
-    assert all(word in text for word in ("777", "damaged_log", "Limits", "Not run"))
+    assert sorted(re.findall(r"word-(\d)", text)) == list("012345678")
+    assert all(word in text for word in ("777", "damaged_log", "Limits", "Not run", "Night"))
+    assert DUMP_MAY_BE_CUT in text
 
 
 def test_neither_a_timeout_of_flink_nor_a_suppressed_one_gives_way():
@@ -197,7 +203,7 @@ def test_each_failing_partition_is_named_before_routine_lines(count, topic):
         for number in range(count)
     ]
     shorter = {"shorter": {"named": [f"{topic}-0"], "count": 1}}
-    run = NIGHT | {"night": NIGHT["night"] | {"full_reads": shorter}}
+    run = NIGHT | {"night": NIGHT["night"] | {"full_reads": shorter, "accepted_gaps": []}}
     text = render_screen(run, [*TIMEOUTS, *losses])
     assert all(row.finding_id[:12] in text for row in losses)
     assert f"{topic[-1]}-{count - 1} " in text

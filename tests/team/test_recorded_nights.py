@@ -113,6 +113,7 @@ def test_young_positions_give_a_doubt_and_then_the_offsets(spark, recording):
     assert advice.startswith(ASK_ADMINISTRATOR)
     assert ORDERS in repr(run.application(SINKS[0]))
     assert "KAFKA-17507" in repr(run)
+    assert "DescribeConfigs" not in repr(run)
     assert 'scope="topics"} 1' in Path(run.report).with_name("metrics.prom").read_text()
     assert RunTables(run.output, run.run_id).read(gold.RUN)["audit_scope"].to_pylist() == ["topics"]
 

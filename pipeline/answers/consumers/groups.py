@@ -20,6 +20,7 @@ from typing import NamedTuple
 import pyarrow.compute as pc
 
 from pipeline.answers.answer import Aside, Cause, Fact, Part, Word, weigh
+from pipeline.answers.consumers.aborted_input import describe_aborted_input
 from pipeline.answers.consumers.group_history import (
     AUTO_RESET,
     REWIND_CLASSES,
@@ -174,6 +175,7 @@ def answer_group(copy: CopyTables, name: str) -> Iterator[Part]:
     yield from (part for part in parts if part not in objections)
     yield from _describe_history(copy, group, objections)
     offsets = {key: position.offset for key, position in group.positions.items()}
+    yield from describe_aborted_input(copy, offsets)
     yield from describe_counted_logs(copy, offsets)
     may_be_blocked = any(
         fact.label in (Word.BLOCKED, Word.WAITING, Word.UNKNOWN) for fact in objections
@@ -218,7 +220,7 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
     yield from _list_doubts(copy, group.name, group.commits, group.outcome_counts["undecided"])
     yield from _cite_warnings(copy, group.name)
     yield from _cite_other_offsets(copy, group)
-    for finding in _list_possible_losses(copy, group.name)[:MAX_NAMED]:
+    for finding in _list_doubtful_notes(copy, group.name)[:MAX_NAMED]:
         yield cite_finding(Word.UNKNOWN, finding)
     yield from describe_rewinds(copy, group.name, group.generations)
     yield from list_objections(copy, [position.replica for position in group.positions.values()])
@@ -355,13 +357,13 @@ def _list_findings(copy: CopyTables, group: str, finding_class: FindingClass) ->
     return [row for row in copy.findings if row.group_id == group and row.is_of(finding_class)]
 
 
-def _list_possible_losses(copy: CopyTables, group: str) -> list[Finding]:
-    loss_ids = {finding.finding_id for finding in copy.possible_losses}
+def _list_doubtful_notes(copy: CopyTables, group: str) -> list[Finding]:
+    note_ids = {finding.finding_id for finding in copy.doubtful_notes}
     return [
         finding
         for finding in copy.findings
         if finding.group_id == group
-        and (finding.finding_id in loss_ids or finding.is_of(POSSIBLE_SKIP))
+        and (finding.finding_id in note_ids or finding.is_of(POSSIBLE_SKIP))
     ]
 
 

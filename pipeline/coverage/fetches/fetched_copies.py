@@ -52,13 +52,17 @@ def summarise_fetch(plan: Plan) -> FetchCoverage:
         "fetch_warnings": list(describe_fetch(notes, with_routine=False)),
         "fetched_ms": max(ends_ms),
         "fetch_limits": list_limits(notes, (disk.visit for disk in plan.log_dirs if disk.visit)),
+        "unread_settings": sorted(
+            {sanitise(text) for note in notes if note.is_topic_scope for text in note.limits}
+        ),
     }
 
 
 def list_limits(notes: Sequence[FetchNotes], visits: Iterable[Visit]) -> list[str]:
     """Returns what the cluster did not show, although the verdict does not depend on it."""
     texts = [_complete_note(text, notes) for visit in visits for text in visit.list_notes()]
-    texts += [text for note in notes for text in note.limits]
+    # A team needs no permission to read settings, so only the details mention them.
+    texts += [text for note in notes if not note.is_topic_scope for text in note.limits]
     return list(dict.fromkeys(map(sanitise, texts)))
 
 

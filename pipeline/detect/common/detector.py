@@ -117,6 +117,8 @@ class FindingClass(NamedTuple):
         has_coordinator_offset: Its `first_offset` is an offset of `__transaction_state`, not of its partition.
         shows_unread_input: A group has passed input without reading it, or is about to. One continuing fault gets
             several such classes over time, so they form one problem, and one suppression accepts them all.
+        needs_review: Even as info, its finding may mean that an application's results are wrong. That changes what
+            reports and answers say, but not the verdict.
         second_instance: If it shows two instances of one id, what the health checklist says.
     """
 
@@ -139,6 +141,7 @@ class FindingClass(NamedTuple):
     has_coordinator_offset: bool = False
     shows_unread_input: bool = False
     second_instance: str = ""
+    needs_review: bool = False
 
     def format_severities(self) -> str:
         return ", or ".join(self.severities)

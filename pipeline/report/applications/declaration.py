@@ -22,10 +22,13 @@ def draft_declaration(
     inputs: Collection[str],
     outputs: Collection[str],
     steady_ratio: int | None = None,
+    *,
+    can_be_counted: bool = False,
 ) -> list[str]:
     """Returns lines of YAML. The ratio is always a placeholder, because the logs do not show what was intended.
 
     A topic that the group both writes and reads is a step inside the application, so it is left out.
+    `can_be_counted` says that transactions link its input to its output, so that it needs no id.
     """
     loops = set(inputs) & set(outputs)
     entry: dict[str, str | list[str]] = {"group": group_id or PLACEHOLDERS["group"]}
@@ -34,15 +37,21 @@ def draft_declaration(
     targets = sorted(set(outputs) - loops) or [PLACEHOLDERS["outputs"]]
     entry["outputs"] = targets if targets[1:] else targets[0]
     lines = yaml.safe_dump([entry], sort_keys=False).splitlines()
-    hint = "such as 1"
+    hint = "in all these outputs together" if targets[1:] else "such as 1"
     if steady_ratio and not loops:
         hint = f"the logs show {steady_ratio}" + (" in all these outputs" if targets[1:] else "")
-    return [
+    draft = [
         "applications:",
         *(f"  {line}" for line in lines),
         f"    outputs_per_input: {PLACEHOLDERS['outputs_per_input']}  # {hint}",
-        f"    by: {PLACEHOLDERS['by']}  # such as key, value.id or header.event-id",
+        f"    by: {PLACEHOLDERS['by']}  # unique for each event: value.id, header.event-id, ...",
+        "    # Use key as the id only if no two events have the same key.",
     ]
+    if can_be_counted and not loops:
+        draft.append(
+            "    # Without an id on both sides, delete by and inputs to compare only counts."
+        )
+    return draft
 
 
 def print_declaration(target: Console, lines: Sequence[str]) -> None:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from markupsafe import Markup
 
+from pipeline.detect.delivery import REPEATED
 from pipeline.detect.visibility import changes_reads
 from pipeline.model import delivery as stored
 from pipeline.model.finding import Finding
@@ -64,14 +65,19 @@ class DeliveryCount(NamedTuple):
             return "?"
         return f"{self.counts[outcome]:,}{'' if self.is_complete else '+'}"
 
-    def describe(self) -> str:
+    def describe(self, extra_copy_count: int = 0) -> str:
+        """`extra_copy_count` is the number that the findings give for the repeated records."""
         if not self.counts:
             return "not checked"
-        text = ", ".join(
-            f"{count:,} {outcome}"
+        parts = {
+            outcome: f"{count:,} {outcome}"
             for outcome, count in self.counts.items()
             if count or outcome in _MAIN_OUTCOMES
-        )
+        }
+        if 0 < (count := self.counts.get("repeated", 0)) < extra_copy_count:
+            records = format_count(count, "record")
+            parts["repeated"] = f"{extra_copy_count:,} repeated (extra copies of {records})"
+        text = ", ".join(parts.values())
         others = [
             f"{count:,} {_NOT_COMPARED[name]}" for name, count in self.not_compared.items() if count
         ]
@@ -128,6 +134,8 @@ class Delivery(NamedTuple):
         text = "Pending records are unread or too recent, so a later audit checks them."
         if self.runs[1:]:
             text += " The arrived records of a run include those of earlier runs."
+        if self.latest.counts.get("repeated") and not self.is_table:
+            text += " A repeated record counts once here, but its finding counts each extra copy."
         if "removed" in self._list_outcomes():
             text += " Removed records had arrived, but their rows are gone."
         if "dropped" in self._list_outcomes():
@@ -204,6 +212,17 @@ def sum_deliveries(tables: RunTables, summary: Summary) -> DeliveryCount | None:
     if patterns := (summary.get("shown") or summary.get("selection", {})).get("group"):
         rows = [row for row in rows if fits(sanitise(row["group_id"]), patterns)]
     return _sum_partitions(tables.run_id, rows) if rows else None
+
+
+def count_extra_copies(findings: Iterable[Finding]) -> int:
+    """Adds up the repeats that this run has found. Like the totals, it includes the accepted ones."""
+    return sum(
+        finding.record_count or 0
+        for finding in findings
+        if finding.is_of(REPEATED)
+        and finding.status in (*CURRENT, "suppressed")
+        and not finding.proven_by
+    )
 
 
 def describe_uncounted(total: DeliveryCount, findings: Iterable[Finding]) -> str:

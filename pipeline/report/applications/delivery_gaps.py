@@ -6,6 +6,10 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.model.delivery import Delivery
 from pipeline.model.text import format_count, plural
+from pipeline.report.uncompared import (
+    HOW_TO_COMPARE,
+    is_uncompared,
+)
 
 UPDATES_NOT_CHECKED = (
     "Updates were not checked, because only the keys could be compared. Declare version, or the columns partition "
@@ -22,21 +26,22 @@ def list_gaps(rows: Sequence[Delivery]) -> Iterator[str]:
     output = rows[0].output
     # A checkpoint says where its job began.
     early_count = 0 if any(row.query_id for row in rows) else add_up("input_before_start_count")
-    has_result = any(row.arrived_count or row.dropped_count or row.has_faults for row in rows)
+    has_not_begun = not early_count and not any(row.has_result for row in rows)
     if early_count:
         yield (
             f"{format_count(early_count, 'record')} before its first output {plural(early_count, 'was', 'were')} not "
             "checked. If it began at the start of its input, as a Connect sink does by default, "
             "declare starts: earliest."
         )
-    elif not has_result and (count := add_up("input_pending_count")):
+    if is_uncompared(rows):
+        remedy = "" if any(row.obstacle for row in rows) else f" {HOW_TO_COMPARE}"
+        yield f"None of its due records could be compared with {output}.{remedy}"
+    elif has_not_begun and (count := add_up("input_pending_count")):
         records = format_count(count, "record")
         yield f"Nothing was compared with {output} yet. It has {records} left to read, or read within max_delay."
-    elif not has_result and (count := add_up("input_excluded_count")):
+    elif has_not_begun and (count := add_up("input_excluded_count")):
         records = format_count(count, "record")
         yield f"Nothing was compared with {output}, because the setting where or tombstones excluded all {records}."
-    elif not has_result and add_up("input_unchecked_count"):
-        yield f"None of its records could be compared with {output}."
     if any(row.are_updates_checked is False for row in rows):
         yield UPDATES_NOT_CHECKED
     if count := add_up("unexplained_row_count"):

@@ -16,7 +16,13 @@ from pipeline.model.advice import are_plain
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
-from pipeline.model.summary import GroupGaps, PartialSummary, Summary, read_detector_states
+from pipeline.model.summary import (
+    GroupGaps,
+    PartialSummary,
+    Summary,
+    get_scope,
+    read_detector_states,
+)
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import run_text
 from pipeline.report.applications import stores
@@ -167,6 +173,7 @@ class _Context:
         self.limits = list(_list_limits(tables, summary))
         self._gaps = summary.get("group_gaps", {})
         self._is_redacted = "redaction" in summary
+        self._is_topic_scope = get_scope(summary) == "topics"
         self._ratios = summary.get("steady_ratios", {})
         self._declared = group_rows(
             map(dict, summary.get("declared_applications", [])),
@@ -276,6 +283,7 @@ class _Context:
             blockers=self._list_blockers(name, {row["topic"] for row in inputs}),
             declaration=self._suggest_declaration(name, inputs, outputs, changelogs),
             deliveries=deliveries,
+            is_topic_scope=self._is_topic_scope,
         )
 
     def _describe_scope(self, topics: list[Row], copy_count: int) -> Iterator[str]:
@@ -348,6 +356,7 @@ class _Context:
             {row["topic"] for row in inputs} - former,
             {row["topic"] for row in outputs} - {row["topic"] for row in changelogs},
             None if changelogs else self._ratios.get(name),
+            can_be_counted=bool(outputs) and not changelogs,
         )
 
     def _explain_differences(
@@ -451,7 +460,7 @@ def _list_limits(tables: RunTables, summary: Summary) -> Iterator[str]:
     if state is None:
         yield EARLIER_VERSION
         return
-    if state.extent in (Extent.NOT_ATTEMPTED, Extent.PART):
+    if get_scope(summary) == "cluster" and state.extent in (Extent.NOT_ATTEMPTED, Extent.PART):
         yield f"The detector {application_offsets.DETECTOR.code} could not check the commits ({state.text})."
     needed = [GROUP_TOPIC, GROUP_PERIOD, CHANGELOG, STATE_STORE]
     needed += [DELIVERY] if "declared_applications" in summary else []
@@ -543,13 +552,14 @@ def _add_declared_outputs(flows: list[Flow], deliveries: Sequence[Delivery]) -> 
     declared = []
     for delivery in deliveries:
         names = [delivery.output] if delivery.is_table else delivery.output.split(", ")
+        is_exact = delivery.latest.is_complete and not delivery.latest.counts.get("unchecked")
         declared += [
             Flow(
                 topic=name,
                 is_input=False,
                 partition_count=0,
                 record_count=None if names[1:] else delivery.latest.counts.get("arrived"),
-                precision=Precision.EXACT if delivery.latest.is_complete else Precision.AT_LEAST,
+                precision=Precision.EXACT if is_exact else Precision.AT_LEAST,
                 is_table=delivery.is_table,
                 is_only_declared=True,
             )

@@ -13,6 +13,7 @@ from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.text import format_count, plural
 from pipeline.report.applications.deliveries import Delivery
 from pipeline.report.examples import format_state, list_affected
+from pipeline.report.suspicions import is_suspicion
 from pipeline.report.words import format_period, join_some, spell_out
 from schemas.gold import CERTAINTIES, CURRENT, SEVERITIES
 
@@ -140,6 +141,7 @@ class ApplicationView(NamedTuple):
         is_spark_job: It has no group, and `group_id` is the place of its checkpoint.
         possible_losses: Those of `findings` that are only info, but list lost records.
         transaction_findings: Current findings above `info` about its transactions that name no group, such as timeouts.
+        is_topic_scope: The run had `--scope topics`, so nobody expects its commits.
     """
 
     group_id: str
@@ -162,6 +164,7 @@ class ApplicationView(NamedTuple):
     deliveries: Sequence[Delivery] = ()
     possible_losses: Sequence[Finding] = ()
     transaction_findings: Sequence[Finding] = ()
+    is_topic_scope: bool = False
 
     @property
     def has_plain_name(self) -> bool:
@@ -176,22 +179,29 @@ class ApplicationView(NamedTuple):
         return sort_by_severity([finding for finding in current if finding.severity != INFO])
 
     @property
+    def has_suspicion(self) -> bool:
+        return any(map(is_suspicion, self.findings))
+
+    @property
     def state(self) -> State:
         """The most severe finding decides, so that a minor proven one does not make a suspicion look proven."""
         if faults := self.faults:
             return State.PROVEN if faults[0].certainty == PROVEN else State.UNPROVEN
         if self.blockers:
             return State.BLOCKED
+        if self.has_suspicion:
+            return State.UNPROVEN
         return State.UNCHECKED if self.unchecked or self.possible_losses else State.NO_FINDING
 
     @property
-    def rank(self) -> tuple[int, int, bool, bool, bool, str]:
+    def rank(self) -> tuple[int, int, bool, bool, bool, bool, str]:
         """Sorts applications with findings first, then the blocked ones, and groups that only consume last."""
         worst = next(iter(self.faults), None)
         return (
             SEVERITIES.index(worst.severity) if worst else len(SEVERITIES),
             CERTAINTIES.index(worst.certainty) if worst else 0,
             not self.blockers,
+            not self.has_suspicion,
             not (self.has_transactions or self.stores or self.deliveries or self.is_spark_job),
             self.state is State.NO_FINDING,
             self.group_id,
@@ -220,6 +230,8 @@ class ApplicationView(NamedTuple):
         parts = [format_count(count, f"{kind} finding") for kind, count in counts.items() if count]
         if parts:
             return f"It has {' and '.join(parts)}."
+        if self.has_suspicion:
+            return "Its results may be wrong. The logs do not show whether they are, so check some against its input."
         if self.possible_losses:
             return "It may have lost records. The logs do not show whether it did, or whether that was intended."
         if not all(delivery.latest.is_complete for delivery in self.deliveries):
@@ -227,7 +239,8 @@ class ApplicationView(NamedTuple):
         if self.transaction_findings:
             names = join_some([row.finding_id[:12] for row in self.transaction_findings])
             return f"No finding is about its group. For its transactions, see {names}."
-        scope = "what could be checked" if self.unchecked else "the logs"
+        logs = "the audited topics" if self.is_topic_scope else "the logs"
+        scope = "what could be checked" if self.unchecked else logs
         text = f"Nothing in {scope} shows a fault of this application"
         if count := len(self.topic_findings):
             text += f", but {format_count(count, 'finding')} {plural(count, 'is', 'are')} about its topics"
@@ -237,6 +250,8 @@ class ApplicationView(NamedTuple):
         """Says in a few words how it commits its offsets."""
         if self.is_spark_job:
             return "Spark job with a checkpoint"
+        if self.is_topic_scope:
+            return "commits not in the scope"
         if self.has_transactions:
             return (
                 "commits in and outside transactions"

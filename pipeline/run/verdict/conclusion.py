@@ -49,6 +49,10 @@ from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from pipeline.report.page import render_page_files
+from pipeline.report.suspicions import is_suspicion
+from pipeline.report.uncompared import (
+    find_uncompared_pipelines,
+)
 from pipeline.report.words import Row
 from pipeline.run.verdict import open_metrics
 from pipeline.run.verdict.main_judgement import (
@@ -170,6 +174,8 @@ def conclude(
     summary.pop("group_topics", None)
     if group_topics:
         summary["group_topics"] = group_topics
+    if uncompared := find_uncompared_pipelines(tables):
+        summary["uncompared_pipelines"] = uncompared
     add_overview(tables, summary, findings, config, facts.get("selection", {}))
     directory = store.join(config.output, "runs", facts["run_id"])
     if config.gate.data_docs or "data_docs" in facts:  # Pages of an earlier verdict must not stay.
@@ -206,6 +212,7 @@ def _summarise_policy(run: Judged, gate: Gate) -> Policy:
     unproven = [
         finding for finding in run.shown if _is_unproven(finding) and not is_failing(finding, gate)
     ]
+    suspicions = [row for row in run.shown if is_suspicion(row) and not is_failing(row, gate)]
     has_topics = silver.REPLICA not in run.tables.lost
     idle_rules = find_idle_rules(gate, read_topics(run.tables)) if has_topics else []
     return {
@@ -214,7 +221,7 @@ def _summarise_policy(run: Judged, gate: Gate) -> Policy:
         "effects": len(find_effects(failing)),
         "excused": excused,
         "unproven": len(unproven),
-        "unproven_applications": len({finding.group_id for finding in unproven}),
+        "unproven_applications": len({finding.group_id for finding in unproven + suspicions}),
         "idle_rules": idle_rules + find_dropped_rules(gate.records, run.records or {}),
     }
 
