@@ -17,6 +17,7 @@ class DeliveryObstacle(StrEnum):
     NO_MATCH = "no_match"
     AMBIGUOUS = "ambiguous"
     NOT_DUE = "not_due"
+    EXECUTORS_LOST = "executors_lost"
 
 
 class MissingCause(StrEnum):

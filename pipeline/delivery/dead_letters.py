@@ -24,7 +24,7 @@ from pipeline.replay.pseudonyms import is_private_topic
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import Run
 from pipeline.silver.topic_graph import TopicGraph
-from pipeline.tables.kept_rows import keep_rows
+from pipeline.tables.kept_rows import keep_records, keep_rows
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.delivery import DEAD_LETTER, DeliveryObstacle
 
@@ -138,7 +138,7 @@ class LetterMatcher(NamedTuple):
             f"{_format_header('connector.name')} AS connector",
         )
         has_headers = F.expr("(topic != '' AND partition >= 0 AND offset >= 0) IS TRUE")
-        return keep_rows(
+        return keep_records(
             letters.withColumns({"key": hash_kafka_key(hash_key), "has_headers": has_headers})
             .join(self._describe_logs(), _LETTER_LOG)
             # A transaction that is open in the copy may have committed since.
@@ -186,7 +186,7 @@ class LetterMatcher(NamedTuple):
         )
         is_older = F.col("letter_ms") + self.run.config.clock_skew_ms < F.col("record_ms")
         pairs = letters.join(records, _PLACE)
-        return keep_rows(pairs.where(is_older).where("letter_hash != record_hash"))
+        return keep_records(pairs.where(is_older).where("letter_hash != record_hash"))
 
     def _cover_old_letters(self, letters: DataFrame) -> list[LogWindow]:
         """Returns the offsets whose letters are older than their whole log. Usually there is none to read."""

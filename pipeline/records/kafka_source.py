@@ -64,6 +64,11 @@ def read_records(
     return _convert_timestamp(records)
 
 
+def is_read_failure(error: Exception) -> bool:
+    """Whether a query has failed inside `read_records`, for example at a broker. Spark quotes the task's trace."""
+    return f", in {_read_shares.__name__}\n" in str(error)
+
+
 def make_empty_source(spark: SparkSession) -> DataFrame:
     records = create_frame(spark, _RECORD.empty_table())
     return _convert_timestamp(records).select(SOURCE_COLUMNS)

@@ -17,7 +17,7 @@ from pipeline.delivery.excuses import excuse_losses, may_have_excuses
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.lake.missing_rows import explain_missing_rows
 from pipeline.delivery.lake.older_rows import OlderRows, check_older_rows
-from pipeline.delivery.lake.tables import WrongTable
+from pipeline.delivery.lake.tables import WrongTable, are_pinned
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.delivery.results import ranges
 from pipeline.delivery.results.input_counts import InputCounter
@@ -35,11 +35,25 @@ from pipeline.spark.session import mute_log
 from pipeline.spark.tuning import allow_older_versions, tune_for_tables
 from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
+from pipeline.tables.cluster_failures import needs_new_rows
+from pipeline.tables.kept_rows import watch_records
 from pipeline.tables.spark_reader import to_frame
-from schemas.delivery import DEAD_LETTER, DELIVERY, DELIVERY_OUTPUT, DELIVERY_RANGE, TABLES
+from schemas.delivery import (
+    DEAD_LETTER,
+    DELIVERY,
+    DELIVERY_OUTPUT,
+    DELIVERY_RANGE,
+    TABLES,
+    DeliveryObstacle,
+)
 from schemas.positions import GROUP_POSITION
 
 STAGE = "comparing the inputs and outputs of pipelines"
+REPEATED_STAGE = "comparing the pipelines again, because Spark has lost an executor"
+_EXECUTORS_LOST = (
+    "Spark lost executors during two attempts to compare it, and could not restore their rows. Run the audit "
+    "again, if possible on executors that are not preempted"
+)
 _PIPELINES_AT_ONCE = 4
 """Spark plans the queries of a small table for longer than it runs them, and plans each on one core."""
 
@@ -56,15 +70,29 @@ def check_deliveries(run: Run, begin_stage: Callable[[str], None] = lambda _: No
         run = hide_payloads(run, find_lost_logs(run, ["*"]))
     if any(entry.has_sql or (entry.tables and run.config.redact) for entry in entries):
         mute_log(run.spark)
-    stage = _Stage(run)
-    undecided = stage.compare(stage.plan(entries), may_continue=True)
-    while undecided:
-        undecided = stage.compare(undecided, may_continue=False)
-    stage.write()
+    if _Stage(run).attempt():
+        return
+    begin_stage(REPEATED_STAGE)
+    second = _Stage(run)
+    if second.attempt():
+        return
+    # All pipelines share one plan. Those that Spark can compute again need not fail with the others.
+    if second.unpinned and _Stage(run).attempt(given_up=second.unpinned):
+        return
+    last = _Stage(run)
+    last.give_up(entries)
+    last.write()
 
 
 class _Stage:
+    """One attempt to compare the pipelines.
+
+    Attributes:
+        unpinned: The pipelines that it has opened, and that have a table without a version to pin.
+    """
+
     def __init__(self, run: Run) -> None:
+        self.unpinned: list[DeclaredApplication] = []
         self._run = run
         self._logs = PipelineLogs(run.to_facts())
         self._hash_key = make_hash_key()
@@ -76,6 +104,27 @@ class _Stage:
         self._older_rows: dict[Judgement, OlderRows | None] = {}
         self._missing_before: dict[ranges.FaultKey, int] = {}
         self._failed_trials: dict[tuple[str, str], FailedTrials] = defaultdict(dict)
+
+    def attempt(self, given_up: Sequence[DeclaredApplication] = ()) -> bool:
+        """Compares and writes. Returns False if kept rows were lost, and another attempt has to replace the tables."""
+        entries = self._run.config.pipelines
+        self.give_up([entry for entry in entries if entry in given_up])
+        try:
+            with watch_records():
+                planned = self.plan([entry for entry in entries if entry not in given_up])
+                undecided = self.compare(planned, may_continue=True)
+                while undecided:
+                    undecided = self.compare(undecided, may_continue=False)
+                self.write()
+        except Exception as error:
+            if needs_new_rows(error):
+                return False
+            raise
+        return True
+
+    def give_up(self, entries: Sequence[DeclaredApplication]) -> None:
+        for entry in entries:
+            self._add_obstacle(entry, DeliveryObstacle.EXECUTORS_LOST, _EXECUTORS_LOST)
 
     def plan(self, entries: Sequence[DeclaredApplication]) -> list[PipelineWindows]:
         # Both the log and the settings belong to the whole session, so no thread may change them.
@@ -89,6 +138,8 @@ class _Stage:
     def _open(self, entry: DeclaredApplication) -> PipelineWindows | None:
         with self._note_obstacle(entry):
             windows = PipelineWindows(self._run, self._logs, entry, self._hash_key)
+            if not are_pinned(windows.tables):
+                self.unpinned.append(entry)
             for key, trial in self._failed_trials[entry.key].items():
                 windows.timeline.limit_trials(key, trial.end_offset)
             return windows
@@ -242,5 +293,10 @@ class _Stage:
         try:
             yield
         except (NotComparable, WrongTable) as error:
-            row = describe_pipeline(self._logs, entry)
-            self._rows.append(row._replace(obstacle=error.obstacle, obstacle_text=str(error)))
+            self._add_obstacle(entry, error.obstacle, str(error))
+
+    def _add_obstacle(
+        self, entry: DeclaredApplication, obstacle: DeliveryObstacle, text: str
+    ) -> None:
+        row = describe_pipeline(self._logs, entry)
+        self._rows.append(row._replace(obstacle=obstacle, obstacle_text=text))

@@ -1,8 +1,27 @@
-"""Keeps rows on the executors, so that several queries can use them without planning and computing them again."""
+"""Keeps rows on the executors, so that several queries can use them without planning and computing them again.
+
+A cluster can lose an executor at any time. Spark then computes the lost rows again, so they must not depend on chance
+or on the order of a shuffle. Where that is not possible, a query fails with an error that `needs_new_rows` knows, and
+the caller repeats its work. That is so for rows that are not repeatable, and for all rows under Spark Connect.
+"""
 
 from __future__ import annotations
 
-from pyspark.sql import DataFrame
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from py4j.protocol import Py4JError
+from pyspark.sql import DataFrame, Row, SparkSession
+
+from pipeline.tables.cluster_failures import RowsChanged
+
+NAME = "kafka-transaction-audit: kept rows"
+"""Their name in Spark's UI."""
+
+_watched: list[tuple[DataFrame, Row]] = []
+"""The results of `keep_records`, each with its first checksum."""
 
 
 def keep_rows(rows: DataFrame, *, is_repeatable: bool = True, is_lazy: bool = False) -> DataFrame:
@@ -13,4 +32,72 @@ def keep_rows(rows: DataFrame, *, is_repeatable: bool = True, is_lazy: bool = Fa
             user's table that has no version to pin.
         is_lazy: Leave the last stage of the work to the first query that needs the rows.
     """
-    return rows.localCheckpoint(eager=not is_lazy)
+    if not (is_repeatable and _is_classic_cluster(rows.sparkSession)):
+        return rows.localCheckpoint(eager=not is_lazy)
+    kept = _keep_with_lineage(rows)
+    if not is_lazy:
+        kept.write.format("noop").mode("append").save()
+    return kept
+
+
+def keep_records(rows: DataFrame) -> DataFrame:
+    """Does what `keep_rows` does, for rows that are made of Kafka's payloads. Call it inside `watch_records`.
+
+    A second read has the same offsets, but retention or compaction may have removed some of the records by then.
+    """
+    if not _is_classic_cluster(rows.sparkSession):
+        return keep_rows(rows)
+    kept = _keep_with_lineage(rows)
+    _watched.append((kept, _compute_checksum(kept)))
+    return kept
+
+
+@contextmanager
+def watch_records() -> Iterator[None]:
+    """Raises `RowsChanged` after the block if its queries may have seen two states of a result of `keep_records`."""
+    try:
+        yield
+        if any(_compute_checksum(rows) != checksum for rows, checksum in _watched):
+            raise RowsChanged
+    finally:
+        _watched.clear()
+
+
+def release_rows(spark: SparkSession) -> None:
+    """Frees the rows that can be computed again. Dynamic allocation gives up no executor that holds any.
+
+    Spark frees the others when the driver's JVM collects their plans.
+    """
+    if not _is_classic_cluster(spark) or spark.sparkContext._jsc is None:
+        return
+    # A JVM that has ended holds no rows, and this error would hide the one that says why it ended.
+    with suppress(Py4JError, ConnectionError):
+        for rdd in spark.sparkContext._jsc.getPersistentRDDs().values():
+            if rdd.name() == NAME:
+                rdd.unpersist(False)
+
+
+def _is_classic_cluster(spark: SparkSession) -> bool:
+    """Whether executors are processes of their own, and the driver's JVM is at hand, unlike under Spark Connect."""
+    if not isinstance(spark, SparkSession):
+        return False
+    return not re.fullmatch(r"local(\[.*\])?", str(spark.sparkContext.master))
+
+
+def _keep_with_lineage(rows: DataFrame) -> DataFrame:
+    """Cuts the SQL plan, but lets Spark remember how to compute the rows. No public method does both.
+
+    A lazy local checkpoint is a persisted RDD behind a plan of one step. Its `checkpointData` would make the first
+    job drop the lineage, so that is removed. `persist()` leaves the plan whole, which then doubles with each
+    self-join, and it would give these rows to any later query with an equal plan.
+    """
+    kept = rows.localCheckpoint(eager=False)
+    jvm: Any = rows.sparkSession._jvm
+    rdd = kept._jdf.queryExecution().logical().rdd()
+    getattr(rdd, "checkpointData_$eq")(jvm.scala.Option.empty())
+    rdd.setName(NAME)
+    return kept
+
+
+def _compute_checksum(rows: DataFrame) -> Row:
+    return rows.selectExpr("count(*)", "bit_xor(xxhash64(*))").collect()[0]

@@ -21,6 +21,7 @@ from pipeline.model.row_limit import RowCount, RowLimit
 from pipeline.spark_compat import collect_arrow, make_nullable, prepare_for_joins
 from pipeline.storage import store
 from pipeline.storage.arrow import parse_ddl
+from pipeline.tables.cluster_failures import needs_new_rows
 from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.run_tables import Memo, RunTables
 from pipeline.tables.search import Search
@@ -30,6 +31,7 @@ from schemas.table import Table
 TABLES = {table.name: table for table in schemas.TABLES}
 Arguments = Mapping[str, Any]
 
+_MAX_REPEATS = 3
 _PYTHON_ROWS = 10_000
 """How many rows are converted to Python objects at a time."""
 
@@ -42,6 +44,7 @@ class RunQueries:
         self._tables = tables
         self._views = ExitStack()
         self._memo = Memo()
+        self._sources = Memo()
         self._cuts = {} if cuts is None else cuts
 
     def close(self) -> None:
@@ -57,8 +60,21 @@ class RunQueries:
             return iter(())
         key = query, *sorted(frozen.items())
         return iterate_rows(
-            query, self._memo.compute_once(key, partial(self._fetch, query, frozen))
+            query, self._memo.compute_once(key, partial(self._fetch_with_repeats, query, frozen))
         )
+
+    def _fetch_with_repeats(self, query: Query[Any], arguments: Arguments) -> pa.Table:
+        """Starts again from the tables if Spark has lost the kept rows of a source, and cannot restore them."""
+        for _ in range(_MAX_REPEATS):
+            sources = self._sources
+            try:
+                return self._fetch(query, arguments)
+            except Exception as error:
+                if not needs_new_rows(error):
+                    raise
+            if self._sources is sources:  # Otherwise another thread has noticed the same loss.
+                self._sources = Memo()
+        return self._fetch(query, arguments)
 
     def _fetch(self, query: Query[Any], arguments: Arguments) -> pa.Table:
         if query.limit:
@@ -71,8 +87,10 @@ class RunQueries:
         }
         for name, source in query.sources.items():
             inputs = {input_name: arguments[input_name] for input_name in source.inputs}
-            key = "source", source, *inputs.values()
-            views[name] = self._memo.compute_once(key, partial(self._keep_result, source, inputs))
+            key = source, *inputs.values()
+            views[name] = self._sources.compute_once(
+                key, partial(self._keep_result, source, inputs)
+            )
         return views
 
     def _keep_result(self, query: Query[Any], inputs: Arguments) -> str:

@@ -24,12 +24,18 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.records.changes import ChangeKind, ChangeReader
 from pipeline.records.events import is_in_tombstone
 from pipeline.records.formats import load_decoder
-from pipeline.records.kafka_source import SOURCE_COLUMNS, make_empty_source, read_records
+from pipeline.records.kafka_source import (
+    SOURCE_COLUMNS,
+    is_read_failure,
+    make_empty_source,
+    read_records,
+)
 from pipeline.records.request import LogWindow, Need
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import Run
 from pipeline.spark_compat import silence_query_log
-from pipeline.tables.kept_rows import keep_rows
+from pipeline.tables.cluster_failures import is_cluster_failure
+from pipeline.tables.kept_rows import keep_records, keep_rows
 from schemas.delivery import DeliveryObstacle, OutputCount
 
 _OF_CHANGE = ("version", "kind", "content", "data", "has_source", "source_table", "problem")
@@ -127,7 +133,7 @@ def read_input(
         is_read = (
             "is_committed AND value IS NOT NULL" if entry.tombstones == "ignore" else "is_committed"
         )
-        rows = keep_rows(
+        rows = keep_records(
             records.select(
                 "topic",
                 "partition",
@@ -139,7 +145,7 @@ def read_input(
             )
         )
     except (PySparkException, Py4JJavaError) as error:
-        if not entry.where:
+        if not entry.where or is_cluster_failure(error) or is_read_failure(error):
             raise
         raise NotComparable(
             DeliveryObstacle.NOT_DECODED,

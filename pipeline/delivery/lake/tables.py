@@ -29,6 +29,7 @@ from pipeline.settings.locations import Location
 from pipeline.settings.values import quote_name, split_schema_name
 from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
+from pipeline.tables.cluster_failures import is_cluster_failure
 from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.queries import register_view
 from schemas.delivery import DeliveryObstacle
@@ -305,10 +306,13 @@ def _select_column(
 
 @contextmanager
 def explain_failure(table: Location) -> Iterator[None]:
+    """Turns an error of Spark into `WrongTable`, unless the cluster has failed."""
     try:
         with silence_query_log():
             yield
     except (PySparkException, Py4JJavaError) as error:
+        if is_cluster_failure(error):
+            raise
         if advice := explain_missing_connector(str(error)):
             raise WrongTable(table, f"cannot be read. {advice}") from error
         raise WrongTable(

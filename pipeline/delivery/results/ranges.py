@@ -11,7 +11,7 @@ from pyspark.sql import functions as F
 
 from pipeline.model.keys import Partition
 from pipeline.records.request import MAYBE_DELETED, RESENT
-from pipeline.tables.kept_rows import keep_rows
+from pipeline.tables.kept_rows import keep_records
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.delivery import MissingCause
 
@@ -110,7 +110,7 @@ def keep_result(result: DataFrame) -> DataFrame:
         "is_resent": remark.eqNullSafe(RESENT),
         "is_deletable": remark.eqNullSafe(MAYBE_DELETED),
     }
-    return keep_rows(result.withColumns(flags))
+    return keep_records(result.withColumns(flags))
 
 
 def collect_totals(result: DataFrame) -> list[Total]:

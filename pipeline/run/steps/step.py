@@ -19,6 +19,7 @@ from pipeline.settings.config import Config
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, workers
 from pipeline.tables import stored
+from pipeline.tables.kept_rows import release_rows
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 
@@ -89,6 +90,7 @@ def open_step(spark: SparkSession, config: Config, progress: ReportProgress) -> 
     with commits.remember_listings(), workers.use_engine(SparkTasks(spark)):
         try:
             with ExitStack() as cleanup:
+                cleanup.callback(release_rows, spark)
                 yield AuditStep(spark, config, progress, cleanup)
         except InputReadError as error:
             raise (error if config.redact else error.name_file(error.path)) from None
