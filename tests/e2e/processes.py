@@ -135,15 +135,25 @@ def run_standalone_cluster(
     The prefix is put before the command of each worker. Executors inherit the variables.
     """
     package = "org.apache.spark.deploy"
-    ports = ("--host", "127.0.0.1", "--port", "0", "--webui-port", "0")
+    ports = ("--port", "0", "--webui-port", "0")
     variables = {"JDK_JAVA_OPTIONS": "", "SPARK_DAEMON_JAVA_OPTS": QUICK_JVM} | variables
     with ExitStack() as stack:
-        master = run_daemon(folder, r"spark://127\.0\.0\.1:\d+", f"{package}.master.Master", *ports)
+        master = run_daemon(
+            folder,
+            r"spark://127\.0\.0\.1:\d+",
+            f"{package}.master.Master",
+            "--host",
+            "127.0.0.1",
+            *ports,
+            # By default, ten lost executors can end an application.
+            SPARK_MASTER_OPTS="-Dspark.deploy.maxExecutorRetries=-1",
+        )
         address = stack.enter_context(master)
         for number in range(workers):
             home = folder / f"worker-{number}"
             size = ("--cores", str(cores), "--memory", "1g", "--work-dir", str(home.absolute()))
-            command = (f"{package}.worker.Worker", *ports, *size, address)
+            host = "localhost" if number else "127.0.0.1"  # For Spark, these are two hosts.
+            command = (f"{package}.worker.Worker", "--host", host, *ports, *size, address)
             stack.enter_context(
                 run_daemon(home, "registered with master", *command, prefix=prefix, **variables)
             )

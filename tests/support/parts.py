@@ -46,6 +46,7 @@ PARTS = {
         "e2e/test_spark_releases.py::test_the_tested_spark_finds",
     ),
     "spark-clusters": ("e2e/test_cluster.py", "e2e/test_production.py", "e2e/test_yarn.py"),
+    "lost-executors": ("e2e/test_disturbed_nights.py", "e2e/test_lost_executors.py"),
     "applications": ("applications/", "records/", "streams/"),
     "deliveries": ("delivery/",),
     "company": ("applications/test_company.py",),

@@ -1,0 +1,111 @@
+"""The program of `test_lost_executors.py`: `python -m tests.e2e.losses_in_session MASTER FOLDER CHECK`.
+
+It needs a process of its own, because the session of the other tests is a local one.
+"""
+
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+from random import Random
+from unittest import mock
+
+import pytest
+
+from pipeline.delivery.results import ranges
+from pipeline.spark import session
+from pipeline.tables.cluster_failures import RowsChanged
+from pipeline.tables.kept_rows import keep_records, watch_records
+from tests.applications.simulated import Broker
+from tests.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
+from tests.e2e.executors import kill_executor
+from tests.e2e.processes import QUICK_JVM, format_settings
+from tests.lab.program import NO_VERIFICATION
+
+
+@contextmanager
+def kill_after(module, name, folder, call_count):
+    """Kills the executor after each of the first calls of a function. Yields a mock that counts all calls."""
+    function = getattr(module, name)
+    numbers = iter(range(call_count))
+
+    def call(*arguments):
+        result = function(*arguments)
+        if next(numbers, None) is not None:
+            assert kill_executor(folder)
+        return result
+
+    with mock.patch.object(module, name, side_effect=call) as spy:
+        yield spy
+
+
+def make_pipelines(*kinds):
+    """Each is named after its kind, and loses one record."""
+    broker = Broker(Random(1))
+    pipelines = [Pipeline(broker, kind, kind) for kind in kinds]
+    for pipeline in pipelines:
+        pipeline.run().run(lambda records: records[1:]).run()
+    broker.now_ms += 2 * MAX_DELAY_MS
+    return pipelines
+
+
+def assert_exact_loss(night, pipeline):
+    assert night.list_obstacles(pipeline.name) == set()
+    (finding,) = night.all_findings[pipeline.name]
+    assert finding["records"] == sorted(pipeline.list_faults()["lost"])
+
+
+def check_audit(spark, folder):
+    (pipeline,) = make_pipelines("plain")
+    with kill_after(ranges, "keep_result", folder, 1) as comparison:
+        night = Night(spark, folder, [pipeline])
+    assert_exact_loss(night, pipeline)
+    assert comparison.call_count == 1, "Spark has to restore the rows without a second attempt"
+    assert not spark.sparkContext._jsc.getPersistentRDDs()
+
+
+def check_views(spark, folder):
+    """A view has no version. One loss repeats the comparison, and a second one spares the other pipeline."""
+    topic, view = pipelines = make_pipelines("transactional", "offsets")
+    with kill_after(ranges, "keep_result", folder, 1) as comparison:
+        night = Night(spark, folder, pipelines)
+    assert comparison.call_count == 2
+    assert_exact_loss(night, view)
+    with kill_after(ranges, "keep_result", folder, 2):
+        night = Night(spark, folder, pipelines)
+    assert_exact_loss(night, topic)
+    assert night.list_obstacles(view.name) == {"executors_lost"}
+    assert night.findings[view.name]["lost"]["status"] != "resolved"
+
+
+def check_changed_records(spark, folder):
+    file = folder / "records"
+    file.write_text("a\nb\n")
+
+    def lose_records():
+        with watch_records():
+            keep_records(spark.read.text(str(file)))
+            file.write_text("b\n")
+            assert kill_executor(folder)
+
+    with pytest.raises(RowsChanged):
+        lose_records()
+
+
+def main(master, folder, check):
+    settings = {
+        "spark.executor.extraJavaOptions": " ".join((QUICK_JVM, *NO_VERIFICATION)),
+        "spark.sql.shuffle.partitions": "1",
+        "spark.default.parallelism": "1",
+        "spark.shuffle.io.maxRetries": "0",
+    }
+    options = ["--master", master, *format_settings(settings)]
+    spark = session.build(
+        options=options, input_bytes=0, java_flags=NO_VERIFICATION, with_delta=False
+    )
+    CHECKS[check](spark, Path(folder))
+
+
+CHECKS = {"audit": check_audit, "views": check_views, "changed_records": check_changed_records}
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
