@@ -16,5 +16,5 @@ def run_balanced(
     shares = workers.balance(items, costs, core_count * _SHARES_PER_CORE)
     if len(shares) == 1:
         shares.append([])  # A single share would stay in the driver.
-    by_share = workers.run_tasks(lambda share: list(map(function, share)), shares)
+    by_share = workers.collect_tasks(lambda share: list(map(function, share)), shares)
     return [result for results in by_share for result in results]

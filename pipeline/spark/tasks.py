@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple
@@ -11,13 +12,15 @@ from pyspark import cloudpickle
 from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.ingest.shares import count_cores, pack_shares, unpack_shares
-from pipeline.model.errors import AuditError
+from pipeline.model.errors import AuditError, StorageError
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import Function
 from pipeline.storage.workers import Result, Share
 
 _TASKS_PER_JOB = 32
 """The driver holds the results of one job at a time. A cluster with many cores gets larger jobs."""
+_PAUSES_S = (2, 10)
+"""The waits before a share runs again, after the client of a store has used up its own retries."""
 _NUMBERED = "share int, packed binary"
 
 
@@ -28,21 +31,47 @@ class SparkTasks(NamedTuple):
 
     def map(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
         """See `workers.run_tasks`."""
+        count = max(_TASKS_PER_JOB, 2 * count_cores(self.spark))
+        for start in range(0, len(shares), count):
+            yield from self._run_with_retries(function, shares[start : start + count])
 
+    def collect(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> list[Result]:
+        """See `workers.collect_tasks`."""
+        return list(self._run_with_retries(function, shares))
+
+    def _run_with_retries(
+        self, function: Callable[[Share], Result], shares: Sequence[Share]
+    ) -> Iterator[Result]:
+        """Spark's own retries would come without a pause, also for a wrong secret, and never with a local master."""
+        results = dict(enumerate(self._run_job(function, shares)))
+        for pause_s in _PAUSES_S:
+            failed = [number for number in results if isinstance(results[number], AuditError)]
+            if not failed or not all(_is_transient(results[number]) for number in failed):
+                break
+            time.sleep(pause_s)
+            repeated = self._run_job(function, [shares[number] for number in failed])
+            results.update(zip(failed, repeated, strict=True))
+        for result in results.values():
+            if isinstance(result, AuditError):
+                raise result
+            yield result
+
+    def _run_job(
+        self, function: Callable[[Share], Result], shares: Sequence[Share]
+    ) -> Iterator[Result | AuditError]:
         def run_task(numbered: tuple[int, Share]) -> Iterator[tuple[int, Result | AuditError]]:
             number, share = numbered
             try:
                 yield number, function(share)
             except AuditError as error:
-                yield number, error  # raised again below; Spark would make a Java stack trace of it
+                yield number, error  # Spark would make a Java stack trace of it.
 
-        count = max(_TASKS_PER_JOB, 2 * count_cores(self.spark))
-        for start in range(0, len(shares), count):
-            work = pack_shares(self.spark, list(enumerate(shares[start : start + count])))
-            for result in _collect(work.mapInArrow(_apply_to_shares(run_task), _NUMBERED)):
-                if isinstance(result, AuditError):
-                    raise result
-                yield result
+        work = pack_shares(self.spark, list(enumerate(shares)))
+        return _collect(work.mapInArrow(_apply_to_shares(run_task), _NUMBERED))
+
+
+def _is_transient(error: object) -> bool:
+    return isinstance(error, StorageError) and error.is_transient
 
 
 def _apply_to_shares(function: Callable[[Any], Iterable[tuple[int, Any]]]) -> Function:

@@ -23,6 +23,9 @@ class Engine(Protocol):
     def map(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
         """See `run_tasks`."""
 
+    def collect(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> list[Result]:
+        """See `collect_tasks`."""
+
 
 _engine: Engine | None = None
 
@@ -48,10 +51,18 @@ def run_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> I
 
     Every task receives the function with all that it refers to, but only its own share. Whatever grows with the input
     therefore belongs in the shares. A share should be worth a second or more, and its result should be small.
+    A share may run more than once. The tasks run in waves, so that the driver holds only the results of one wave.
     """
     if _engine is not None and is_distributed(shares):
         return _engine.map(function, shares)
     return map(function, shares)
+
+
+def collect_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> list[Result]:
+    """Does what `run_tasks` does, without waves. So a long share holds up no other, and all results come at once."""
+    if _engine is not None and is_distributed(shares):
+        return _engine.collect(function, shares)
+    return list(map(function, shares))
 
 
 def balance(items: Sequence[Item], costs: Sequence[int], share_count: int) -> list[list[Item]]:
