@@ -10,9 +10,13 @@ from random import Random
 from unittest import mock
 
 import pytest
+from pyspark import cloudpickle
 
+from jobs import cli
 from pipeline.delivery.results import ranges
+from pipeline.mirror.stored_runs import open_stored_run
 from pipeline.spark import session
+from pipeline.storage import workers
 from pipeline.tables.cluster_failures import RowsChanged
 from pipeline.tables.kept_rows import keep_records, watch_records
 from tests.applications.simulated import Broker
@@ -20,6 +24,7 @@ from tests.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
 from tests.e2e.executors import kill_executor
 from tests.e2e.processes import QUICK_JVM, format_settings
 from tests.lab.program import NO_VERIFICATION
+from tests.mirror.clusters import TextCluster, copy_both
 
 
 @contextmanager
@@ -91,6 +96,44 @@ def check_changed_records(spark, folder):
         lose_records()
 
 
+def check_mirror(spark, folder):
+    """The first task of the comparison kills its own executor."""
+    east = TextCluster("east").write("orders", "a b c d")
+    source, target = copy_both(folder, east, TextCluster("west").write("east.orders", "a c d"))
+    collect_tasks = workers.collect_tasks
+    mark = folder / "killed"
+
+    def collect_with_kill(function, shares):
+        def run_task(share):
+            result = function(share)
+            if not mark.exists():
+                mark.touch()
+                kill_executor(folder)
+            return result
+
+        return collect_tasks(run_task, shares)
+
+    cloudpickle.register_pickle_by_value(sys.modules[kill_executor.__module__])
+    output = str(folder / "output")
+    with mock.patch.object(workers, "collect_tasks", collect_with_kill):
+        assert (
+            cli.run(
+                [
+                    "mirror",
+                    "--input",
+                    str(source),
+                    "--target-input",
+                    str(target),
+                    "--output",
+                    output,
+                ]
+            )
+            == 1
+        )
+    assert len(list(folder.glob("worker-0/app-*/*"))) == 2
+    assert [finding.record_count for finding in open_stored_run(output, None).findings] == [1]
+
+
 def main(master, folder, check):
     settings = {
         "spark.executor.extraJavaOptions": " ".join((QUICK_JVM, *NO_VERIFICATION)),
@@ -105,7 +148,12 @@ def main(master, folder, check):
     CHECKS[check](spark, Path(folder))
 
 
-CHECKS = {"audit": check_audit, "views": check_views, "changed_records": check_changed_records}
+CHECKS = {
+    "audit": check_audit,
+    "views": check_views,
+    "changed_records": check_changed_records,
+    "mirror": check_mirror,
+}
 
 if __name__ == "__main__":
     main(*sys.argv[1:])

@@ -13,6 +13,7 @@ pytestmark = [pytest.mark.spark, pytest.mark.slow]
         "audit",
         pytest.param("views", marks=pytest.mark.full),
         pytest.param("changed_records", marks=pytest.mark.full),
+        pytest.param("mirror", marks=pytest.mark.full),
     ],
 )
 def test_an_executor_is_killed(check, tmp_path):
