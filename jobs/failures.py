@@ -1,13 +1,19 @@
-"""Turns an unforeseen error into one line for the terminal, and keeps its trace in Spark's log."""
+"""Keeps the log of a command, and turns an unforeseen error into one line for the terminal."""
 
 from __future__ import annotations
 
 import re
+import shutil
 import tempfile
+import threading
 import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
+from jobs.messages import print_message
 from pipeline.model.credentials import redact_message
+from pipeline.model.errors import AuditError, SparkNotStarted
 from pipeline.model.text import sanitise
 from pipeline.storage import store
 
@@ -18,23 +24,93 @@ _CAUSE = re.compile(
 """Matches the line of a Java or Python trace that names an exception. Py4J puts a colon before the first."""
 
 
-def place_log(output: str) -> Path:
-    """Returns where the log grows during a run: in the output, or in a new temporary folder for an object store."""
-    if store.is_remote(output):
-        return Path(tempfile.mkdtemp(prefix="audit-log-"), LOG)
-    return Path(store.join(output, LOG))
+class CommandLog:
+    """What Spark prints during a command, and the trace of an unforeseen error. After a failure, it is in the output.
 
+    Attributes:
+        path: The local file that grows. It is a temporary one if the output is in an object store.
+    """
 
-def describe(error: Exception, log: Path) -> str:
-    """Appends the trace to the log if possible, and returns one line for the terminal."""
-    where = f"The details are in {sanitise(str(log))}"
-    try:
-        with log.open("a", encoding="utf-8", errors="backslashreplace") as sink:
-            sink.write(redact_message("".join(traceback.format_exception(error))))
-    except OSError as log_error:
-        reason = log_error.strerror or log_error
-        where = f"The details could not be written to {sanitise(str(log))}: {reason}"
-    return f"{_find_root_cause(error).rstrip('.: ')}. {where}"
+    def __init__(self, output: str, *, is_temporary: bool = False) -> None:
+        """With `is_temporary`, a local output also gets the log only after a failure."""
+        self._address = store.join(output, LOG)
+        self._is_temporary = is_temporary or store.is_remote(output)
+        self._saved_bytes = 0
+        self._can_save = True
+        if self._is_temporary:
+            self.path = Path(tempfile.mkdtemp(prefix="audit-log-"), LOG)
+        else:
+            self.path = Path(self._address)
+
+    def __enter__(self) -> CommandLog:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if error is not None:
+            place = self._save()
+            if isinstance(error, SparkNotStarted):
+                error.log = place
+        if self._is_temporary and self._can_save:
+            shutil.rmtree(self.path.parent, ignore_errors=True)
+
+    def remove_earlier(self) -> None:
+        """Removes the log that an earlier failure has left in the output."""
+        store.remove(self._address)
+
+    def move_to(self, folder: str) -> None:
+        """Puts the log into the folder of a finished run. If the publishing fails, that is added there."""
+        self._address = store.join(folder, LOG)
+        has_log = self.path.exists()  # A Spark that ran already keeps its own log.
+        if not self._is_temporary:
+            if has_log:
+                shutil.move(self.path, self._address)
+            self.path = Path(self._address)
+        elif has_log:
+            content = self.path.read_bytes()
+            store.write_bytes(self._address, content)
+            self._saved_bytes = len(content)
+
+    @contextmanager
+    def explain_failure(self) -> Iterator[threading.Event]:
+        """Makes an `AuditError` of an unforeseen error. Once the yielded event is set, it counts as Ctrl-C instead."""
+        interrupted = threading.Event()
+        try:
+            yield interrupted
+        except AuditError:
+            raise
+        except Exception as error:
+            if interrupted.is_set():
+                raise KeyboardInterrupt from error
+            raise AuditError(f"the command could not finish: {self.describe(error)}") from error
+
+    def describe(self, error: Exception) -> str:
+        """Appends the trace to the log if possible, and returns one line for the terminal."""
+        try:
+            with self.path.open("a", encoding="utf-8", errors="backslashreplace") as sink:
+                sink.write(redact_message("".join(traceback.format_exception(error))))
+        except OSError as log_error:
+            reason = log_error.strerror or log_error
+            where = f"The details could not be written to {sanitise(str(self.path))}: {reason}"
+        else:
+            where = f"The details are in {self._save()}"
+        return f"{_find_root_cause(error).rstrip('.: ')}. {where}"
+
+    def _save(self) -> str:
+        """Adds what is new to the log in the output. Returns where the reader finds it."""
+        if self._is_temporary and self._can_save and self.path.exists():
+            try:
+                self._append_to_output()
+            except (AuditError, OSError) as error:
+                self._can_save = False
+                text = f"the log stays in {self.path}, because the output cannot take it: {error}"
+                print_message("warning", text)
+        return sanitise(self._address if self._can_save else str(self.path))
+
+    def _append_to_output(self) -> None:
+        if new := self.path.read_bytes()[self._saved_bytes :]:
+            earlier = store.read_bytes(self._address) if store.exists(self._address) else b""
+            store.write_bytes(self._address, earlier + new)
+            self._saved_bytes += len(new)
 
 
 def _find_root_cause(error: Exception) -> str:

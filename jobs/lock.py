@@ -16,6 +16,7 @@ from pathlib import Path
 
 from filelock import FileLock, Timeout
 
+from jobs.progress import show_progress
 from pipeline.model.errors import OutputLocked
 from pipeline.model.text import sanitise
 from pipeline.storage import store
@@ -37,14 +38,19 @@ def hold(output: str, wait_s: float = 0.0) -> Iterator[None]:
     if store.is_remote(output):
         from pipeline.storage import lease
 
-        with lease.hold(output, _HOLDER.format(**_describe_process()), wait_s):
+        with ExitStack() as stack:
+            with _show_wait(output, wait_s):
+                stack.enter_context(
+                    lease.hold(output, _HOLDER.format(**_describe_process()), wait_s)
+                )
             yield
         return
     root = Path(store.normalise(output))
     with ExitStack() as stack:
         try:
             root.mkdir(parents=True, exist_ok=True)
-            stack.enter_context(FileLock(root / LOCK_NAME, timeout=max(wait_s, 0.0)))
+            with _show_wait(output, wait_s):
+                stack.enter_context(FileLock(root / LOCK_NAME, timeout=max(wait_s, 0.0)))
             stack.callback((root / HOLDER_NAME).unlink, missing_ok=True)
             store.write_files(root, {HOLDER_NAME: [json.dumps(_describe_process())]})
         except Timeout:
@@ -56,6 +62,14 @@ def hold(output: str, wait_s: float = 0.0) -> Iterator[None]:
             raise OutputLocked(
                 f"{sanitise(output)} cannot be written: {error.strerror or error}"
             ) from None
+        yield
+
+
+@contextmanager
+def _show_wait(output: str, wait_s: float) -> Iterator[None]:
+    with show_progress() as begin_stage:
+        if wait_s > 0 and is_held(output):
+            begin_stage("waiting for another run to release its lock")
         yield
 
 

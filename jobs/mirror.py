@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import sys
-import threading
 from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
@@ -12,14 +11,16 @@ from typing import TYPE_CHECKING
 from jobs import failures, lock
 from jobs import run as audit_job
 from jobs.messages import print_message
-from jobs.progress import show_progress
+from jobs.progress import StageCallback, show_progress
 from pipeline.mirror import terminal
 from pipeline.mirror.stored_runs import StoredMirrorRun, open_stored_run
-from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.errors import UsageError
 from pipeline.report.screen import make_console
 from pipeline.settings.config import Config
-from pipeline.storage import mirror_output, store, unfinished, workers
+from pipeline.spark import web_ui
+from pipeline.storage import mirror_output, unfinished, workers
 from pipeline.tables import stored
+from pipeline.tables.job_names import name_jobs, name_stage
 from schemas.mirror import WRITTEN_TABLES
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 
 
 def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
-    result = execute(config, wait_s, spark)
+    result = execute(config, wait_s, spark, with_ui=web_ui.is_safe_to_show(config))
     with audit_job.allow_closed_pipe():
         if style == "json":
             print(json.dumps(result.summary, indent=1, sort_keys=True))
@@ -38,7 +39,9 @@ def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
     return result.summary["exit_code"]
 
 
-def execute(config: Config, wait_s: float, spark: SparkSession | Sequence[str]) -> StoredMirrorRun:
+def execute(
+    config: Config, wait_s: float, spark: SparkSession | Sequence[str], *, with_ui: bool = False
+) -> StoredMirrorRun:
     """Compares the sides under the output's lock. `spark` is a session, or options for spark-submit."""
     from pipeline.mirror.opening import open_sides  # `show` needs neither Spark nor Kafka's client.
     from pipeline.run.start import check_same_cluster
@@ -50,12 +53,13 @@ def execute(config: Config, wait_s: float, spark: SparkSession | Sequence[str]) 
     is_default = "output" not in config.model_fields_set
     output = mirror_output.choose_root(config.output, is_default=is_default)
     config = config.model_copy(update={"output": output})
-    with lock.hold(output, wait_s):
+    with lock.hold(output, wait_s), show_progress() as begin_stage:
         unfinished.mark_attempt(output)
+        begin_stage("opening the source and the target")
         opened = open_sides(config)
         check_same_cluster(stored.read_completed_runs(output), opened.source.cluster_id)
         mirror_output.claim(output)
-        return _compare(config, opened, spark)
+        return _compare(config, opened, spark, begin_stage, with_ui=with_ui)
 
 
 def _check_settings(config: Config) -> None:
@@ -77,41 +81,41 @@ def _check_settings(config: Config) -> None:
 
 
 def _compare(
-    config: Config, opened: OpenedSides, spark: SparkSession | Sequence[str]
+    config: Config,
+    opened: OpenedSides,
+    spark: SparkSession | Sequence[str],
+    show_stage: StageCallback,
+    *,
+    with_ui: bool,
 ) -> StoredMirrorRun:
     from pipeline.ingest.shares import count_cores
     from pipeline.mirror.audit import audit_mirror
     from pipeline.spark import executors, session
     from pipeline.spark.tasks import SparkTasks
 
-    log = failures.place_log(config.output)
-    log.unlink(missing_ok=True)
+    def begin_stage(stage: str, size_bytes: int = 0) -> None:
+        name_stage(stage)
+        show_stage(stage, size_bytes)
+
     is_shared = session.has_context()
-    interrupted = threading.Event()
-    try:
-        with show_progress() as begin_stage, ExitStack() as stack:
-            begin_stage("starting Spark")
-            if isinstance(spark, Sequence):
-                spark = session.build(options=spark, log=log, with_delta=False)
-            stack.enter_context(audit_job.note_interrupt(interrupted))
+    with failures.CommandLog(config.output) as log, log.explain_failure() as interrupted:
+        log.remove_earlier()
+        begin_stage("starting Spark")
+        if isinstance(spark, Sequence):
+            spark = session.build(options=spark, log=log.path, with_delta=False, with_ui=with_ui)
+        with audit_job.note_interrupt(interrupted), ExitStack() as stack:
             if not session.is_local(spark):
+                begin_stage(executors.STAGE)
                 inputs = config.inputs + config.mirror.target_inputs
                 output = executors.make_absolute(config.output)
                 stack.enter_context(
                     executors.ensure_access(spark, inputs, output, is_shared=is_shared)
                 )
             stack.enter_context(workers.use_engine(SparkTasks(spark)))
+            stack.enter_context(name_jobs(spark, "starting"))
+            begin_stage("finding the logs to compare")
             result = audit_mirror(config, opened, count_cores(spark), begin_stage)
-    except AuditError:
-        raise
-    except Exception as error:
-        if interrupted.is_set():
-            raise KeyboardInterrupt from error
-        raise audit_job.make_failure(error, log) from error
-    if log.exists():  # A Spark that ran already keeps its own log.
-        store.move_in(log, store.join(result.folder, failures.LOG))
-    if store.is_remote(config.output):
-        log.parent.rmdir()
+        log.move_to(result.folder)
     return result
 
 

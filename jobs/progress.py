@@ -1,21 +1,30 @@
-"""Shows progress: one line for each stage on a terminal, and in a pipe only the size of a fetch.
+"""Shows progress on standard error.
 
-The line of the running stage shows how many of Spark's tasks are done, the bytes per second and the time left.
+On a terminal, the line of the running stage shows how much is done, the bytes per second and the time left.
+A scheduler's log gets a line when a stage begins, and another for each minute that it lasts.
 """
 
 from __future__ import annotations
 
+import os
 import shutil
 import sys
 import threading
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from typing import Protocol, TextIO
 
-from pipeline.model.text import AnnouncedStage, sanitise
+from pipeline.model.text import sanitise
 
+CountWork = Callable[[], tuple[int, int]]
+"""Returns how much is done, and the total."""
+
+LABEL = "progress: "
 EVERY_S = 0.5
+LINE_EVERY_S = 60
 LEAST_TASKS = 4
 """With fewer tasks, the time left cannot be estimated."""
 
@@ -28,44 +37,33 @@ class StageCallback(Protocol):
 
 
 @contextmanager
-def show_progress(
-    count_work: Callable[[], tuple[int, int]] | None = None,
-) -> Iterator[StageCallback]:
+def show_progress(count_offsets: CountWork | None = None) -> Iterator[StageCallback]:
     """Yields a function to call at the beginning of each stage.
 
     Args:
-        count_work: Returns how much is done and the total, if the work is not Spark's.
+        count_offsets: Counts the work of a fetch without Spark.
     """
-    if not sys.stderr.isatty():
-        yield _announce_fetch
-        return
-    screen = _Screen(sys.stderr, count_work)
+    kind = _Screen if sys.stderr.isatty() else _Lines
+    display = kind(sys.stderr, count_offsets)
     try:
-        yield screen.begin
+        yield display.begin
     finally:
-        screen.end()
+        display.end()
 
 
-def _announce_fetch(stage: str, size_bytes: int = 0) -> None:
-    """A fetch can take hours and costs the brokers, so a scheduler's log gets its size too."""
-    if isinstance(stage, AnnouncedStage):
-        print(sanitise(stage), file=sys.stderr, flush=True)
+class _Display(ABC):
+    """Follows the stages. A thread of its own calls `_tick` while the command works."""
 
-
-class _Screen:
-    """Redraws the line of the running stage, and leaves one line for each finished stage."""
-
-    def __init__(
-        self, stream: TextIO, count_work: Callable[[], tuple[int, int]] | None = None
-    ) -> None:
-        self._count_work = count_work or _count_tasks
+    def __init__(self, stream: TextIO, count_offsets: CountWork | None) -> None:
+        self._count_work = count_offsets or _count_tasks
+        self._unit = "offsets" if count_offsets else "current tasks"
         self._stream = stream
-        self._started = self._begun = time.monotonic()
+        self._started = self._begun = self._shown = time.monotonic()
         self._stage = ""
         self._size = 0
         self._finished = threading.Event()
         self._lock = threading.Lock()
-        self._ticker = threading.Thread(target=self._tick, daemon=True)
+        self._ticker = threading.Thread(target=self._keep_ticking, daemon=True)
         self._ticker.start()
 
     def begin(self, stage: str, size_bytes: int = 0) -> None:
@@ -82,19 +80,63 @@ class _Screen:
         with self._lock:
             self._close()
 
+    def _keep_ticking(self) -> None:
+        while not self._finished.wait(EVERY_S):
+            self._tick()
+
+    def _close(self) -> None:
+        self._stage = ""
+
+    @abstractmethod
+    def _tick(self) -> None:
+        """Shows how far the stage is, if that is due."""
+
+    @abstractmethod
+    def _draw(self, more: str) -> None:
+        """Shows the stage with some more text. The caller holds the lock."""
+
+
+class _Lines(_Display):
+    """Writes whole lines, each with the time."""
+
+    def _tick(self) -> None:
+        if not self._is_due():
+            return
+        done, total = self._count_work()
+        work = f", {done:,} of {total:,} {self._unit} done" if total else ""
+        with self._lock:
+            if self._is_due():  # Another stage may have begun meanwhile.
+                self._draw(f" ({(time.monotonic() - self._begun) / 60:.0f} min{work})")
+
+    def _is_due(self) -> bool:
+        return bool(self._stage) and time.monotonic() - self._shown >= LINE_EVERY_S
+
+    def _draw(self, more: str) -> None:
+        self._shown = time.monotonic()
+        now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        try:
+            self._stream.write(f"{LABEL}{now} {self._stage}{more}\n")
+            self._stream.flush()
+        except OSError:
+            # A closed pipe or a full log must not end the audit, nor change its exit code when Python flushes again.
+            os.dup2(os.open(os.devnull, os.O_WRONLY), self._stream.fileno())
+
+
+class _Screen(_Display):
+    """Redraws the line of the running stage, and leaves one line for each finished stage."""
+
     def _close(self) -> None:
         if self._stage:
             self._draw(_format_elapsed(time.monotonic() - self._begun, self._size))
             self._stream.write("\n")
-            self._stage = ""
+        super()._close()
 
     def _tick(self) -> None:
-        while not self._finished.wait(EVERY_S):
-            done, tasks = self._count_work()
-            with self._lock:
-                if self._stage:
-                    elapsed = time.monotonic() - self._begun
-                    self._draw(format_progress(done, tasks, elapsed, self._size))
+        done, tasks = self._count_work()
+        with self._lock:
+            if self._stage:
+                elapsed = time.monotonic() - self._begun
+                self._draw(format_progress(done, tasks, elapsed, self._size))
 
     def _draw(self, more: str) -> None:
         width = shutil.get_terminal_size().columns - 1

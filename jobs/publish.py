@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from jobs import failures, lock
 from jobs.messages import print_message
+from jobs.progress import show_progress
 from pipeline.model.address import explain_missing_connector
 from pipeline.model.credentials import redact, redact_arguments
 from pipeline.model.errors import AuditError, UnsupportedEnvironment
@@ -16,11 +17,14 @@ from pipeline.model.installation import get_launcher
 from pipeline.spark import tuning
 from pipeline.spark_compat import choose_delta_jar, read_release
 from pipeline.storage import mirror_output
+from pipeline.tables.job_names import name_jobs
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
     from pipeline.audit import AuditResult
+
+STAGE = "publishing"
 
 
 class NotPublished(AuditError):
@@ -47,7 +51,7 @@ def check_session(spark: SparkSession, target: str) -> None:
     from pipeline.publishing import target as targets
     from pipeline.spark import session
 
-    with session.add_delta(spark) as with_delta:
+    with session.add_delta(spark) as with_delta, name_jobs(with_delta, "checking the target"):
         targets.check_session(with_delta, target)
 
 
@@ -57,24 +61,39 @@ def publish_stored(
     target: str,
     spark: SparkSession | Sequence[str],
     wait_s: float = 0.0,
+    *,
+    with_ui: bool = False,
 ) -> None:
     """Publishes a completed run, by default the newest. `spark` is a session, or options for spark-submit."""
     from jobs import sql
     from pipeline.publishing.rows import read_publication
+    from pipeline.spark import session
 
     mirror_output.refuse(output)
     check_package()
     read_publication(output, run_id)  # A mistake is reported before the lock creates the output.
-    with lock.hold(output, wait_s):
+    with lock.hold(output, wait_s), failures.CommandLog(output, is_temporary=True) as log:
         _, run_id, warning = sql.choose_run(output, run_id)
         if warning:
             print_message("warning", warning)
-        running = sql.start_spark(spark, with_delta=True) if isinstance(spark, Sequence) else spark
-        check_session(running, target)
-        publish_run(output, run_id, target, spark)
+        with log.explain_failure(), show_progress() as begin_stage:
+            begin_stage("starting Spark")
+            running = (
+                session.build(options=spark, log=log.path, with_ui=with_ui)
+                if isinstance(spark, Sequence)
+                else spark
+            )
+            check_session(running, target)
+        publish_run(output, run_id, target, spark, log)
 
 
-def publish_run(output: str, run_id: str, target: str, spark: SparkSession | Sequence[str]) -> None:
+def publish_run(
+    output: str,
+    run_id: str,
+    target: str,
+    spark: SparkSession | Sequence[str],
+    log: failures.CommandLog,
+) -> None:
     """Publishes a run, or raises `NotPublished`. The caller holds the output's lock, and has checked the session."""
     from pipeline.publishing import merge, rows
     from pipeline.spark import session
@@ -82,11 +101,17 @@ def publish_run(output: str, run_id: str, target: str, spark: SparkSession | Seq
     options = spark if isinstance(spark, Sequence) else ()
     running = session.build(options=options) if isinstance(spark, Sequence) else spark
     try:
-        with session.add_delta(running) as with_delta, tuning.tune_session(with_delta, 0):
+        with (
+            show_progress() as begin_stage,
+            session.add_delta(running) as with_delta,
+            tuning.tune_session(with_delta, 0),
+            name_jobs(with_delta, STAGE),
+        ):
+            begin_stage(STAGE)
             newer_id = merge.publish(with_delta, target, rows.read_publication(output, run_id))
     except Exception as error:
         is_explained = isinstance(error, AuditError)
-        cause = str(error) if is_explained else failures.describe(error, failures.place_log(output))
+        cause = str(error) if is_explained else log.describe(error)
         if advice := explain_missing_connector(str(error)):
             cause = f"{cause.rstrip('.')}. {advice}"
         words = ["publish", "--output", output, "--run-id", run_id, "--publish", target]

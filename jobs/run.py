@@ -24,7 +24,7 @@ from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import CONF, qualify_module
 from pipeline.model.summary import describe_loss
 from pipeline.settings.config import Config, load
-from pipeline.spark import java, options, tuning
+from pipeline.spark import java, options, tuning, web_ui
 from pipeline.storage import mirror_output, store, unfinished
 from pipeline.storage.latest_run import read_latest_summary
 
@@ -100,7 +100,9 @@ def run(
             result = _continue_run(config, wait_s, spark, given_options)
             is_sample = False
         else:
-            result = execute(config, wait_s, spark, is_sample=is_sample)
+            result = execute(
+                config, wait_s, spark, is_sample=is_sample, with_ui=web_ui.is_safe_to_show(config)
+            )
     except publish.NotPublished as error:
         if error.result is not None:
             _show(error.result, style, config.run_id, with_details=with_details)
@@ -142,7 +144,7 @@ def _continue_run(
                 f"note: these settings have changed since the previous step: {', '.join(changed)}",
                 file=sys.stderr,
             )
-        return _audit(config, spark, earlier)
+        return _audit(config, spark, earlier, with_ui=web_ui.is_safe_to_show(config))
 
 
 def execute(
@@ -152,6 +154,7 @@ def execute(
     *,
     is_sample: bool = False,
     running: SparkSession | None = None,
+    with_ui: bool = False,
 ) -> AuditResult:
     """Checks the settings and audits under the output's lock, in the session `running` if there is one."""
     with attempts.note_attempt(config), ExitStack() as stack:
@@ -163,7 +166,7 @@ def execute(
         stack.enter_context(lock.hold(config.output, wait_s))
         if config.cluster.bootstrap_server and config.cluster.copy_folder:
             stack.enter_context(lock.hold(config.cluster.copy_folder, wait_s))
-        return _audit(config, running or spark)
+        return _audit(config, running or spark, with_ui=with_ui)
 
 
 def _check_settings(config: Config, spark: Sequence[str]) -> None:
@@ -227,8 +230,10 @@ def hold_finished_output(config: Config, wait_s: float) -> Iterator[None]:
             yield
         except AuditError:
             raise
-        except Exception as error:
-            raise make_failure(error, failures.place_log(config.output)) from error
+        except Exception:
+            # The log is opened only now, because these commands otherwise need no temporary folder.
+            with failures.CommandLog(config.output) as log, log.explain_failure():
+                raise
 
 
 def show_revisited(
@@ -246,7 +251,14 @@ def publish_stored(config: Config, wait_s: float, spark: Sequence[str]) -> None:
             "publish needs a target. Give --publish TARGET, or set publish in the settings."
         )
     check_spark(spark)
-    publish.publish_stored(config.output, config.run_id, config.publish, spark, wait_s)
+    publish.publish_stored(
+        config.output,
+        config.run_id,
+        config.publish,
+        spark,
+        wait_s,
+        with_ui=web_ui.is_safe_to_show(config),
+    )
 
 
 def _lacks_figures(config: Config) -> bool:
@@ -358,51 +370,45 @@ def _get_target(config: Config) -> str | None:
 
 
 def _audit(
-    config: Config, spark: SparkSession | Sequence[str], earlier: StepRecord | None = None
+    config: Config,
+    spark: SparkSession | Sequence[str],
+    earlier: StepRecord | None = None,
+    *,
+    with_ui: bool = False,
 ) -> AuditResult:
     if target := _get_target(config):
         publish.check_package()
-    log = failures.place_log(config.output)
-    log.unlink(missing_ok=True)
-    interrupted = threading.Event()
-    try:
+    # Spark may stop when the executors lose their access, so that has to wait for the publishing.
+    with (
+        failures.CommandLog(config.output) as log,
+        log.explain_failure() as interrupted,
+        ExitStack() as access,
+    ):
+        log.remove_earlier()
         if config.stage in ("detect", "audit"):
             unfinished.mark(config.output, config.run_id)
-        # Spark may stop when the executors lose their access, so that has to wait for the publishing.
-        with ExitStack() as access:
-            with show_progress() as begin_stage:
-                begin_stage("starting Spark")
-                result = _with_spark(
-                    config,
-                    spark,
-                    earlier,
-                    access=access,
-                    log=log,
-                    begin_stage=begin_stage,
-                    interrupted=interrupted,
-                )
-            for warning in result.warnings:
-                print(f"warning: {warning}", file=sys.stderr)
-            if log.exists():  # A Spark that ran already keeps its own log.
-                store.move_in(log, store.join(result.output_dir, failures.LOG))
-            if store.is_remote(config.output):
-                log.parent.rmdir()
-            if target:
-                publish.publish_run(config.output, result.run_id, target, spark)
-        return result
-    except publish.NotPublished as error:
-        error.result = result
-        raise
-    except AuditError:
-        raise
-    except Exception as error:
-        if interrupted.is_set():
-            raise KeyboardInterrupt from error
-        raise make_failure(error, log) from error
-
-
-def make_failure(error: Exception, log: Path) -> AuditError:
-    return AuditError(f"the command could not finish: {failures.describe(error, log)}")
+        with show_progress() as begin_stage:
+            begin_stage("starting Spark")
+            result = _with_spark(
+                config,
+                spark,
+                earlier,
+                access=access,
+                log=log.path,
+                begin_stage=begin_stage,
+                interrupted=interrupted,
+                with_ui=with_ui,
+            )
+        for warning in result.warnings:
+            print(f"warning: {warning}", file=sys.stderr)
+        log.move_to(result.output_dir)
+        if target:
+            try:
+                publish.publish_run(config.output, result.run_id, target, spark, log)
+            except publish.NotPublished as error:
+                error.result = result
+                raise
+    return result
 
 
 def _with_spark(
@@ -414,6 +420,7 @@ def _with_spark(
     log: Path,
     begin_stage: StageCallback,
     interrupted: threading.Event,
+    with_ui: bool,
 ) -> AuditResult:
     """Starts Spark while the pipeline is imported, and runs the audit.
 
@@ -439,7 +446,11 @@ def _with_spark(
         pool.submit(import_module, qualify_module("pipeline.gate.checkpoint"))
         running = (
             session.build(
-                options=spark, log=log, with_delta=bool(target or tables), input_bytes=session_bytes
+                options=spark,
+                log=log,
+                with_delta=bool(target or tables),
+                input_bytes=session_bytes,
+                with_ui=with_ui,
             )
             if isinstance(spark, Sequence)
             else spark
@@ -452,7 +463,7 @@ def _with_spark(
 
         with note_interrupt(interrupted), ExitStack() as stack:
             if not session.is_local(running):
-                begin_stage("waiting for an executor")
+                begin_stage(executors.STAGE)
                 output = executors.make_absolute(config.output)
                 config = config.model_copy(update={"output": output})
                 inputs = config.inputs + config.state_dirs

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
-
 from pyspark.sql import SparkSession
 
 from pipeline.delivery.due.selection import check_conditions
@@ -30,6 +28,7 @@ from pipeline.stages.spark_jobs import write_spark_jobs
 from pipeline.stages.streams import check_streams_state
 from pipeline.stages.truncations import find_truncations
 from pipeline.stages.verdict import reach_verdict
+from pipeline.tables.job_names import JobThreads
 
 __all__ = ["VERSION", "AuditResult", "run"]
 
@@ -80,7 +79,7 @@ def _replay(run: Run, step: AuditStep) -> None:
     step.begin_stage("replaying coordinators and offsets")
     write_replicas(run)
     independent = (replay_offsets, compare_replicas, find_truncations, write_cluster_tables)
-    with ThreadPoolExecutor(len(independent)) as pool:
+    with JobThreads(len(independent)) as pool:
         others = [pool.submit(stage, run) for stage in independent]
         replay_coordinators(run)
         figures = pool.submit(prepare_findings, run)

@@ -7,10 +7,10 @@ anything is installed, so PySpark is imported only inside the functions.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from pipeline.model.errors import UnsupportedEnvironment
 
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import DataType
 
+Result = TypeVar("Result")
 Release = tuple[int, ...]
 """The major and the minor version."""
 
@@ -100,6 +101,16 @@ def silence_query_log() -> Iterator[None]:
     finally:
         for logger in enabled:
             logger.disabled = False
+
+
+def inherit_job_properties(spark: SparkSession, work: Callable[[], Result]) -> Callable[[], Result]:
+    """Returns work for another thread, whose jobs get this thread's group, description, pool and tags."""
+    from pyspark import inheritable_thread_target
+
+    wrap = (
+        inheritable_thread_target(spark) if read_release() >= (4, 0) else inheritable_thread_target
+    )
+    return cast("Callable[[], Result]", wrap(work))
 
 
 def create_frame(spark: SparkSession, rows: pa.Table, ddl: str | None = None) -> DataFrame:

@@ -14,6 +14,7 @@ from pyspark.sql import functions as F
 
 from pipeline.ingest.tasks import PART_BYTES, Task, balance_tasks, sum_costs
 from pipeline.spark_compat import create_frame, repartition_by_id
+from pipeline.tables.job_names import name_subject
 
 _SHARES_PER_CORE = 3
 """Some bytes take longer to decode than others. With several shares for each core, the cores still finish together."""
@@ -24,7 +25,8 @@ def count_cores(spark: SparkSession) -> int:
     if configured := spark.conf.get("spark.default.parallelism", None):
         return max(int(configured), 1)
     # A session of Spark Connect has no context to ask, but a range gets one partition for each core.
-    (last,) = spark.range(1 << 16).select(F.spark_partition_id()).tail(1)
+    with name_subject("counting the cores"):
+        (last,) = spark.range(1 << 16).select(F.spark_partition_id()).tail(1)
     return int(last[0]) + 1
 
 

@@ -24,7 +24,6 @@ from pipeline.mirror.live_logs import LiveLog
 from pipeline.mirror.sides import MirrorSide
 from pipeline.mirror.topics import TopicPairs, pair_topics
 from pipeline.model.errors import AuditError, UsageError
-from pipeline.model.text import AnnouncedStage
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster, Selection
 from pipeline.storage import store
@@ -90,7 +89,7 @@ class LiveSide:
         )
         config = self._config.model_copy(update={"selection": selection})
         progress = fetching.FetchProgress(
-            lambda stage, size: begin_stage(AnnouncedStage(f"{self._role}: {stage}"), size)
+            lambda stage, size: begin_stage(f"{self._role}: {stage}", size)
         )
         started_ms = time.time_ns() // 1_000_000
         with _name_side(self._role):

@@ -89,6 +89,18 @@ class InputReadError(StorageError):
         )
 
 
+class SparkNotStarted(AuditError):
+    """Spark's JVM ended at once. `log` is where its messages are, unless they went to standard error."""
+
+    def __init__(self, log: str | None) -> None:
+        super().__init__(log)
+        self.log = log
+
+    def __str__(self) -> str:
+        where = f". Look for the reason in {self.log}" if self.log else ""
+        return f"Spark did not start{where}"
+
+
 class OutputChanged(AuditError):
     """The tables no longer hold what an audit stored."""
 

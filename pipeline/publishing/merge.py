@@ -22,6 +22,7 @@ from pipeline.settings.values import quote_name
 from pipeline.spark import session
 from pipeline.spark_compat import create_frame
 from pipeline.storage.arrow import parse_ddl
+from pipeline.tables.job_names import name_subject
 from schemas.published import AFFECTED_RANGE, FINDING, METRIC, RUN, PublishedTable
 
 _PAUSES_S = (1, 2, 4, 8, 16)
@@ -60,7 +61,8 @@ def _merge_tables(
     run_id = publication.run["run_id"]
     is_own = F.col("run_id") == run_id
     is_latest = F.col("is_latest")
-    rivals = runs.read().where(is_own | is_latest).drop("summary").collect()
+    with name_subject(f"reading {RUN.name}"):
+        rivals = runs.read().where(is_own | is_latest).drop("summary").collect()
     newer_ids = [str(row.run_id) for row in rivals if publication.is_older_than(row.asDict())]
     if run_id in newer_ids:
         return str(run_id)
@@ -112,12 +114,13 @@ class _ClusterRows:
         changes = changed.withColumn("is_deleted", F.lit(False)).unionByName(
             absent.withColumn("is_deleted", F.lit(not if_absent))
         )
-        if changes.isEmpty():
-            return
-        if session.is_connect(self._target.spark):
-            self._merge_with_sql(changes)
-        else:
-            self._merge_with_api(changes)
+        with name_subject(f"merging into {table.name}"):
+            if changes.isEmpty():
+                return
+            if session.is_connect(self._target.spark):
+                self._merge_with_sql(changes)
+            else:
+                self._merge_with_api(changes)
 
     def _merge_with_api(self, changes: DataFrame) -> None:
         is_same_row = (F.col("old.cluster_id") == self._cluster_id) & _are_equal(self._table.key)

@@ -15,6 +15,7 @@ from pipeline.model.installation import get_launcher
 from pipeline.settings.values import quote_name, split_schema_name
 from pipeline.spark import session
 from pipeline.spark_compat import silence_query_log
+from pipeline.tables.job_names import name_subject
 from schemas import published
 from schemas.published import PublishedTable
 from schemas.table import Column
@@ -82,6 +83,7 @@ def check_session(spark: SparkSession, target: str) -> None:
         _check_is_permanent(spark, target)
 
 
+@name_subject("opening the tables")
 def open_tables(spark: SparkSession, target: str) -> dict[PublishedTable, TargetTable]:
     """Opens all tables, and adds the tables and columns that are missing.
 

@@ -22,9 +22,11 @@ from pipeline.model.text import sanitise
 from pipeline.spark import session
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import files, store
+from pipeline.tables.job_names import name_jobs
 
 Result = TypeVar("Result")
 
+STAGE = "waiting for an executor"
 INPUT_UNREADABLE = "it is missing or unreadable there"
 INPUT_REFUSED = "the storage refuses access or does not answer"
 _KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
@@ -123,7 +125,8 @@ def _logs_network_traffic(spark: SparkSession) -> bool:
     manager = "org.apache.logging.log4j.LogManager"
     on_driver = getattr(spark._jvm, manager).getLogger(_TRAFFIC_LOGGER).toString()
     call = f"reflect('{manager}', 'getLogger', '{_TRAFFIC_LOGGER}')"
-    ((on_executor,),) = spark.range(1).selectExpr(call).collect()
+    with name_jobs(spark, STAGE):
+        ((on_executor,),) = spark.range(1).selectExpr(call).collect()
     return any(re.search(r":(TRACE|ALL)\b", logger) for logger in (on_driver, on_executor))
 
 
@@ -142,7 +145,8 @@ def _probe_access(
 
 
 def _call_on_executor(spark: SparkSession, function: Callable[[], Result]) -> Result:
-    return next(SparkTasks(spark).map(lambda _: function(), [0]))
+    with name_jobs(spark, STAGE):
+        return next(SparkTasks(spark).map(lambda _: function(), [0]))
 
 
 def make_absolute(address: str) -> str:

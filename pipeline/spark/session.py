@@ -26,7 +26,7 @@ from pyspark.errors import PySparkRuntimeError
 from pyspark.java_gateway import launch_gateway
 from pyspark.sql import SparkSession
 
-from pipeline.model.errors import AuditError, UnsupportedEnvironment
+from pipeline.model.errors import AuditError, SparkNotStarted, UnsupportedEnvironment
 from pipeline.model.installation import CODE_FOLDERS, CONF, IMPORT_ROOT, IS_WHEEL, qualify_module
 from pipeline.model.text import sanitise
 from pipeline.spark import java, versions
@@ -59,10 +59,10 @@ TEMP_BYTES = 16 << 20
 
 _SETTINGS = {
     "spark.app.name": "kafka-transaction-audit",
-    "spark.ui.enabled": "false",
-    # Spark's own pattern lets the keys of Azure and Google into its event log.
+    # Spark's own pattern lets the keys of Azure and Google, and logins in addresses, into its UI and its event log.
     "spark.redaction.regex": (
         r"(?i)secret|password|token|(access|account|private|storage)[._]?key|[._]sas[._]|sig=|connection_string"
+        r"|credential\b|://[^/\s:@]+:[^\s@]+@"
     ),
     # On a busy machine, Spark would log the start of a job at INFO, with all settings and their secrets.
     "spark.scheduler.listenerbus.logSlowEvent": "false",
@@ -82,6 +82,7 @@ _SETTINGS = {
     "spark.hadoop.parquet.block.size": str(32 << 20),
 }
 """Delta writes no checksum files: it would compute each with a Spark job of its own."""
+_UI = "spark.ui.enabled"
 _OWN_JVM = "spark.kafkaAudit.ownsJvm"
 _DELTA_EXTENSION = "io.delta.sql.DeltaSparkSessionExtension"
 _DELTA_CATALOG = "org.apache.spark.sql.delta.catalog.DeltaCatalog"
@@ -106,6 +107,7 @@ def build(
     input_bytes: int = PLANNED_ONCE_BYTES,
     java_flags: Sequence[str] = (),
     with_delta: bool = True,
+    with_ui: bool = False,
 ) -> SparkSession:
     """Start Spark, or return the session that runs.
 
@@ -117,6 +119,7 @@ def build(
             `FIRST_TIER_BYTES`, which begins faster and runs slower. See also `tuning.choose_settings`.
         java_flags: more flags for the JVM of the driver.
         with_delta: offer Delta's format and SQL commands where its JARs are installed.
+        with_ui: leave the web UI to Spark's default, unless the master is local. See `web_ui`.
 
     Raises:
         UnsupportedEnvironment: Java or Spark do not fit.
@@ -134,6 +137,9 @@ def build(
     conf = SparkConf()
     has_local_master = not is_submitted() and conf.get("spark.master", "").startswith("local")
     own = _choose_start_settings(conf, jars, input_bytes, has_local_master=has_local_master)
+    is_on_cluster = not conf.get("spark.master", "").startswith("local")
+    if not (with_ui and is_on_cluster) and not conf.contains(_UI):
+        own[_UI] = "false"
     spark = SparkSession.builder.config(map=own).getOrCreate()
     for name, value in choose_settings(spark, input_bytes).items():
         spark.conf.set(name, value)
@@ -375,8 +381,7 @@ def _start(settings: dict[str, str], options: Sequence[str], log: Path | None) -
             with log.open("ab") as sink:
                 gateway = launch_gateway(conf, {"stdout": sink, "stderr": subprocess.STDOUT})
     except PySparkRuntimeError:
-        where = f". Look for the reason in {log}" if log else ""
-        raise AuditError(f"Spark did not start{where}") from None
+        raise SparkNotStarted(str(log) if log else None) from None
     SparkContext._ensure_initialized(gateway=gateway, conf=conf)
 
 

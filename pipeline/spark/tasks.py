@@ -16,6 +16,7 @@ from pipeline.model.errors import AuditError, StorageError
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import Function
 from pipeline.storage.workers import Result, Share
+from pipeline.tables.job_names import name_code, name_subject
 
 _TASKS_PER_JOB = 32
 """The driver holds the results of one job at a time. A cluster with many cores gets larger jobs."""
@@ -67,7 +68,8 @@ class SparkTasks(NamedTuple):
                 yield number, error  # Spark would make a Java stack trace of it.
 
         work = pack_shares(self.spark, list(enumerate(shares)))
-        return _collect(work.mapInArrow(_apply_to_shares(run_task), _NUMBERED))
+        with name_subject(f"tasks of {name_code(function)}"):
+            return _collect(work.mapInArrow(_apply_to_shares(run_task), _NUMBERED))
 
 
 def _is_transient(error: object) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 
 import pyarrow as pa
 
@@ -23,6 +22,7 @@ from pipeline.silver.ledger.logs import (
 )
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
+from pipeline.tables.job_names import JobThreads
 from pipeline.tables.spark_reader import make_local_frame, map_scans
 from schemas import applications, silver
 from schemas.applications import (
@@ -45,7 +45,7 @@ def write_ledger(run: Run, begin_stage: Callable[[str], None]) -> None:
     begin_stage(STAGE)
     logs = describe_logs(run.to_facts())
     has_transactions = any(address.has_transactions for address in addresses)
-    with ThreadPoolExecutor(1) as pool:
+    with JobThreads(1) as pool:
         outputs = pool.submit(_write_outputs, run, logs)
         _write_inputs(run, logs, addresses)
         outputs.result()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from operator import attrgetter
 
@@ -36,6 +35,7 @@ from pipeline.spark.tuning import allow_older_versions, tune_for_tables
 from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
 from pipeline.tables.cluster_failures import needs_new_rows
+from pipeline.tables.job_names import JobThreads, name_subject
 from pipeline.tables.kept_rows import watch_records
 from pipeline.tables.spark_reader import to_frame
 from schemas.delivery import (
@@ -115,7 +115,8 @@ class _Stage:
                 undecided = self.compare(planned, may_continue=True)
                 while undecided:
                     undecided = self.compare(undecided, may_continue=False)
-                self.write()
+                with name_subject("counting the results"):
+                    self.write()
         except Exception as error:
             if needs_new_rows(error):
                 return False
@@ -128,7 +129,7 @@ class _Stage:
 
     def plan(self, entries: Sequence[DeclaredApplication]) -> list[PipelineWindows]:
         # Both the log and the settings belong to the whole session, so no thread may change them.
-        with silence_query_log(), ThreadPoolExecutor(_PIPELINES_AT_ONCE) as pool:
+        with silence_query_log(), JobThreads(_PIPELINES_AT_ONCE) as pool:
             opened = list(filter(None, pool.map(self._open, entries)))
             is_large = any(own.is_large for own in opened)
             with self._tune(is_large=is_large):
@@ -170,10 +171,11 @@ class _Stage:
         with (
             self._tune(is_large=is_large),
             silence_query_log(),
-            ThreadPoolExecutor(_PIPELINES_AT_ONCE) as pool,
+            JobThreads(_PIPELINES_AT_ONCE) as pool,
         ):
-            result = ranges.keep_result(compare(self._run, requests, self._hash_key))
-            totals = group_rows(ranges.collect_totals(result), attrgetter("request"))
+            with name_subject("matching the records"):
+                result = ranges.keep_result(compare(self._run, requests, self._hash_key))
+                totals = group_rows(ranges.collect_totals(result), attrgetter("request"))
             decisions = {}
             for number, own in enumerate(pipelines):
                 judgement = Judgement(own, requests[number], totals[number], is_whole=is_whole[own])
@@ -238,7 +240,7 @@ class _Stage:
         is_large = self._logs.facts.is_continued and any(
             own.windows.is_large and own.is_whole for own in self._judgements
         )
-        with self._tune(is_large=is_large), ThreadPoolExecutor(1) as pool:
+        with self._tune(is_large=is_large), JobThreads(1) as pool:
             counter = pool.submit(InputCounter, self._run, self._judgements)
             faults = self._write_ranges()
         self._write_dead_letters()
@@ -289,9 +291,10 @@ class _Stage:
 
     @contextmanager
     def _note_obstacle(self, entry: DeclaredApplication) -> Iterator[None]:
-        """One pipeline that cannot be compared does not stop the others."""
+        """One pipeline that cannot be compared does not stop the others. Its jobs have its place in the settings."""
         try:
-            yield
+            with name_subject(f"applications.{self._run.config.applications.index(entry)}"):
+                yield
         except (NotComparable, WrongTable) as error:
             self._add_obstacle(entry, error.obstacle, str(error))
 

@@ -6,7 +6,7 @@ Spark selects the few rows that may show a fault, and each detector makes findin
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -37,6 +37,7 @@ from pipeline.run.topic_scope import refer_to_administrator
 from pipeline.run.verdict import selection
 from pipeline.silver.facts import Facts
 from pipeline.silver.run import Run
+from pipeline.tables.job_names import JobThreads
 from schemas import gold
 
 _QUERIES_AT_ONCE = 6
@@ -62,7 +63,7 @@ def prepare_findings(run: Run) -> None:
 
 
 def _start_counting(
-    pool: ThreadPoolExecutor, facts: Facts, unmet_needs: Mapping[str, str | None]
+    pool: JobThreads, facts: Facts, unmet_needs: Mapping[str, str | None]
 ) -> list[Future[object]]:
     """Starts the two longest series of queries side by side. Their detector would run one after the other."""
     if unmet_needs.get(application_offsets.DETECTOR.code):
@@ -88,7 +89,7 @@ def detect_findings(run: Run, origin: Origin, begin_stage: Callable[[str], None]
     stored_proofs = StoredProofs(run.tables, origin, run.plan.cluster_id)
     unmet_needs = find_unmet_needs(facts)
     memory = stored_proofs.recall(run.earlier_runs)
-    with ThreadPoolExecutor(_QUERIES_AT_ONCE) as pool:
+    with JobThreads(_QUERIES_AT_ONCE) as pool:
         counting = _start_counting(pool, facts, unmet_needs)
         writing = pool.submit(metrics.write_metrics, run)
         drawing = pool.submit(write_figures, run, pool.map)

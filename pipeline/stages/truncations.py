@@ -20,6 +20,7 @@ from pipeline.silver.run import Run
 from pipeline.silver.truncations import Divergence, LostRange, compare_outlines
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import RUN
+from pipeline.tables.job_names import name_subject
 from pipeline.tables.spark_reader import format_replica_filter, make_local_frame, to_frame
 from schemas import bronze
 from schemas.table import Table
@@ -71,6 +72,8 @@ def _read_losses(
         logs=make_local_frame(run.spark, logs, lost_records.TRUNCATED_LOGS),
     )
     losses = defaultdict(list)
-    for row in collect_arrow(ranges).to_pylist():
+    with name_subject("finding truncated records"):
+        rows = collect_arrow(ranges).to_pylist()
+    for row in rows:
         losses[row["number"]].append(build_row(LostRange, row))
     return losses

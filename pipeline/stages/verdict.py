@@ -31,6 +31,7 @@ from pipeline.silver import views
 from pipeline.silver.run import Run
 from pipeline.stages.findings import Detected
 from pipeline.tables import stored
+from pipeline.tables.job_names import name_subject
 from pipeline.tables.spark_reader import make_local_frame
 from schemas import gold
 from schemas.table import Table
@@ -43,7 +44,8 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
     summary = describe_run(run, origin, detected.unmet_needs, findings)
     summary["duplicate_keys"] = count_duplicate_keys(run.select, run.tables)
     if config.gate.records.rules:
-        summary["records"] = measure_records(hide_payloads(run, origin.lost_for_rules))
+        with name_subject("gate.records"):
+            summary["records"] = measure_records(hide_payloads(run, origin.lost_for_rules))
     retained_ids = expiry.list_retained_runs(run.output, run.run_id, config.keep_runs)
     retained_runs = [row for row in run.earlier_runs if row["run_id"] in retained_ids]
     facts = run.to_facts()
@@ -73,7 +75,8 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
         conclude, run.tables, summary, findings=findings, suppressions=detected.suppressions
     )
     if config.gate.suites:
-        summary["suites"] = _run_own_suites(run, judge)
+        with name_subject("gate.suites"):
+            summary["suites"] = _run_own_suites(run, judge)
     return judge(config)
 
 

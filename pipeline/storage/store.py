@@ -18,7 +18,6 @@ import io
 import os
 import posixpath
 import re
-import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -268,15 +267,6 @@ def _write_locally(folder: Path, files: Mapping[str, Iterable[bytes]]) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
-
-
-def move_in(file: Path, address: str) -> None:
-    """Moves a local file into an output."""
-    if is_remote(address):
-        write_bytes(address, file.read_bytes())
-        file.unlink()
-    else:
-        shutil.move(file, normalise(address))
 
 
 def copy_file(address: str, target: str) -> None:

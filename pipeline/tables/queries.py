@@ -22,6 +22,7 @@ from pipeline.spark_compat import collect_arrow, make_nullable, prepare_for_join
 from pipeline.storage import store
 from pipeline.storage.arrow import parse_ddl
 from pipeline.tables.cluster_failures import needs_new_rows
+from pipeline.tables.job_names import name_code, name_subject
 from pipeline.tables.kept_rows import keep_rows
 from pipeline.tables.run_tables import Memo, RunTables
 from pipeline.tables.search import Search
@@ -203,7 +204,7 @@ def _plan_query(
             r"(?<![\w:']):(\w+)", lambda name: _format_argument(query, name[1], arguments), sql
         ).format(**views, **inputs)
 
-    with ExitStack() as stack:
+    with name_subject(_name_query(query)), ExitStack() as stack:
         inputs = {
             name: stack.enter_context(register_view(make_local_frame(spark, arguments[name], ddl)))
             for name, ddl in query.inputs.items()
@@ -218,6 +219,12 @@ def _plan_query(
             inputs[name] = stack.enter_context(register_view(spark.sql(bind(sql))))
         columns = ", ".join(f"`{name}`" for name in query.columns)
         yield spark.sql(f"SELECT {columns} FROM ({bind(query.sql)}\n)")
+
+
+def _name_query(query: Query[Any]) -> str:
+    """Several queries may share a type of row, so the name also has what the query reads."""
+    sources = sorted({*query.table_names, *query.sources} or query.inputs)
+    return f"query {name_code(query.row_type)} on {', '.join(sources)}"
 
 
 def chain_views(views: Mapping[str, str], **frames: DataFrame) -> DataFrame:

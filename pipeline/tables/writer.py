@@ -17,6 +17,7 @@ from pipeline.spark_compat import collect_arrow
 from pipeline.storage import commits, parquet
 from pipeline.storage.parquet import RUN, File, Function, TableRows
 from pipeline.tables import stored
+from pipeline.tables.job_names import name_subject
 from schemas.table import Table
 
 
@@ -52,7 +53,8 @@ def replace_all(rows: TaskRows, written: Sequence[Table], output: str, run_id: s
             lambda batches: parquet.write_in_task(make(batches), folders, f"{RUN}={run_id}"),
             parquet.WRITTEN,
         )
-        files = [File(**row) for row in collect_arrow(reports).to_pylist()]
+        with name_subject(f"writing {', '.join(table.full_name for table in written)}"):
+            files = [File(**row) for row in collect_arrow(reports).to_pylist()]
     for table in written:
         if table is not written[0]:
             commits.call_hook("before", table)

@@ -37,7 +37,7 @@ from tests.lab.secured import PASSWORD, run_secured
 from tests.support import harness
 from tests.support.counts import IS_LARGE
 from tests.support.doubts import list_doubts
-from tests.support.texts import has_facts
+from tests.support.texts import has_facts, list_messages
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 BULK_BATCHES = 200
@@ -163,7 +163,7 @@ def test_a_denied_topic_is_noticed_without_describe_on_the_cluster(lab, tmp_path
 def test_mistakes_are_one_line(lab, tmp_path, capsys, job):
     def fail(*options):
         code = cli.run([job, "--output", str(tmp_path), *options])
-        (line,) = capsys.readouterr().err.splitlines()
+        (line,) = list_messages(capsys.readouterr().err)
         return f"{code} {line}"
 
     assert "password" in fail(*_log_in(lab, password="wrong"))
@@ -226,7 +226,7 @@ def test_the_command_judges_contents_and_leaves_no_secret(lab, tmp_path):
     process = run_module("jobs", *options)
     print(process.stdout)
     assert process.returncode == 1, process.stderr
-    assert re.match(r".*\d [kMG]B", process.stderr)
+    assert re.search(r"\d [kMG]B", process.stderr)
     assert "doubled: 20 " in process.stdout
     details = run_module("jobs", "report", "--details", "--output", output).stdout
     assert f"kafka-transactions.sh --bootstrap-server {options[1]} --command-config" in details

@@ -14,9 +14,10 @@ from pyarrow import fs
 
 from pipeline.model.installation import CONF, SAMPLE
 from pipeline.report.expectation import find_mismatches
-from pipeline.spark.executors import INPUT_REFUSED, INPUT_UNREADABLE
+from pipeline.spark.executors import INPUT_REFUSED, INPUT_UNREADABLE, STAGE
 from pipeline.storage import store
 from pipeline.storage.failures import FailureCause
+from pipeline.tables.job_names import DESCRIPTION
 from tests.e2e.processes import (
     QUICK_JVM,
     format_settings,
@@ -27,7 +28,7 @@ from tests.e2e.processes import (
 )
 from tests.reliability.test_leaks import find_leaks
 from tests.storage import servers, stores
-from tests.support.texts import has_parts
+from tests.support.texts import has_parts, list_messages
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 Audit = Callable[..., CompletedProcess[str]]
@@ -93,6 +94,9 @@ def assert_findings_of_sample(process: CompletedProcess[str], output: str) -> No
 def test_input_and_output_in_shared_folders(audit: Audit, folder: Path) -> None:
     assert_findings_of_sample(audit("../logs", "../output"), str(folder / "output"))
     assert list(folder.glob("worker-0/app-*/*/audit-code.zip")), "no executor received the code"
+    events = "".join(file.read_text() for file in folder.glob("*/events/*/events_*"))
+    assert f'"{DESCRIPTION}":"{STAGE}: ' in events
+    assert '"spark.ui.enabled"' not in events
 
 
 def configure_executor_log(folder: Path, level: str) -> tuple[str, ...]:
@@ -167,6 +171,6 @@ def test_what_executors_cannot_reach_is_named(
     python = write_script(tmp_path / "python", script)
     process = audit(logs, output, PYSPARK_PYTHON=str(python), **aws_variables)
     assert process.returncode == 4
-    (line,) = process.stderr.splitlines()
+    (line,) = list_messages(process.stderr)
     assert line.startswith("error: ")
     assert has_parts(line, f"executor ... {message}")

@@ -21,7 +21,7 @@ from pipeline.settings.values import parse_time
 from pipeline.spark import java
 from schemas import gold
 from tests.e2e.processes import run_command, write_script
-from tests.support.texts import has_facts, has_parts
+from tests.support.texts import has_facts, has_parts, list_messages
 
 Capture = pytest.CaptureFixture[str]
 
@@ -125,7 +125,7 @@ def fake_audit(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> dict[str, Any
     """Answers an audit without Spark; `result` is what it gives, or the exception it raises."""
     holder: dict[str, Any] = {}
 
-    def audit(config: Any, spark: Any) -> Any:
+    def audit(config: Any, spark: Any, *, with_ui: bool) -> Any:
         holder.update(config=config, spark=spark)
         if isinstance(holder["result"], Exception):
             raise holder["result"]
@@ -223,7 +223,7 @@ def test_an_unforeseen_failure_is_4_and_its_trace_in_the_log(
     inputs = ["--input", str(tmp_path / "in")]
     code, printed = _run_cli(capsys, *inputs, "--output", str(tmp_path / "out"))
     assert code == 4
-    assert printed.count("\n") == 1
+    assert len(list_messages(printed)) == 1
     assert "\x1b" not in printed
     assert "Traceback" in (tmp_path / "out" / "spark.log").read_text()
 

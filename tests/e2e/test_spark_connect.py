@@ -24,13 +24,18 @@ from pyspark.sql import SparkSession
 from jobs import cli
 from pipeline import catalog
 from pipeline.spark.tasks import SparkTasks
+from pipeline.tables.job_names import JobThreads, name_jobs, name_subject
 
 spark = SparkSession.builder.remote("local[2]").config(map={
     "spark.connect.grpc.binding.address": "127.0.0.1",
     "spark.ui.enabled": "false",
     "spark.sql.shuffle.partitions": "2",
 }).getOrCreate()
+spark.addTag("own")
+with name_jobs(spark, "reading 2 files, 1 MiB"), name_subject("a"), JobThreads(1) as pool:
+    assert pool.submit(spark.getTags).result() == {"own", "reading 2 files 1 MiB: a"}
 assert cli.run(["--input", sys.argv[1], "--output", "out", "--run-id", "night", "--conf", "audit.yaml"]) == 1
+assert spark.getTags() == {"own"}
 catalog.open_tables(spark, "out")
 assert spark.sql("SELECT * FROM silver_lso WHERE pinned_to_offset IS NULL").count() == 4
 """

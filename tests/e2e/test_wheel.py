@@ -33,6 +33,7 @@ from tests.lab.broker import Cluster
 from tests.lab.lab import Lab
 from tests.support.documented_imports import list_documented_imports
 from tests.support.score import find_mismatches, read_expectation, read_findings
+from tests.support.texts import list_messages
 
 pytestmark = pytest.mark.slow
 
@@ -390,6 +391,9 @@ def _run_notebooks(command: Path, tmp_path: Path, pattern: str) -> str:
     )
     cells = nbformat.read(tmp_path / "all.ipynb", 4).cells
     outputs = [output for cell in cells for output in cell.get("outputs", ())]
+    stderr = [output for output in outputs if output.get("name") == "stderr"]
+    assert list_messages("".join(output.text for output in stderr)) == []
+    outputs = [output for output in outputs if output not in stderr]
     assert [output for output in outputs if output.output_type != "display_data"] == []
     return "".join(output.data["text/html"] for output in outputs)
 

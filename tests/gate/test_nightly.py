@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from jobs import progress
 from tests.support import stored_output
 from tests.support.texts import find_numbers
 
@@ -110,7 +111,8 @@ def test_a_partition_may_vanish_but_not_be_unreadable(tmp_path, change, exit_cod
 
 
 def test_a_night_that_passes_is_silent_and_keeps_no_copy(tmp_path, chat):
-    process = run_night(tmp_path, chat[0], 'test -f "$2/broker-1/copy.json"')
+    audit = f'echo "{progress.LABEL}judging" >&2; test -f "$2/broker-1/copy.json"'
+    process = run_night(tmp_path, chat[0], audit)
     assert (process.returncode, process.stdout, process.stderr, chat[1]) == (0, "", "", [])
     assert not list((tmp_path / "copies").iterdir())
 

@@ -1,13 +1,16 @@
-"""What a run prints on a terminal while it works."""
+"""What a run prints while it works."""
 
 from __future__ import annotations
 
 import io
+import os
+import re
+from types import SimpleNamespace
 
 import pytest
 
-from jobs import progress
-from pipeline.model.text import AnnouncedStage
+from jobs import lock, progress
+from pipeline.model.errors import OutputLocked
 
 
 @pytest.mark.parametrize(
@@ -26,14 +29,6 @@ def test_share_rate_and_time_left(
     assert progress.format_progress(done, tasks, elapsed_s, size_bytes) == expected
 
 
-def test_nothing_is_printed_into_a_pipe(monkeypatch: pytest.MonkeyPatch) -> None:
-    stream = io.StringIO()
-    monkeypatch.setattr("sys.stderr", stream)
-    with progress.show_progress() as begin_stage:
-        begin_stage("reading", 10)
-    assert stream.getvalue() == ""
-
-
 def test_a_terminal_keeps_a_line_for_each_stage(monkeypatch: pytest.MonkeyPatch) -> None:
     stream = io.StringIO()
     stream.isatty = lambda: True  # type: ignore[method-assign]  # a stream that says it is a terminal
@@ -49,8 +44,53 @@ def test_a_terminal_keeps_a_line_for_each_stage(monkeypatch: pytest.MonkeyPatch)
     assert all(len(line) < 60 for line in lines)
 
 
-def test_a_log_gets_only_the_announced_stages(capsys):
+def read_lines(text: str) -> list[str]:
+    """Returns what follows the time in each line."""
+    pattern = r"progress: \d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ (.*)"
+    return [re.fullmatch(pattern, line)[1] for line in text.splitlines()]
+
+
+def test_a_log_gets_a_line_for_each_stage(capsys):
     with progress.show_progress() as begin_stage:
-        begin_stage("fetching in other words")
-        begin_stage(AnnouncedStage("copying 3 MiB"))
-    assert capsys.readouterr().err == "copying 3 MiB\n"
+        begin_stage("reading \x1b[2J3 files", 10)
+        begin_stage("judging")
+    printed = capsys.readouterr()
+    assert (printed.out, read_lines(printed.err)) == ("", ["reading \\x1b[2J3 files", "judging"])
+
+
+def test_a_log_gets_a_line_for_each_minute_of_a_stage(monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: now_s)
+    monkeypatch.setattr(progress, "time", clock)
+    stream, now_s, work = io.StringIO(), 0, (0, 0)
+    lines = progress._Lines(stream, lambda: work)
+    lines.begin("waiting")
+    for now_s in range(200):
+        if now_s == 130:
+            lines.begin("fetching")
+            work = 1500, 4000
+        lines._tick()
+    lines.end()
+    assert read_lines(stream.getvalue()) == [
+        "waiting",
+        "waiting (1 min)",
+        "waiting (2 min)",
+        "fetching",
+        "fetching (1 min, 1,500 of 4,000 offsets done)",
+    ]
+
+
+def test_a_closed_log_ends_nothing(monkeypatch):
+    reading, writing = os.pipe()
+    os.close(reading)
+    with open(writing, "w") as stream:
+        monkeypatch.setattr("sys.stderr", stream)
+        with progress.show_progress() as begin_stage:
+            begin_stage("judging")
+
+
+def test_a_wait_for_the_lock_is_shown(tmp_path, capsys):
+    with lock.hold(str(tmp_path), 0.01):
+        assert capsys.readouterr().err == ""
+        with pytest.raises(OutputLocked), lock.hold(str(tmp_path), 0.01):
+            pass
+    assert len(read_lines(capsys.readouterr().err)) == 1

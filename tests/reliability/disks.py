@@ -13,7 +13,7 @@ from typing import NamedTuple
 import pytest
 
 from pipeline.model.installation import ROOT
-from tests.support.texts import has_parts
+from tests.support.texts import has_parts, list_messages
 
 _PROLOGUE = """
 set -u; cd /; disk="$1/disk"; result="$1/result"; source="$2"; step=0; mkdir "$disk" "$result"
@@ -38,7 +38,7 @@ class Step(NamedTuple):
 
     def assert_refused(self, cause: str, *, may_warn: bool = False) -> None:
         """An audit that cannot even note its attempt also warns that `gate` will not know of it."""
-        *warnings, error = self.stderr.splitlines()
+        *warnings, error = list_messages(self.stderr)
         assert (self.exit_code, self.stdout) == (4, ""), self
         assert error.startswith("error: "), self
         assert cause in error, self

@@ -18,6 +18,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from pipeline.settings import secret
+from pipeline.tables.job_names import DESCRIPTION
 from tests.e2e.processes import run_module
 from tests.lab.lab import wait_until
 from tests.storage import stores
@@ -119,8 +120,19 @@ def test_a_secret_that_is_there_is_found(tmp_path: Path, needle: str) -> None:
 def test_no_secret_in_anything_that_a_run_leaves(tmp_path: Path, address: str, level: str) -> None:
     code = run_audit(tmp_path, address, level)
     assert code in (1, 3), (tmp_path / "stderr").read_text()
-    assert any((tmp_path / "events").iterdir())
     assert find_leaks(tmp_path) == []
+    assert_jobs_are_named(tmp_path)
+
+
+def assert_jobs_are_named(folder: Path) -> None:
+    """Each job of the event log begins with a stage that was printed, and has a subject."""
+    (log,) = (folder / "events").glob("local-*")
+    lines = [line for line in log.read_text().splitlines() if '"SparkListenerJobStart"' in line]
+    assert lines
+    for line in lines:
+        stage, _, subject = json.loads(line)["Properties"][DESCRIPTION].partition(": ")
+        assert subject
+        assert f"Z {stage}\n" in (folder / "stderr").read_text()
 
 
 @pytest.mark.spark

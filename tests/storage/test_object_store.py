@@ -17,9 +17,10 @@ from types import SimpleNamespace
 import pytest
 from moto.server import DomainDispatcherApplication
 
-from jobs import cli, lock
-from pipeline.model.errors import OutputLocked, StorageError
+from jobs import cli, failures, lock, run
+from pipeline.model.errors import AuditError, OutputLocked, SparkNotStarted, StorageError
 from pipeline.run.verdict import rejudge
+from pipeline.settings.config import Config
 from pipeline.storage import clients, lease, store
 from pipeline.storage.failures import FailureCause
 from pipeline.tables import stored
@@ -298,3 +299,54 @@ def test_the_next_night_is_killed_in_each_layer(output: str, tmp_path: Path) -> 
     assert stored.list_runs(bronze.ENTRY, output) == {"wednesday", "thursday"}
     assert store.exists(f"{output}/runs/thursday/spark.log")
     assert store.list_folder(f"{output}/runs/monday") == []
+
+
+def fail_audit(output, monkeypatch, make_error):
+    """Returns the message and the local log of an audit that fails after Spark has printed a line."""
+    logs = []
+
+    def fail(*_, log, **__):
+        logs.append(log)
+        log.write_text("from Spark\n")
+        raise make_error(str(log))
+
+    monkeypatch.setattr(run, "_with_spark", fail)
+    with pytest.raises((AuditError, KeyboardInterrupt)) as raised:
+        run._audit(Config(output=output), ())
+    return str(raised.value), logs[0]
+
+
+@pytest.mark.parametrize("kind", [KeyError, SparkNotStarted, StorageError, KeyboardInterrupt])
+def test_the_log_of_a_failure_is_in_the_output(output, monkeypatch, kind):
+    address = f"{output}/{failures.LOG}"
+    store.write_bytes(address, b"of an earlier failure")
+    message, local = fail_audit(output, monkeypatch, kind)
+    of_spark, _, trace = store.read_bytes(address).partition(b"Traceback")
+    assert (of_spark, bool(trace)) == (b"from Spark\n", kind is KeyError)
+    assert message.endswith(address) == (kind in (KeyError, SparkNotStarted))
+    assert not local.parent.exists()
+
+
+def test_a_log_that_the_output_cannot_take_stays_on_the_driver(output, monkeypatch):
+    def refuse():
+        raise StorageError("the lock is lost")
+
+    def lose_lock(_):
+        monkeypatch.setattr(store, "write_guards", [refuse])
+        return KeyError()
+
+    message, local = fail_audit(output, monkeypatch, lose_lock)
+    assert message.endswith(str(local))
+    assert "KeyError" in local.read_text()
+
+
+def test_a_failure_to_publish_is_added_to_the_log_of_its_run(output, tmp_path):
+    (tmp_path / "run").mkdir()
+    for root in (output, str(tmp_path)):
+        address = f"{root}/run/{failures.LOG}"
+        with failures.CommandLog(root) as log:
+            log.path.write_text("from Spark\n")
+            log.move_to(f"{root}/run")
+            assert log.describe(KeyError()).endswith(address)
+        assert store.read_bytes(address) == b"from Spark\nKeyError\n"
+        assert not store.exists(f"{root}/{failures.LOG}")

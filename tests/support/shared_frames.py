@@ -204,5 +204,5 @@ _replace(functions, "expr", cache(functions.expr))  # Each call would go to the 
 _replace(stateful, "count_tasks", lambda *_: 1)
 _replace(log_reader, "join_into_steps", _cut_into_steps)
 for _module in pkgutil.iter_modules(stages.__path__, "pipeline.stages."):
-    if hasattr(_stage := import_module(_module.name), "ThreadPoolExecutor"):
-        _replace(_stage, "ThreadPoolExecutor", lambda _: _SameThread())
+    if hasattr(_stage := import_module(_module.name), "JobThreads"):
+        _replace(_stage, "JobThreads", lambda _: _SameThread())

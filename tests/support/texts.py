@@ -2,6 +2,7 @@
 
 import re
 
+from jobs import progress
 from pipeline.report.advice import lay_out_advice
 
 _NUMBER = re.compile(r"(?<![\w.-])\d+(?:\.\d+)?(?:\.\.\d+)?(?![\w-])")
@@ -10,6 +11,11 @@ _NUMBER = re.compile(r"(?<![\w.-])\d+(?:\.\d+)?(?:\.\.\d+)?(?![\w-])")
 def find_numbers(text: str) -> list[str]:
     """Returns the numbers, versions and ranges such as `3..5`, in their order. Digits inside a name are left out."""
     return _NUMBER.findall(text)
+
+
+def list_messages(stderr: str) -> list[str]:
+    """Returns the lines of standard error without those about progress."""
+    return [line for line in stderr.splitlines() if not line.startswith(progress.LABEL)]
 
 
 def has_parts(text: str, parts: str) -> bool:

@@ -12,6 +12,9 @@ for name in LOG_DIRS COPIES OUTPUT SETTINGS; do
     [[ -n "${!name:-}" ]] || { echo "$1: $name is not set" >&2; exit 2; }
 done
 
+# cron mails whatever is printed, and a night that passes should send no mail.
+[[ -t 2 ]] || exec 2> >(grep --line-buffered -av '^progress: ' >&2)
+
 copy="$COPIES/$(date -u +%Y%m%dT%H%M%SZ)"
 summary=""
 take=("$here/take-copies.sh" "$copy")

@@ -19,6 +19,7 @@ from pipeline.settings.config import Config
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, workers
 from pipeline.tables import stored
+from pipeline.tables.job_names import name_jobs, name_stage
 from pipeline.tables.kept_rows import release_rows
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
@@ -57,8 +58,9 @@ class AuditStep:
         self.history = stored.read_completed_runs(config.output)
 
     def begin_stage(self, name: str, size_bytes: int = 0) -> None:
-        """Notes the time, and reports the progress."""
+        """Notes the time, names the jobs that follow, and reports the progress."""
         self._stage_starts_s[name] = self._measure_elapsed_s()
+        name_stage(name)
         self._progress(name, size_bytes)
 
     def open_queries(self, tables: RunTables) -> Select:
@@ -89,7 +91,7 @@ def open_step(spark: SparkSession, config: Config, progress: ReportProgress) -> 
     _check_gate_files(config)
     with commits.remember_listings(), workers.use_engine(SparkTasks(spark)):
         try:
-            with ExitStack() as cleanup:
+            with name_jobs(spark, "starting"), ExitStack() as cleanup:
                 cleanup.callback(release_rows, spark)
                 yield AuditStep(spark, config, progress, cleanup)
         except InputReadError as error:
