@@ -46,6 +46,7 @@ from pipeline.report.applications.terminal import print_view
 from pipeline.report.applications.view import ApplicationView
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
+from pipeline.report.growth import describe_growth
 from pipeline.report.timeline.build import Timeline, build_timelines
 from pipeline.report.words import join_some
 from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary, select_judged
@@ -370,7 +371,7 @@ def _show_answer(
     _print_answers(answers, ask)
     read_views = partial(_read_views, stored, summary, findings)
     views = read_views(question)
-    _print_views(views, stored, ask, follows_answer=bool(answers))
+    _print_views(views, stored, summary, ask, follows_answer=bool(answers))
     shown_groups = {view.group_id for view in views}
     exact = [finding for finding in exact if finding.group_id not in shown_groups]
     if exact:
@@ -393,7 +394,12 @@ def _show_answer(
 
 
 def _print_views(
-    views: Sequence[ApplicationView], stored: StoredRun, ask: rule_text.Ask, *, follows_answer: bool
+    views: Sequence[ApplicationView],
+    stored: StoredRun,
+    summary: Summary | None,
+    ask: rule_text.Ask,
+    *,
+    follows_answer: bool,
 ) -> None:
     target = screen.make_console()
     if follows_answer and not views and (folder := stored.tables.find_loss(GROUP_TOPIC)):
@@ -402,7 +408,12 @@ def _print_views(
         if follows_answer:
             print()
         own = load_ranges(stored.tables.allow_lost(), view.findings)
-        print_view(target, view._replace(findings=own), ask)
+        print_view(
+            target,
+            view._replace(findings=own),
+            ask,
+            partial(describe_growth, summary, stored.tables),
+        )
 
 
 def _show_pasted(
@@ -520,6 +531,7 @@ def _show_finding(finding: Finding, findings: list[Finding], stored: StoredRun) 
         stored.named_id,
         effects=effects,
         problem=problem,
+        growth=describe_growth(summary, stored.tables, finding),
     )
     has_place = finding.first_offset is not None or finding.evidence
     _show_timeline(finding, stored, EVENTS if has_place else CONTEXT_EVENTS)

@@ -14,7 +14,7 @@ from pipeline.detect.pages import describe_unknown_class
 from pipeline.gold.findings import measure_extent
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
-from pipeline.model.summary import SuppressionUsage
+from pipeline.model.summary import GrownFinding, SuppressionUsage
 from pipeline.model.text import sanitise
 from pipeline.settings.patterns import find_unmatched, fits, suggest
 from pipeline.settings.sections import Gate
@@ -164,7 +164,23 @@ def suppress(
         )
         for number, entry in enumerate(suppressions)
     ]
+    # A finding that an entry matches has not grown, even if that entry has expired.
+    open_ids = {row.finding_id for row in judged if row.status in CURRENT}.difference(*matches)
+    for entry, rows, entry_usage in zip(suppressions, candidates, usage, strict=True):
+        if grown := list(_list_grown(entry, (row for row in rows if row.finding_id in open_ids))):
+            entry_usage["grown"] = grown
     return judged, usage
+
+
+def _list_grown(entry: Suppression, findings: Iterable[Finding]) -> Iterator[GrownFinding]:
+    """An expired entry counts too, because it still shows what somebody has dealt with."""
+    if entry.scope.findings is None:
+        return
+    for finding in filter(entry.is_about, findings):
+        short_id = finding.finding_id[:SHORT_ID_LENGTH]
+        accepted, extent = entry.scope.findings[short_id], find_extent(finding)
+        if accepted is not None and extent is not None and extent > accepted:
+            yield {"finding_id": short_id, "accepted_extent": accepted, "extent": extent}
 
 
 def _describe_usage(

@@ -116,20 +116,38 @@ def _unite(left: AffectedRange, right: AffectedRange) -> AffectedRange | None:
     return None
 
 
+def subtract_ranges(
+    ranges: Iterable[AffectedRange], removed: Iterable[AffectedRange]
+) -> list[AffectedRange]:
+    """Returns the parts that no removed range with the same effect covers."""
+    joined = join_ranges(removed)
+    return [part for span in ranges for part in _cut_out(span, _list_overlapping(joined, span))]
+
+
+def _list_overlapping(
+    joined: Sequence[AffectedRange], span: AffectedRange
+) -> Sequence[AffectedRange]:
+    low = bisect_left(joined, _get_start(span), key=_get_end)
+    return joined[low : bisect_right(joined, _get_end(span), key=_get_start)]
+
+
+def _cut_out(span: AffectedRange, overlapping: Iterable[AffectedRange]) -> Iterator[AffectedRange]:
+    start = span.first_offset
+    for other in overlapping:
+        yield from span.cut(start, other.first_offset)
+        start = other.last_offset + 1
+    yield from span.cut(start, span.last_offset + 1)
+
+
 def add_earlier_ranges(
     ranges: Sequence[AffectedRange], earlier: Iterable[AffectedRange]
 ) -> tuple[AffectedRange, ...]:
     """Adds to the result of `join_ranges` what only an earlier run saw of the same fault."""
     united = list(ranges)
     for old in earlier:
-        low = bisect_left(ranges, _get_start(old), key=_get_end)
-        overlapping = ranges[low : bisect_right(ranges, _get_end(old), key=_get_start)]
+        overlapping = _list_overlapping(ranges, old)
         located_count = sum(span.record_count or 0 for span in overlapping)
         if not old.is_exact and old.record_count and located_count >= old.record_count:
             continue
-        start = old.first_offset
-        for span in overlapping:
-            united += old.cut(start, span.first_offset)
-            start = span.last_offset + 1
-        united += old.cut(start, old.last_offset + 1)
+        united += _cut_out(old, overlapping)
     return join_ranges(united)

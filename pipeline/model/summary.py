@@ -139,6 +139,14 @@ class Check(TypedDict):
     first_place: NotRequired[str]
 
 
+class GrownFinding(TypedDict):
+    """A finding that is larger than an entry lists it, and that no other entry accepts. Its id has 12 characters."""
+
+    finding_id: str
+    accepted_extent: int
+    extent: int
+
+
 class SuppressionUsage(TypedDict):
     """What one entry of the suppressions did. It is `shadowed` if earlier entries suppressed all that it matches."""
 
@@ -147,6 +155,7 @@ class SuppressionUsage(TypedDict):
     state: Literal["used", "expired", "unused", "shadowed"]
     count: int
     hint: NotRequired[str]
+    grown: NotRequired[list[GrownFinding]]
     reason: str
     owner: str
     expires: str

@@ -47,7 +47,8 @@ def draft_entries(findings: Iterable[Finding]) -> list[NewEntry]:
 
 def name_finding(finding: Finding) -> str:
     place = finding.topic if finding.partition is None else finding.partition_name
-    return f"{finding.label} in {place}" if place else finding.label
+    name = f"{finding.label} in {place}" if place else finding.label
+    return f"{name} for {finding.group_id}" if finding.group_id else name
 
 
 def _list_finding(finding: Finding) -> ListedFinding:

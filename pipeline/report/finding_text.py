@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from rich.console import Console
 
@@ -32,6 +32,7 @@ from pipeline.report.screen import print_labelled, print_line, print_step, print
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.urgency import is_still_harmful
 from pipeline.report.words import (
+    Line,
     format_instant,
     format_utc,
     join_some,
@@ -88,12 +89,14 @@ def print_details(
     *,
     effects: Sequence[Finding] = (),
     problem: Sequence[Finding] = (),
+    growth: Iterable[Line] = (),
 ) -> None:
     """Prints all columns of a finding.
 
     `pattern` is the run's `health.application_pattern`. `problem` has all findings that its id accepts.
     """
     print_list_entry(target, finding)
+    print_labelled(target, growth)
     if cause is not None:
         print_line(
             target,

@@ -30,6 +30,7 @@ from pipeline.model.summary import (
 )
 from pipeline.model.text import format_count, plural
 from pipeline.model.verdict import BROKEN_TABLES
+from pipeline.report.growth import list_grown
 from pipeline.report.night_text import describe_night, list_night_warnings
 from pipeline.report.scope_text import ONLY_IN_CLUSTER, name_scope
 from pipeline.report.uncompared import (
@@ -331,6 +332,7 @@ def describe_counts(summary: Summary) -> str:
 def list_suppressed(summary: Summary) -> Iterator[Line]:
     if count := summary["counts"]["by_status"].get("suppressed"):
         yield Line("Suppress", f"Your suppressions hide {format_count(count, 'finding')}.")
+    yield from list_grown(summary)
 
 
 def describe_not_seen(summary: Summary) -> Iterator[str]:
@@ -394,7 +396,12 @@ def _list_detectors(
 
 def list_idle_suppressions(summary: Summary) -> Iterator[str]:
     """An audit cannot use the suppressions of the command `mirror`, which may be in the same file."""
-    entries = summary.get("suppressions", ())
+    # An entry whose finding has grown still says what was accepted, and `list_grown` reports it.
+    entries = [
+        entry
+        for entry in summary.get("suppressions", ())
+        if entry["state"] == "expired" or "grown" not in entry
+    ]
     return describe_idle_suppressions(entry for entry in entries if entry["code"] != mirror.CODE)
 
 

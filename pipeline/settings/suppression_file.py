@@ -6,6 +6,7 @@ import codecs
 import fcntl
 import os
 import shutil
+import stat
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -83,13 +84,25 @@ class SuppressionFile:
     def _write_draft(self, draft: Path, content: bytes) -> None:
         with draft.open("xb") as stream:
             if self._path.exists():
-                status = self._path.stat()
-                # Only root can give a file to another user.
-                os.chown(draft, status.st_uid if os.geteuid() == 0 else -1, status.st_gid)
+                self._copy_owners(draft)
                 shutil.copystat(self._path, draft)
             stream.write(content)
             stream.flush()
             os.fsync(stream.fileno())
+
+    def _copy_owners(self, draft: Path) -> None:
+        """Only root can give a file to another user, or to a group that the user is not in."""
+        status = self._path.stat()
+        try:
+            os.chown(draft, status.st_uid if os.geteuid() == 0 else -1, status.st_gid)
+        except PermissionError:
+            # If the group may do the same as everyone else, another group changes nobody's access.
+            if (status.st_mode & stat.S_IRWXG) >> 3 != status.st_mode & stat.S_IRWXO:
+                reason = (
+                    f"you are not in its group (id {status.st_gid}), so a new version would change who can use it. "
+                    "Join that group, or give the file one of your groups with chgrp"
+                )
+                raise _refuse(self._path, reason) from None
 
     def _read_back(
         self, draft: Path, entries: Sequence[NewEntry], terms: Terms

@@ -131,7 +131,7 @@ class Suppression(_SuppressionModel):
 
 
 class _SuppressionFile(Strict):
-    suppressions: tuple[Suppression, ...] = ()
+    suppressions: tuple[Suppression, ...] = Field(default=(), fail_fast=True)
 
 
 def load(path: str, codes: Collection[str] = ()) -> tuple[Suppression, ...]:

@@ -19,6 +19,11 @@ from pipeline.model.errors import ConfigError
 from pipeline.model.text import sanitise
 
 MAX_BYTES = 1 << 20
+MAX_VALUES = 1_000_000
+"""Each key and each value takes about 500 bytes of memory, however short it is in the file."""
+_MAX_NAME_LENGTH = 500
+"""No setting lies below a longer dotted key. Each of its values would need a copy of that key."""
+_CONFLICT_MARK = re.compile(r"^\ufeff?(<{7}|={7}|>{7})(?!\S)", re.MULTILINE)
 _NULL = "tag:yaml.org,2002:null"
 _TAG_PROBLEM = "YAML takes ! for the start of a tag. If a value begins with !, put it in quotes."
 _TAGGED_VALUE = re.compile(r"[ -]*[\w.]+: +!(?!!)")
@@ -34,6 +39,10 @@ class Blank(str):
     """Marks a key without a value, which differs from `null` and from an empty text in quotes."""
 
 
+class _TooManyValues(Exception):
+    """Its argument is the line in which `MAX_VALUES` is exceeded."""
+
+
 class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no types.
     """Loads only nulls and texts, even after a tag such as `!!int`. It refuses aliases, which can grow endlessly."""
 
@@ -41,12 +50,16 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no types.
         first: [(tag, pattern) for tag, pattern in resolvers if tag == _NULL]
         for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
     }
+    _value_count = 0
 
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         if self.check_event(yaml.AliasEvent):
             problem = "YAML aliases are not allowed. If a value begins with *, put it in quotes."
             raise yaml.MarkedYAMLError(problem=problem, problem_mark=self.peek_event().start_mark)
         event = self.peek_event()
+        self._value_count += 1
+        if self._value_count > MAX_VALUES:
+            raise _TooManyValues(event.start_mark.line + 1)
         if (event.tag or "").startswith("!"):
             # YAML drops a lone !, which would turn a condition into its opposite.
             raise yaml.MarkedYAMLError(problem=_TAG_PROBLEM, problem_mark=event.start_mark)
@@ -112,11 +125,16 @@ def read(path: str, shape: str = _SETTINGS_SHAPE, max_bytes: int = MAX_BYTES) ->
     """
     shown = sanitise(path)
     text = _read_text(path, max_bytes)
+    _refuse_conflict(text, shown)
     odd_space = _describe_odd_space(text, shown)
     try:
         node = _compose(text)
         lines = _map_key_lines(node, "", shown)
         values = _Loader("").construct_document(node) if node is not None else {}
+    except _TooManyValues as error:
+        raise ConfigError(
+            f"{shown}:{error.args[0]}: the file exceeds the limit of {MAX_VALUES:,} keys and values."
+        ) from None
     except yaml.MarkedYAMLError as error:
         line, problem = _describe_syntax_error(error, text)
         raise ConfigError(odd_space or f"{shown}:{line}: {sanitise(problem)}") from None
@@ -153,6 +171,15 @@ def _read_text(path: str, max_bytes: int) -> str:
         raise ConfigError(
             f"{shown}:{line}: the file is not valid UTF-8. Save it with that encoding."
         ) from None
+
+
+def _refuse_conflict(text: str, shown: str) -> None:
+    if mark := _CONFLICT_MARK.search(text):
+        line = text.count("\n", 0, mark.start()) + 1
+        raise ConfigError(
+            f"{shown}:{line}: {mark[1]} is the mark of an unfinished merge. Keep what you need from both sides, "
+            "and remove the marks."
+        )
 
 
 def _compose(text: str) -> yaml.Node | None:
@@ -230,6 +257,8 @@ def describe_missing_space(text: object) -> str:
 
 def _map_key_lines(node: yaml.Node | None, prefix: str, shown: str) -> dict[str, int]:
     lines_by_key: dict[str, int] = {}
+    if len(prefix) > _MAX_NAME_LENGTH:
+        return lines_by_key
     if isinstance(node, yaml.SequenceNode):
         for index, value in enumerate(node.value):
             lines_by_key[f"{prefix}{index}"] = value.start_mark.line + 1

@@ -14,13 +14,16 @@ from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding
 from pipeline.report.acceptance import draft_entries, list_whole_problems
 from pipeline.report.causes import find_consequences
+from pipeline.report.growth import UNKNOWN_RECORDS, find_new_ranges
 from pipeline.report.urgency import is_still_harmful, list_open_transactions
 from pipeline.settings import suppressions
 from pipeline.settings.suppression_text import Terms
 from pipeline.storage import mirror_output
-from schemas.gold import Effect
+from pipeline.tables import stored
+from schemas.gold import AFFECTED_RANGE, Effect
 from tests.storage import released
 from tests.support.stored_output import finding, summary
+from tests.support.texts import has_facts
 
 
 def make(name, **columns):
@@ -227,3 +230,53 @@ def test_an_accepted_hang_still_comes_before_an_ordinary_transaction():
     rows = [make("lso_pinned/pinned", severity="info"), HANG | {"status": "suppressed"}]
     ordinary, hang = map(Finding.from_row, rows)
     assert list_open_transactions([ordinary, hang]) == [hang, ordinary]
+
+
+def test_a_grown_loss_names_its_group_and_its_new_record(output, accept, file):
+    def store(night, first):
+        count, run_id = 17 - first, f"n{night}"
+        loss = make(
+            "delivery/lost",
+            finding_id="a" * 64,
+            group_id="billing",
+            extent=count,
+            record_count=count,
+        )
+        output.write(loss, sequence=night, run_id=run_id)
+        row = run_id, "a" * 64, "orders", 0, first, 16, count, "lost", True, True
+        stored.replace_rows([row], AFFECTED_RANGE, str(output.root), run_id)
+
+    store(1, first=10)
+    assert accept("--all") == 0
+    assert "billing" in file.read_text()
+    assert "billing" in output.text.partition("File")[0]
+    store(2, first=9)
+    assert output.run("gate", f"--suppressions={file}") == 1
+    assert has_facts(output.text, "Grown", "a" * 12, 8, 7, 1)
+    assert output.run("show", "a" * 12) == 0
+    assert has_facts(output.text, "Grown", 8, 7, 1, "n1", "orders-0 offset 9")
+
+    store(1, first=10)  # No kept run has suppressed it now.
+    assert output.run("show", "a" * 12) == 0
+    assert UNKNOWN_RECORDS in output.text
+    assert accept("--all") == 0
+    assert "Grown" not in output.text
+
+
+def lose(first, last, **changes):
+    return AffectedRange.from_offsets("t", 0, first, last, Effect.LOST)._replace(**changes)
+
+
+@pytest.mark.parametrize(
+    ("accepted", "present", "new"),
+    [
+        ([lose(1, 3), lose(5, 8)], [lose(1, 8)], [lose(4, 4)]),
+        ([lose(1, 7)], [lose(1, 7), lose(1, 1, partition=1)], [lose(1, 1, partition=1)]),
+        ([lose(1, 7, is_exact=False)], [lose(1, 8)], []),
+        ([lose(1, 7)], [lose(1, 8, is_exact=False)], []),
+        ([lose(1, 6)], [lose(1, 7)], []),
+        ([lose(1, 7)], [lose(2, 9)], []),
+    ],
+)
+def test_new_offsets_need_proof(accepted, present, new):
+    assert find_new_ranges(accepted, present, {"accepted_extent": 7, "extent": 8}) == new

@@ -12,7 +12,7 @@ import pytest
 
 from pipeline.model.errors import ConfigError
 from pipeline.model.installation import CONF
-from pipeline.settings import suppressions
+from pipeline.settings import suppressions, yaml_file
 from pipeline.settings.suppression_file import open_file
 from pipeline.settings.suppression_text import ListedFinding, NewEntry, Terms
 
@@ -144,3 +144,40 @@ def test_a_killed_writer_leaves_the_file_and_no_lock(file):
     assert (killed.returncode, file.read_text()) == (-signal.SIGKILL, "# c1\n")
     assert len(add(file)) == 1
     assert list(file.parent.iterdir()) == [file]
+
+
+@pytest.mark.parametrize("mode", [0o644, 0o600, 0o640, 0o664])
+def test_a_foreign_group_is_given_up_only_if_it_makes_no_difference(file, monkeypatch, mode):
+    def refuse(*_):
+        raise PermissionError
+
+    monkeypatch.setattr(os, "chown", refuse)
+    file.chmod(mode)
+    if mode in (0o644, 0o600):
+        assert len(add(file)) == 1
+    else:
+        with pytest.raises(ConfigError, match="chgrp"):
+            add(file)
+        assert file.read_text() == "# c1\n"
+    assert (file.stat().st_mode & 0o777, list(file.parent.iterdir())) == (mode, [file])
+
+
+@pytest.mark.parametrize("mark", ["<<<<<<< HEAD", "=======\r", ">>>>>>> main"])
+def test_an_unfinished_merge_is_named(file, mark):
+    file.write_text(f"suppressions:\n{BLOCK}\n    {mark}\n")
+    assert suppressions.load(str(file))
+    file.write_text(f"suppressions:\n{mark}\n- {FLOW}\n")
+    with pytest.raises(ConfigError, match=f":2: {mark[:7]} .*merge"):
+        add(file)
+
+
+def test_reading_stops_at_the_limit_of_values(file, monkeypatch):
+    monkeypatch.setattr(yaml_file, "MAX_VALUES", 10)
+    file.write_text("suppressions:\n" + "- 1\n" * 100)
+    with pytest.raises(ConfigError, match=r":9: .* 10 "):
+        add(file)
+
+
+def test_a_long_key_is_not_copied_for_each_value(file):
+    file.write_text(f"? {'k' * 10_000}\n: [1, 2, 3]\n")
+    assert len(yaml_file.read(str(file)).lines) == 1

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from rich.console import Console
 
@@ -17,15 +17,21 @@ from pipeline.report.examples import format_reference
 from pipeline.report.finding_text import print_list_entry, print_names, print_suppression_of_skips
 from pipeline.report.range_text import list_first_ranges
 from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
-from pipeline.report.words import COMMAND, join_some, mention_rest
+from pipeline.report.words import COMMAND, Line, join_some, mention_rest
 from schemas.gold import CURRENT
 
 MAX_TOPICS, MAX_STORES, MAX_FINDINGS = 20, 20, 3
 """Of the findings, so many get their advice. The others are only named."""
 _INDENT = " " * 10
+DescribeGrowth = Callable[[Finding], Iterable[Line]]
 
 
-def print_view(target: Console, view: ApplicationView, ask: Callable[[str], str]) -> None:
+def print_view(
+    target: Console,
+    view: ApplicationView,
+    ask: Callable[[str], str],
+    describe_growth: DescribeGrowth = lambda _: (),
+) -> None:
     """Prints the picture, the findings, the stores and what was not checked. `ask` makes a command for `show`."""
     heading = f"Application {view.group_id}: {STATE_TEXTS[view.state]}"
     print_line(target, heading, f"bold {COLOURS.get(view.state, '')}")
@@ -38,7 +44,7 @@ def print_view(target: Console, view: ApplicationView, ask: Callable[[str], str]
     for number, (level, text) in enumerate(view.history):
         print_line(target, text, COLOURS.get(level, ""), f"{'' if number else 'History':10}- ")
     print_labelled(target, [("Result", f"{view.describe_state()} {view.caveat}")])
-    _print_findings(target, view.findings)
+    _print_findings(target, view.findings, describe_growth)
     if view.topic_findings:
         names = join_some(list(map(format_reference, view.topic_findings)), "; ")
         print_labelled(
@@ -100,11 +106,14 @@ def _print_box(target: Console, arrow: str, box: Box, name_width: int) -> None:
         print_line(target, counts, style, "  |      ")
 
 
-def _print_findings(target: Console, findings: Sequence[Finding]) -> None:
+def _print_findings(
+    target: Console, findings: Sequence[Finding], describe_growth: DescribeGrowth
+) -> None:
     advice_above = None
     for finding in findings[:MAX_FINDINGS]:
         print_list_entry(target, finding, advice_above=advice_above)
         print_labelled(target, [("Records", line) for line in list_first_ranges(finding.ranges)])
+        print_labelled(target, describe_growth(finding))
         advice_above = finding.advice
     if others := findings[MAX_FINDINGS:]:
         print_names(target, "Its other findings:", others)
