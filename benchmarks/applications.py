@@ -39,14 +39,22 @@ sys.exit(start())
 """
 
 
-def write_input(folder: Path, transactions: int, groups: int) -> Path:
+def write_input(
+    folder: Path,
+    transactions: int,
+    groups: int,
+    offsets_partitions: int = services.OFFSETS_PARTITIONS,
+) -> Path:
     """Generate the input unless the folder holds it already, and return where it is."""
-    root = folder / f"services-{transactions}-groups-{groups}"
+    root = folder / f"services-{transactions}-groups-{groups}-offsets-{offsets_partitions}"
     counts_file = root / "counts.json"
     if not counts_file.exists():
         if root.exists():
             shutil.rmtree(root)
-        counts_file.write_text(json.dumps(services.write_services(root, transactions, groups)))
+        counts = services.write_services(
+            root, transactions, groups, offsets_partitions=offsets_partitions
+        )
+        counts_file.write_text(json.dumps(counts))
     print(root.name, counts_file.read_text(), flush=True)
     return root
 
@@ -125,13 +133,19 @@ def main() -> None:
     parser.add_argument("--transactions", type=int, default=400_000, help="of the larger input")
     parser.add_argument("--groups", type=int, default=25)
     parser.add_argument(
+        "--offsets-partitions",
+        type=int,
+        default=services.OFFSETS_PARTITIONS,
+        help="of __consumer_offsets; a real cluster usually has 50",
+    )
+    parser.add_argument(
         "--beside", type=Path, help="another checkout, which audits the larger input too"
     )
     args = parser.parse_args()
     args.folder.mkdir(parents=True, exist_ok=True)
     os.environ["PYTHONPATH"] = str(ROOT)
     small, large = (
-        write_input(args.folder, count, args.groups)
+        write_input(args.folder, count, args.groups, args.offsets_partitions)
         for count in (args.transactions // 10, args.transactions)
     )
     tenth = measure(small, args.folder, has_ledger=True)

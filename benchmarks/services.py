@@ -19,6 +19,7 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.support import builders, group_records
 
 MEMBERS = 4
+OFFSETS_PARTITIONS = 4
 PARTITIONS_PER_MEMBER = 2
 RECORDS_PER_COMMIT = 2
 OUTPUT_TOPIC = plan.TOPICS[0]
@@ -39,9 +40,20 @@ def format_input(number: int) -> str:
     return f"bench-input-{number:05d}"
 
 
-def write_services(root: Path, transactions: int, groups: int, seed: int = 1) -> dict[str, int]:
+def write_services(
+    root: Path,
+    transactions: int,
+    groups: int,
+    seed: int = 1,
+    offsets_partitions: int = OFFSETS_PARTITIONS,
+) -> dict[str, int]:
     """Write one broker into an empty folder, and count what it holds. The same seed gives the same bytes."""
-    size = plan.Size(transactions, ids=groups * MEMBERS, data_partitions=16, offsets_partitions=4)
+    size = plan.Size(
+        transactions,
+        ids=groups * MEMBERS,
+        data_partitions=16,
+        offsets_partitions=offsets_partitions,
+    )
     return generate.write_logs(root, size, _encode_logs(size, np.random.default_rng(seed)))
 
 
