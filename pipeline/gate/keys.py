@@ -1,8 +1,8 @@
 """Counts the rows that repeat a key. The counts are exact, and stored in the summary for `gate`.
 
 The files of a table hold the rows of one log together, so the keys need not be shuffled. Each task checks the keys of
-its own files, and reports the range of offsets that it has seen of each log. Spark then counts only in the ranges that
-overlap, or in which a task saw a key twice.
+its own files, and reports the ranges of offsets that it has seen of each log. Spark then counts only where the ranges
+of two tasks overlap, or where a task saw a key twice.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Range = tuple[int, int]
 class _Share(NamedTuple):
     """What a task saw. Equal keys have equal hashes, and different keys almost never do."""
 
-    ranges: dict[Log, Range]
+    ranges: dict[Log, list[Range]]
     has_equal_hashes: bool
 
 
@@ -79,22 +79,44 @@ def _find_offset_column(table: Table) -> str | None:
 
 
 def _check_share(table: Table, files: list[DataFile]) -> _Share:
-    log_columns = _list_log_columns(table)
-    offset_column = _find_offset_column(table)
-    ranges: dict[Log, Range] = {}
+    """Keeps the ranges of the files apart. A large log has many files, and other tasks have those in between."""
+    search = Search(table, _list_hashed_columns(table))
+    ranges: dict[Log, list[Range]] = defaultdict(list)
     hashes = bytearray()
-    for piece in Search(table, _list_hashed_columns(table)).read(files):
-        hashes += _hash_rows(piece).data
-        offsets = to_numbers(piece[offset_column]) if offset_column else np.zeros(len(piece), int)
-        rows = piece.select(log_columns).append_column("at", [offsets])
-        logs = rows.group_by(log_columns, use_threads=False).aggregate(
-            [("at", "min"), ("at", "max")]
-        )
-        for *log, first, last in zip(*logs.to_pydict().values(), strict=True):
-            ranges[tuple(log)] = _cover([(first, last), ranges.get(tuple(log), (first, last))])
+    for file in files:
+        in_file: dict[Log, list[Range]] = defaultdict(list)
+        for piece in search.read([file]):
+            hashes += _hash_rows(piece).data
+            for log, seen in _find_ranges(table, piece):
+                in_file[log].append(seen)
+        for log, of_pieces in in_file.items():
+            ranges[log].append(_cover(of_pieces))
     ordered = np.frombuffer(hashes, np.uint64)
     ordered.sort()
-    return _Share(ranges, has_equal_hashes=bool((ordered[1:] == ordered[:-1]).any()))
+    return _Share(
+        {log: _merge_overlapping(of_files) for log, of_files in ranges.items()},
+        has_equal_hashes=bool((ordered[1:] == ordered[:-1]).any()),
+    )
+
+
+def _find_ranges(table: Table, piece: pa.Table) -> Iterator[tuple[Log, Range]]:
+    log_columns = _list_log_columns(table)
+    offset_column = _find_offset_column(table)
+    offsets = to_numbers(piece[offset_column]) if offset_column else np.zeros(len(piece), int)
+    rows = piece.select(log_columns).append_column("at", [offsets])
+    logs = rows.group_by(log_columns, use_threads=False).aggregate([("at", "min"), ("at", "max")])
+    for *log, first, last in zip(*logs.to_pydict().values(), strict=True):
+        yield tuple(log), (first, last)
+
+
+def _merge_overlapping(ranges: list[Range]) -> list[Range]:
+    merged: list[Range] = []
+    for first, last in sorted(ranges):
+        if merged and first <= merged[-1][1]:
+            merged[-1] = _cover([merged[-1], (first, last)])
+        else:
+            merged.append((first, last))
+    return merged
 
 
 def _hash_rows(piece: pa.Table) -> NDArray[np.uint64]:
@@ -117,7 +139,7 @@ def _find_suspects(shares: Iterable[_Share]) -> Iterator[tuple[Any, ...]]:
     by_log: dict[Log, list[Range]] = defaultdict(list)
     for share in shares:
         for log, seen in share.ranges.items():
-            by_log[log] += [seen, seen] if share.has_equal_hashes else [seen]
+            by_log[log] += [*seen, *seen] if share.has_equal_hashes else seen
     for log, ranges in by_log.items():
         (_, reached), *later = sorted(ranges)
         overlaps = []

@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from pipeline.gate import checkpoint
+from pipeline.gate import checkpoint, keys
 from pipeline.gate.frames import Judged
 from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.profile import build_profile
@@ -18,6 +18,7 @@ from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import TRANSACTION_OUTPUT
+from schemas.bronze import TXN_STATE
 from schemas.delivery import DELIVERY
 from tests.report.rendered import list_numbers
 from tests.support import stored_output
@@ -169,6 +170,33 @@ def test_a_key_that_two_tasks_see_is_a_duplicate(spark, tmp_path, monkeypatch):
     with closing(RunQueries(spark, RunTables(output, RUN_ID))) as queries:
         counts = count_duplicate_keys(queries.select, RunTables(output, RUN_ID))
     assert {name: count for name, count in counts.items() if count} == {"bronze.txn_state": 1}
+
+
+@pytest.mark.parametrize(
+    ("offsets_by_task", "suspects"),
+    [
+        ([[1, 5], [3, 7]], []),
+        ([[1, 5], [3, 5]], [(5, 5)]),
+        ([[5, 5], [3, 7]], [(5, 5)]),
+    ],
+)
+def test_files_that_lie_between_those_of_another_task_are_not_counted_again(
+    tmp_path, offsets_by_task, suspects
+):
+    def write_file(offset):
+        tables = stored_output.tables()
+        rows, row = locate(tables, "txn_state")
+        rows[:] = [row | {"base_offset": offset}]
+        output = stored_output.write(tmp_path / str(offset), tables, stored_output.summary())
+        (file,) = RunTables(output, RUN_ID).scan(TXN_STATE).files
+        return file
+
+    files = {offset: write_file(offset) for offset in set().union(*offsets_by_task)}
+    shares = [
+        keys._check_share(TXN_STATE, [files[offset] for offset in offsets])
+        for offsets in offsets_by_task
+    ]
+    assert [suspect[-2:] for suspect in keys._find_suspects(shares)] == suspects
 
 
 def test_keys_that_were_not_counted_are_unknown(tmp_path):
