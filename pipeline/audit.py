@@ -5,6 +5,7 @@ from __future__ import annotations
 from pyspark.sql import SparkSession
 
 from pipeline.delivery.due.selection import check_conditions
+from pipeline.ingest.shares import count_cores
 from pipeline.model.version import VERSION
 from pipeline.run.finish import finish_run, stop_early
 from pipeline.run.start import start_run
@@ -14,6 +15,7 @@ from pipeline.run.steps.step import AuditStep, ReportProgress, ignore_progress, 
 from pipeline.run.verdict.conclusion import AuditResult
 from pipeline.settings.config import Config
 from pipeline.silver.run import HiddenNames, Run
+from pipeline.spark.tuning import tune_for_size
 from pipeline.stages.applications import write_ledger
 from pipeline.stages.cluster import write_cluster_tables
 from pipeline.stages.coordinators import replay_coordinators
@@ -49,6 +51,7 @@ def run(
         current, record = _ingest(step) if earlier is None else resume_run(step, earlier)
         if config.stage == "ingest":
             return stop_early(current, record, step)
+        _fit_session(current, step)
         if earlier is None or config.stage == "replay":
             _replay(current, step)
             record = write_record("replay", record, config.output)
@@ -72,6 +75,16 @@ def _ingest(step: AuditStep) -> tuple[Run, StepRecord]:
         }
         run = run._replace(hidden_names=HiddenNames(names, groups))
     return run, write_ingest(started.origin, started.config, extract_state(run))
+
+
+def _fit_session(run: Run, step: AuditStep) -> None:
+    """Only after the ingest is the number of batches known."""
+    batch_count = sum(
+        segment.batch_count - segment.earlier_batch_count for segment in run.ingested.segments
+    )
+    step.cleanup.enter_context(
+        tune_for_size(run.spark, cores=count_cores(run.spark), batch_count=batch_count)
+    )
 
 
 def _replay(run: Run, step: AuditStep) -> None:

@@ -16,7 +16,11 @@ PLANNED_ONCE_BYTES = 64 << 20
 
 _PARTITIONS = "spark.sql.shuffle.partitions"
 _PARTITION_BYTES = 8 << 20
+_SMALLEST_TASK_BYTES = 256 << 10
+"""A row of the audit compresses to a few bytes. With Spark's defaults, a few tasks would get millions of rows."""
 _MAX_PARTITIONS_IF_SMALL = 16
+_PARTITIONS_PER_CORE = 2
+_BATCHES_PER_PARTITION = 5_000_000
 
 
 def choose_settings(spark: SparkSession, input_bytes: int) -> dict[str, str]:
@@ -30,7 +34,8 @@ def choose_settings(spark: SparkSession, input_bytes: int) -> dict[str, str]:
         "spark.sql.execution.arrow.maxBytesPerBatch": str(16 << 20),
         "spark.sql.sources.parallelPartitionDiscovery.threshold": "10000",
         "spark.sql.sources.parallelPartitionDiscovery.parallelism": "4",
-        "spark.sql.adaptive.coalescePartitions.parallelismFirst": "false",
+        "spark.sql.files.openCostInBytes": str(_SMALLEST_TASK_BYTES),
+        "spark.sql.adaptive.coalescePartitions.minPartitionSize": str(_SMALLEST_TASK_BYTES),
         "spark.sql.adaptive.advisoryPartitionSizeInBytes": str(_PARTITION_BYTES),
     }
     if input_bytes < PLANNED_ONCE_BYTES:
@@ -54,6 +59,20 @@ def choose_settings(spark: SparkSession, input_bytes: int) -> dict[str, str]:
 def tune_session(spark: SparkSession, input_bytes: int) -> AbstractContextManager[None]:
     """Inside the block, the session has the settings of `choose_settings`. Afterwards it has its own again."""
     return override_settings(spark, choose_settings(spark, input_bytes))
+
+
+def tune_for_size(
+    spark: SparkSession, *, cores: int, batch_count: int
+) -> AbstractContextManager[None]:
+    """Raises Spark's default of 200 shuffle partitions for many cores or batches. Spark merges those that stay small.
+
+    The batches count too, because dynamic allocation adds executors only for tasks that wait.
+    """
+    wanted = max(cores * _PARTITIONS_PER_CORE, batch_count // _BATCHES_PER_PARTITION)
+    is_unset = spark.conf.get(_PARTITIONS, None) is None
+    default = spark.conf.get(_PARTITIONS) or ""
+    are_too_few = is_unset and default.isdecimal() and int(default) < wanted
+    return override_settings(spark, {_PARTITIONS: str(wanted)} if are_too_few else {})
 
 
 def tune_for_tables(spark: SparkSession) -> AbstractContextManager[None]:

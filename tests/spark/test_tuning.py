@@ -10,7 +10,12 @@ from pyspark.sql import SparkSession
 
 from jobs import run
 from pipeline.model.errors import AuditError
-from pipeline.spark.tuning import PLANNED_ONCE_BYTES, choose_settings, override_settings
+from pipeline.spark.tuning import (
+    PLANNED_ONCE_BYTES,
+    choose_settings,
+    override_settings,
+    tune_for_size,
+)
 
 pytestmark = pytest.mark.spark
 
@@ -38,6 +43,24 @@ def test_only_a_small_input_gets_fewer_partitions(
 ) -> None:
     session.conf.set(PARTITIONS, partitions)
     assert choose_settings(session, input_bytes).get(PARTITIONS) == chosen
+
+
+@pytest.mark.parametrize(
+    ("own", "cores", "batch_count", "chosen"),
+    [
+        (None, 64, 60_000_000, "200"),
+        (None, 400, 60_000_000, "800"),
+        (None, 2, 15_000_000_000, "3000"),
+        ("200", 400, 15_000_000_000, "200"),
+    ],
+)
+def test_many_cores_or_batches_get_more_partitions(session, own, cores, batch_count, chosen):
+    session.conf.unset(PARTITIONS)
+    if own:
+        session.conf.set(PARTITIONS, own)
+    with tune_for_size(session, cores=cores, batch_count=batch_count):
+        assert session.conf.get(PARTITIONS) == chosen
+    assert session.conf.get(PARTITIONS, None) == own
 
 
 def test_a_setting_of_the_user_is_kept(session: SparkSession) -> None:

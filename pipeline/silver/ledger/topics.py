@@ -21,8 +21,8 @@ def derive_group_topic(
 ) -> DataFrame:
     """Returns `silver.group_topic`.
 
-    Spark first reduces the rows to one for each group or producer and partition. The rest runs in one task, because
-    planning further shuffles would take longer than the work.
+    Rows for each partition or topic are few, so one task takes them, which saves planning a shuffle. Rows for each
+    producer can be many, if producers are short-lived.
     """
     inputs = _sum_input_topics(transaction_input)
     outputs = _sum_output_topics(transaction_input, transaction_output, replica)
@@ -73,7 +73,6 @@ def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFram
         commits.where("is_transactional")
         .select(*producer, "group_id")
         .distinct()
-        .coalesce(1)
         .withColumn("is_shared", F.count("*").over(Window.partitionBy(*producer)) > 1)
     )
     unlisted = _OUTPUT.rank_if("transaction_offset IS NULL", OutputReason.PARTITIONS_UNKNOWN)
@@ -113,8 +112,7 @@ def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFram
         f"{_OUTPUT.name(rank)} AS count_reason",
     )
     return (
-        written.coalesce(1)
-        .join(groups.hint("merge"), producer)
+        written.join(groups.hint("merge"), producer)
         .join(cut_topics.hint("merge"), ["copy", "topic"], "left")
         .groupBy("copy", "group_id", "topic")
         .agg(*sums)
