@@ -231,7 +231,7 @@ def _fetch(conf: str | None, style: str, wait: float, **values: Any) -> int:
 
     from jobs import fetch  # It imports Arrow, which --help should not wait for.
 
-    return fetch.run(config, style, wait)
+    return fetch.run(config, style, wait, conf)
 
 
 for _option in reversed(CONNECTION + FETCH_ALONE + FETCHING + JOB):

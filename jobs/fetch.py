@@ -19,9 +19,13 @@ from pipeline.settings.config import Config
 from pipeline.storage import store
 
 INCOMPLETE = 3
+_LACKS_PAYLOADS = (
+    "the settings compare the contents of records, but this copy has only batch headers. To run those checks, "
+    "fetch again with --payloads"
+)
 
 
-def run(config: Config, style: str, wait_s: float) -> int:
+def run(config: Config, style: str, wait_s: float, conf: str | None = None) -> int:
     """Returns 0 for a complete copy, and 3 if a partition or a part of the visit is missing."""
     if config.cluster.bootstrap_server is None:
         raise UsageError("fetch needs --bootstrap-server HOST:PORT")
@@ -40,16 +44,20 @@ def run(config: Config, style: str, wait_s: float) -> int:
     missing = [*map(str, list_failures(result.notes)), *result.visit.doubts]
     for notes in result.notes[:1]:
         missing += map(str, list_unknown_positions(notes.positions))
-    _show(result, config, missing, style)
+    _show(result, config, missing, style, conf)
     return INCOMPLETE if missing else 0
 
 
-def _show(result: FetchResult, config: Config, missing: list[str], style: str) -> None:
+def _show(
+    result: FetchResult, config: Config, missing: list[str], style: str, conf: str | None
+) -> None:
     root = config.output
     partitions = len({log.task.partition.key for log in result.logs})
     stored_bytes = sum(file.size_bytes for log in result.logs for file in log.state.segments)
     notes = list(describe_fetch(result.notes))
     limits = list_limits(result.notes, [result.visit])
+    if (config.deep or config.compares_payloads) and not config.cluster.payloads:
+        limits.append(_LACKS_PAYLOADS)
     if config.is_topic_scope:
         topics = sorted({log.task.partition.topic for log in result.logs})
         notes.insert(0, f"{name_scope(topics)}: {', '.join(topics) or 'none'}")
@@ -63,12 +71,13 @@ def _show(result: FetchResult, config: Config, missing: list[str], style: str) -
         }
         print(json.dumps(fields | {"notes": notes, "limits": limits, "missing": missing}, indent=2))
         return
+    settings = f" --conf {quote_words(conf)}" if conf else ""
     lines = [
         f"{'INCOMPLETE' if missing else 'COMPLETE'}: The command fetched {format_size(result.fetched_bytes)}. "
         f"The copy now has {format_count(partitions, 'partition')} and takes {format_size(stored_bytes)}.",
         *(f"Missing   {text}" for text in missing),
         *(f"Note      {text}" for text in limits),
         *(f"Fetched   {text}" for text in notes),
-        f"Next      {get_launcher()} --input {quote_words(root)}",
+        f"Next      {get_launcher()} --input {quote_words(root)}{settings}",
     ]
     print("\n".join(map(sanitise, lines)))

@@ -18,7 +18,7 @@ from pipeline.model.errors import UsageError
 from pipeline.report.screen import make_console
 from pipeline.settings.config import Config
 from pipeline.spark import web_ui
-from pipeline.storage import mirror_output, unfinished, workers
+from pipeline.storage import mirror_output, unfinished
 from pipeline.tables import stored
 from pipeline.tables.job_names import name_jobs, name_stage
 from schemas.mirror import WRITTEN_TABLES
@@ -91,7 +91,6 @@ def _compare(
     from pipeline.ingest.shares import count_cores
     from pipeline.mirror.audit import audit_mirror
     from pipeline.spark import executors, session
-    from pipeline.spark.tasks import SparkTasks
 
     def begin_stage(stage: str, size_bytes: int = 0) -> None:
         name_stage(stage)
@@ -111,7 +110,7 @@ def _compare(
                 stack.enter_context(
                     executors.ensure_access(spark, inputs, output, is_shared=is_shared)
                 )
-            stack.enter_context(workers.use_engine(SparkTasks(spark)))
+            stack.enter_context(executors.use_for_tasks(spark))
             stack.enter_context(name_jobs(spark, "starting"))
             begin_stage("finding the logs to compare")
             result = audit_mirror(config, opened, count_cores(spark), begin_stage)

@@ -25,7 +25,9 @@ from kafka.protocol import admin, consumer, metadata
 from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 from pipeline.cluster.connection import Address, Connection
+from pipeline.cluster.login.patience import CONTACT_PATIENCE_S, LOGIN_PATIENCE_S, Patience
 from pipeline.cluster.login.sasl import MSK_IAM, OAUTHBEARER, Sasl
+from pipeline.cluster.login.tokens import forget_token
 from pipeline.cluster.messages import (
     ALL_NAMES,
     EARLIEST,
@@ -60,7 +62,7 @@ _VERSIONS = {
     metadata.MetadataRequest: (4, 12),  # Before 4, naming a topic can create it.
     consumer.FetchRequest: (4, 13),
     consumer.ListOffsetsRequest: (2, 8),
-    consumer.OffsetFetchRequest: (8, 8),
+    consumer.OffsetFetchRequest: (7, 8),  # 7 has added `require_stable`.
     admin.DescribeConfigsRequest: (1, 4),
     admin.DescribeLogDirsRequest: (1, 4),
     admin.DescribeAclsRequest: (1, 3),
@@ -89,19 +91,29 @@ A read from the local log never waits, because the request asks for no minimum o
 """
 _LARGEST_ANSWER_BYTES = 1 << 28
 _LARGEST_RESPONSE_HEADER_BYTES = 1024
+_TOO_MANY_LOGINS = "Too many connects"
+"""Amazon MSK limits the rate of logins. Only these words tell its refusal from that of a wrong login."""
+
+
+class _LoginThrottled(Unreachable):
+    """The broker takes no further login at the moment."""
+
+
+class _LoginRejected(LoginFailed):
+    """The broker does not accept the password or the token."""
 
 
 class Client:
     """Connections to the brokers of one cluster, opened when first needed.
 
     Threads may share a client if each talks to another broker. A request waits as long as the broker's last answer
-    demanded (quotas). An error code is returned as a `Refusal`, and nothing is retried.
+    demanded (quotas). An error code is returned as a `Refusal`, and the caller decides whether to ask again.
 
     Args:
         brokers: `Metadata.brokers` of an earlier answer, which saves a task its bootstrap.
 
     Raises:
-        Unreachable, LoginFailed, UnsupportedRequest: from every request.
+        Unreachable, LoginFailed, TokenUnavailable, UnsupportedRequest: from every request.
     """
 
     def __init__(
@@ -110,6 +122,7 @@ class Client:
         self.connection = connection
         self._brokers = dict(brokers or {})
         self._channels: dict[tuple[int | None, Address], _Channel] = {}
+        self._is_cluster_down = False
 
     def __enter__(self) -> Self:
         return self
@@ -345,25 +358,30 @@ class Client:
         """Returns the stable offsets of some partitions of each group. None means all with an offset."""
         request = consumer.OffsetFetchRequest
         group_type = request.OffsetFetchRequestGroup
-
-        def name_topics(keys: Iterable[TopicPartition]) -> list[Any]:
-            return [
-                group_type.OffsetFetchRequestTopics(name=name, partition_indexes=numbers)
-                for name, numbers in _group_by_topic(keys, lambda key: key.partition)
-            ]
-
-        answer = self._find_channel(broker).ask(
-            request,
-            groups=[
-                group_type(group_id=group, topics=None if keys is None else name_topics(keys))
+        channel = self._find_channel(broker)
+        if channel.choose_version(request) < 8:  # Such a request has only one group.
+            by_group = {
+                group: channel.ask(
+                    request,
+                    group_id=group,
+                    topics=_name_topics(request.OffsetFetchRequestTopic, keys),
+                    require_stable=True,
+                )
                 for group, keys in groups.items()
-            ],
-            require_stable=True,
-        )
+            }
+        else:
+            rows = [
+                group_type(
+                    group_id=group, topics=_name_topics(group_type.OffsetFetchRequestTopics, keys)
+                )
+                for group, keys in groups.items()
+            ]
+            answers = channel.ask(request, groups=rows, require_stable=True).groups
+            by_group = {answer.group_id: answer for answer in answers}
         return {
-            group.group_id: _read_error(group)
-            or _read_partitions(group, lambda row: int(row.committed_offset))
-            for group in answer.groups
+            group: _read_error(answer)
+            or _read_partitions(answer, lambda row: int(row.committed_offset))
+            for group, answer in by_group.items()
         }
 
     def list_acl_patterns(self, resource: Resource) -> list[AclPattern] | Refusal:
@@ -402,6 +420,19 @@ class Client:
         return self._channels[broker, address]
 
     def _ask_any(self, ask: Callable[[_Channel], _T]) -> _T:
+        """Waits briefly if no broker answers, but only once for each outage."""
+        patience = Patience(0 if self._is_cluster_down else CONTACT_PATIENCE_S)
+        while True:
+            try:
+                answer = self._ask_in_turn(ask)
+            except Unreachable as error:
+                self._is_cluster_down = True
+                patience.wait_or_raise(error)
+            else:
+                self._is_cluster_down = False
+                return answer
+
+    def _ask_in_turn(self, ask: Callable[[_Channel], _T]) -> _T:
         """Asks the first broker that answers, beginning with those that are connected."""
         channels = [self._get_channel(None, address) for address in self.connection.bootstrap]
         channels += [self._get_channel(*broker) for broker in self._brokers.items()]
@@ -451,7 +482,7 @@ class _Channel:
             self.close()
         if self._socket is None:
             try:
-                self._connect()
+                self._connect_with_retries()
             except BaseException:
                 self.close()
                 raise
@@ -489,6 +520,24 @@ class _Channel:
         self.throttled_ms += answer.throttle_time_ms
         self._throttled_until = time.monotonic() + answer.throttle_time_ms / 1000
         return answer
+
+    def _connect_with_retries(self) -> None:
+        patience = Patience(LOGIN_PATIENCE_S)
+        sasl = self._connection.sasl
+        has_new_token = False
+        while True:
+            try:
+                self._connect()
+                return
+            except _LoginThrottled as error:
+                self.close()
+                patience.wait_or_raise(error)
+            except _LoginRejected:
+                if has_new_token or sasl is None or sasl.token_request is None:
+                    raise
+                self.close()
+                forget_token(sasl.token_request)  # A kept token may have been revoked.
+                has_new_token = True
 
     def _connect(self) -> None:
         connection = self._connection
@@ -553,10 +602,14 @@ class _Channel:
         mechanism = _start_mechanism(sasl, self._address.host)
         while not mechanism.is_done():
             answer = self._exchange(request(mechanism.auth_bytes()))
+            if answer.error_code and _TOO_MANY_LOGINS in (answer.error_message or ""):
+                raise _LoginThrottled(
+                    f"{self} limits the rate of logins, and kept refusing this one ({_TOO_MANY_LOGINS})"
+                )
             if answer.error_code:
                 # The broker's own message may quote what was sent.
                 wrong = "user name or password" if "password" in sasl.options else "token"
-                raise LoginFailed(
+                raise _LoginRejected(
                     f"authentication with {sasl.mechanism} failed at {self}: the broker "
                     f"rejected the {wrong}. Check sasl.jaas.config."
                 )
@@ -676,6 +729,9 @@ def _explain(error: Exception) -> str:
 def _read_error(row: Any) -> Refusal | None:
     if not row.error_code:
         return None
+    if row.error_code == errors.UnknownError.errno:
+        # A failed read of tiered storage gives this, and the Java consumer asks again (Kafka: `FetchCollector`).
+        return Refusal("UNKNOWN_SERVER_ERROR", is_retriable=True)
     error = errors.for_code(row.error_code)
     return Refusal(error.message or f"error {row.error_code}", error.retriable)
 
@@ -687,6 +743,15 @@ def _group_by_topic(
     for partition in partitions:
         topics[partition.topic].append(build_row(partition))
     return list(topics.items())
+
+
+def _name_topics(topic_type: Any, keys: Iterable[TopicPartition] | None) -> list[Any] | None:
+    if keys is None:
+        return None
+    return [
+        topic_type(name=name, partition_indexes=numbers)
+        for name, numbers in _group_by_topic(keys, lambda key: key.partition)
+    ]
 
 
 def _read_partitions(answer: Any, read_row: Callable[[Any], _T]) -> Answers[_T]:

@@ -75,7 +75,7 @@ def _ask_once(
     )
     for group, inquiry in inquiries.items():
         if is_unsupported:
-            inquiry.add(VisitObstacle("that needs Kafka 3.0 or newer", may_pass=False))
+            inquiry.add(VisitObstacle("that needs Kafka 2.5 or newer", may_pass=False))
         else:
             inquiry.add(_choose_reply([answer[group] for answer in answers if group in answer]))
 

@@ -15,10 +15,11 @@ from contextlib import suppress
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.positions import ask_positions, list_visible_groups
+from pipeline.inputs.fetch_notes import Failure
 from pipeline.inputs.group_positions import GroupPosition
 from pipeline.inputs.spark_checkpoint import UnreadableCheckpoint, read_checkpoint
 from pipeline.model.errors import UsageError
-from pipeline.model.text import AnnouncedStage, format_span
+from pipeline.model.text import format_span
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
@@ -55,7 +56,8 @@ class TopicScope:
             groups = list_visible_groups(client, self._brokers)
         self.positions: dict[str, list[GroupPosition]] = {group: [] for group in sorted(groups)}
         self.ask_groups()
-        if config.selection.topics is None:
+        self._has_chosen_topics = config.selection.topics is None
+        if self._has_chosen_topics:
             topics = {*config.gate.records.topics, *self.list_declared_topics()}
             patterns = ",".join(sorted(topics)) or _NO_TOPICS
             selection = config.selection.model_copy(update={"topics": patterns})
@@ -79,7 +81,7 @@ class TopicScope:
         ]
         if delays_ms:
             wait_ms = max(delays_ms) + self.config.clock_skew_ms
-            begin_stage(AnnouncedStage(f"waiting {format_span(wait_ms)} for max_delay"), 0)
+            begin_stage(f"waiting {format_span(wait_ms)} for max_delay", 0)
             self._client.close()  # Brokers drop a connection that was idle for long.
             time.sleep(wait_ms / 1000)
 
@@ -89,6 +91,24 @@ class TopicScope:
             topics.update(entry.inputs or self._list_inputs(entry))
             topics.update(entry.output_topics, entry.dead_letters)
         return topics
+
+    def list_missed_inputs(self) -> Iterator[Failure]:
+        """Yields the inputs that only a group's last answer has shown, after the topics were chosen."""
+        if not self._has_chosen_topics:
+            return
+        for entry in self.config.applications:
+            if entry.inputs or not entry.group:
+                continue
+            first, *_, last = self.positions[entry.group]
+            reason = "its group had no offset for it"
+            if first.failure:
+                reason = (
+                    f"the coordinator did not show the topics of its group, because {first.failure}"
+                )
+            cause = f"when the fetch began, {reason}. Run the command again, or declare `inputs`"
+            for topic in sorted(last.topics):
+                if not self._is_selected(topic):
+                    yield Failure(topic=topic, partition=None, cause=cause)
 
     def _is_selected(self, topic: str) -> bool:
         return fits(topic, self.config.selection.topics or "*")

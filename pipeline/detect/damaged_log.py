@@ -23,7 +23,8 @@ mismatch of such a file is info if the broker was running or had crashed.
 Normal: In a copy of a running or killed broker, the newest segment may end in the middle of a batch or with zeroes. The
 other files may be older or newer than their log. While the copy is taken, compaction may merge segments and retention
 may remove them. The audit accepts the differences between broker versions. If it could not read a file, or the file
-changed during the audit, there is no finding and the verdict is unknown.
+changed during the audit, there is no finding and the verdict is unknown. The same holds for damage in a fetched copy
+that the fetch did not see in the broker's responses.
 
 Refuted by: Another copy of the same file that is not damaged.
 """
@@ -161,6 +162,7 @@ _TITLES = {
     "segment_overlap": "Leftover data was skipped",
     "gap_between_segments": "A segment is missing",
 }
+_FETCH_AGAIN = "Delete the folder of this partition from the copy, and fetch again."
 _NORMAL_IN_A_COPY = (
     "This is normal in a copy of a broker that was running or had crashed, and there is then nothing to do. If the "
     "broker was stopped cleanly, or the report says that the copy lacks a part of this log, copy the partition again."
@@ -172,6 +174,7 @@ class LogFlaw(NamedTuple):
 
     Attributes:
         is_active: A running broker may have been writing there during the copy.
+        is_of_fetch: It is about how a fetch has divided the log into files, in which the broker has no part.
     """
 
     replica: ReplicaFacts | Replica
@@ -184,6 +187,7 @@ class LogFlaw(NamedTuple):
     position: int = 0
     size_bytes: int = 0
     place_count: int = 1
+    is_of_fetch: bool = False
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -241,6 +245,7 @@ def list_damage(facts: Facts) -> Iterator[LogFlaw]:
         if segment.size_bytes
     }
     altered = find_altered_dirs(facts.plan, facts.unreadable)
+    fetched_dirs = {log_dir.path for log_dir in facts.plan.log_dirs if log_dir.fetch}
     unread = {row.file for row in facts.unreadable if is_read_failure(row.reason)}
     for row in facts.unreadable:
         if row.file in unread:
@@ -279,6 +284,7 @@ def list_damage(facts: Facts) -> Iterator[LogFlaw]:
                 is_active=True,
                 first_offset=segment.base_offset,
                 size_bytes=segment.size_bytes,
+                is_of_fetch=planned[segment.replica_id].log_dir_path in fetched_dirs,
             )
     for gap in find_segment_gaps(facts.plan, facts.replicas, facts.segments, facts.unreadable):
         yield LogFlaw(
@@ -289,6 +295,7 @@ def list_damage(facts: Facts) -> Iterator[LogFlaw]:
             is_active=gap.is_running_copy,
             first_offset=gap.last_offset + 1,
             last_offset=gap.segment.base_offset - 1,
+            is_of_fetch=planned[gap.segment.replica_id].log_dir_path in fetched_dirs,
         )
 
 
@@ -326,7 +333,9 @@ def _describe_damage(damage: LogFlaw) -> Finding:
         where = f"before {damage.file}"
         explanation = f"A segment is missing before {file}: {damage.explanation}."
     broker = "the broker"
-    if replica.broker_id is not None:
+    if damage.is_of_fetch:
+        explanation += " The fetch wrote these files, so the broker is not the cause."
+    elif replica.broker_id is not None:
         broker = f"broker {replica.broker_id}"
         explanation += f" The file is from {broker}."
     return Finding(
@@ -335,7 +344,7 @@ def _describe_damage(damage: LogFlaw) -> Finding:
         severity=INFO if is_normal else MAJOR,
         title=f"{_TITLES[damage.label]} {where}",
         explanation=explanation,
-        advice=Advice(_NORMAL_IN_A_COPY)
+        advice=Advice(_FETCH_AGAIN if damage.is_of_fetch else _NORMAL_IN_A_COPY)
         if is_normal
         else Advice(
             Step("Copy the file again, and compare the two copies."),

@@ -24,7 +24,7 @@ from pipeline.replay.version_times import Level
 from pipeline.storage import files
 from pipeline.wire.altered import ALTERED, find_cause, find_cause_in_sidecar
 from pipeline.wire.arrays import Chunk
-from pipeline.wire.batch import Damage
+from pipeline.wire.batch import Damage, is_damage
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import cluster_metadata
 from pipeline.wire.limits import DEFAULT_LIMITS
@@ -34,6 +34,10 @@ from schemas.codes import METADATA_TOPIC
 
 CHANGED = "changed"
 """The reason of the row for a file that was written to while it was read."""
+DAMAGED_FETCH = (
+    "damaged in the fetched copy, which does not show a fault of the broker. Delete the folder of its partition "
+    "from the copy, and fetch again"
+)
 _EXAMINED_DAMAGES = 16
 """So many damaged places are examined to find out whether something altered a file."""
 
@@ -98,8 +102,11 @@ def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[pa.
             decode = partial(_decode_part, task, file, stats, headers_only)
             for piece in equal.decode(task, file, stats.formats, decode):
                 if isinstance(piece, Damage):
-                    stats.add_damage(piece)
-                    note(piece)
+                    damage = piece
+                    if _is_damage_of_copy(task, piece):
+                        damage = piece._replace(reason=ALTERED, detail=DAMAGED_FETCH)
+                    stats.add_damage(damage)
+                    note(damage)
                     continue
                 stats.add(piece.headers)
                 for damage in piece.damages:
@@ -124,6 +131,17 @@ def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[pa.
         row["is_tail"] &= row["position"] + row["size_bytes"] >= stats.size
     if unreadable:
         yield build_detail_batch(task, "unreadable", unreadable)
+
+
+def _is_damage_of_copy(task: Task, damage: Damage) -> bool:
+    """Whether the fetch would have noted this damage if the broker had sent it."""
+    if not task.was_fetched_intact or damage.reason == ALTERED:
+        return False
+    if (
+        task.is_stripped
+    ):  # Its blocks have checksums, so all other damage is what the fetch has marked.
+        return damage.reason == "offset_regression"
+    return is_damage(damage.reason)
 
 
 def _decode_part(

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from pipeline.inputs.fetch_notes import FetchedLog
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import Plan, SourceFile
 from pipeline.inputs.text_stream import TextPlace
@@ -46,6 +47,8 @@ class Task(NamedTuple):
         stored_offset: In an incremental audit, rows below this offset are left out. Earlier runs have them.
         earlier_scan: The scan row of the bytes before `start`, as JSON, if an earlier run has read them.
         noted_checksum: For an `.aborts` file, the checksum that `copy.json` has.
+        reader_count: So many tasks share the rate limit for `fetch_payloads`.
+        was_fetched_intact: A fetch wrote this file, and noted no `FetchedLog.has_broker_damage`.
     """
 
     path: str
@@ -62,10 +65,12 @@ class Task(NamedTuple):
     snapshot: tuple[str, int] | None = None
     is_active: bool = True
     is_stripped: bool = False
-    fetch_payloads: Callable[[int], Iterator[bytes]] | None = None
+    fetch_payloads: Callable[[int, int], Iterator[bytes]] | None = None
     stored_offset: int = 0
     earlier_scan: str | None = None
     noted_checksum: int | None = None
+    reader_count: int = 1
+    was_fetched_intact: bool = False
 
     @property
     def cost(self) -> int:
@@ -93,7 +98,9 @@ def list_tasks(
         elif file.kind in INDEX_LAYOUTS and not is_forward_only(file.path):
             indexes.setdefault((file.replica_id, file.base_offset), {})[file.kind] = file.path
     snapshots = _find_oldest_snapshots(plan)
-    checksums = _find_abort_checksums(plan)
+    fetched_logs = _find_fetched_logs(plan)
+    checksums = _find_abort_checksums(plan, fetched_logs)
+    intact = {replica_id for replica_id, log in fetched_logs.items() if not log.has_broker_damage}
     tasks: list[Task] = []
     large: list[Task] = []
     for file in plan.files:
@@ -114,6 +121,7 @@ def list_tasks(
             is_active=file.base_offset >= newest.get(file.replica_id, 0),
             is_stripped=file.is_stripped,
             noted_checksum=checksums.get(file.segment_id),
+            was_fetched_intact=file.replica_id in intact,
         )
         if get_kind(file.path) == TEXT and file.segment_id not in whole:
             tasks += _split_text(task)
@@ -132,16 +140,24 @@ def list_tasks(
     return sorted(tasks, key=lambda task: (task.name, task.path, task.start))
 
 
-def _find_abort_checksums(plan: Plan) -> dict[int, int]:
+def _find_fetched_logs(plan: Plan) -> dict[int, FetchedLog]:
+    """Returns what a fetch has noted of each replica, by replica id."""
+    notes_by_path = {log_dir.path: log_dir.fetch for log_dir in plan.log_dirs}
+    logs = {}
+    for replica in plan.replicas:
+        notes = notes_by_path.get(replica.log_dir_path)
+        if notes and (log := notes.get_log(replica.topic, replica.partition)):
+            logs[replica.replica_id] = log
+    return logs
+
+
+def _find_abort_checksums(plan: Plan, fetched_logs: Mapping[int, FetchedLog]) -> dict[int, int]:
     """Returns them by segment id. An `.aborts` file that the fetch did not write gets that of an empty one."""
-    replicas = {replica.replica_id: replica for replica in plan.replicas}
     checksums = {}
     for file in plan.files:
         if file.kind != "aborts":
             continue
-        replica = replicas[file.replica_id]
-        notes = plan.log_dir_by_path[replica.log_dir_path].fetch
-        log = notes.get_log(replica.topic, replica.partition) if notes else None
+        log = fetched_logs.get(file.replica_id)
         if log and log.abort_checksums is not None:
             checksums[file.segment_id] = log.abort_checksums.get(file.base_offset, 0)
     return checksums

@@ -33,6 +33,8 @@ class FetchedLog(BaseModel, frozen=True):
         started_offset: With `--scope topics`, what lies from here on was written after the copy's `started_ms`.
         cut: Why `start_offset` lies above the log start.
         change: What had happened to the log, so that it was fetched anew.
+        has_broker_damage: The broker has sent an offset twice, or a damaged batch that was stored with its payloads.
+            A `.headers` file marks damaged batches itself.
         has_grown: Its high watermark moved before the fetch ended, or could not be asked for again.
         may_skip_offsets: The service may use an offset for each transaction without serving it, as Redpanda does.
         leader, leader_epoch, replicas, isr: The partition when the fetch began.
@@ -44,6 +46,7 @@ class FetchedLog(BaseModel, frozen=True):
     started_offset: _Offset | None = None
     cut: Cut | None = None
     change: Change | None = None
+    has_broker_damage: bool = False
     has_grown: bool = False
     may_skip_offsets: bool = False
     leader: _Int32 | None = None
@@ -76,6 +79,7 @@ class FetchNotes(BaseModel, frozen=True):
         partition_counts: Of each topic that was to be fetched.
         are_coordinators_idle: No coordinator wrote from before the first end offset was noted until the fetch ended.
         served_offsets: By partition of `__consumer_offsets`. Releases up to 1.4.0 did not store them.
+        is_throttled: A quota has made the fetch wait.
         is_topic_scope: The fetch had `--scope topics`. Only then does it note the next two.
         positions: The answers for each group, the oldest first.
         absent_topics: Those that were asked for by name, and do not exist.
@@ -91,6 +95,7 @@ class FetchNotes(BaseModel, frozen=True):
     failures: list[Failure] = []
     are_coordinators_idle: bool = False
     served_offsets: dict[PartitionNumber, CoordinatorAnswers] = {}
+    is_throttled: bool = False
     is_topic_scope: bool = False
     positions: dict[str, Annotated[list[GroupPosition], Field(min_length=1)]] = {}
     absent_topics: list[_Text] = []
@@ -129,6 +134,7 @@ class FetchNotes(BaseModel, frozen=True):
                 number: answers.redact(rename, rename_group)
                 for number, answers in self.served_offsets.items()
             },
+            is_throttled=self.is_throttled,
             is_topic_scope=self.is_topic_scope,
             positions={
                 rename_group(group): [answer.redact(rename) for answer in answers]

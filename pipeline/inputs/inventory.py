@@ -173,6 +173,7 @@ class Plan:
         input_bytes: The total size of `files` below each root.
         histories: What `__cluster_metadata` says, for each copy that has it.
         payload_readers: In the audit of a running cluster, what fetches the whole batches of a file, by its path.
+            It takes the first offset and `Task.reader_count`.
         stores: The Kafka Streams stores in the folders of `--state-dir`.
     """
 
@@ -185,7 +186,7 @@ class Plan:
     unread: tuple[Skipped, ...]
     input_bytes: tuple[int, ...] = ()
     histories: dict[int, ClusterHistory] = field(default_factory=dict)
-    payload_readers: dict[str, Callable[[int], Iterator[bytes]]] = field(default_factory=dict)
+    payload_readers: dict[str, Callable[[int, int], Iterator[bytes]]] = field(default_factory=dict)
     stores: tuple[StoreFolder, ...] = ()
 
     @cached_property

@@ -97,8 +97,11 @@ def compare_sides(
         is_source_current=is_source_current(source, target),
         max_ranges=max(_RANGES_IN_ALL // len(pairs), _MIN_RANGES),
     )
-    costs = [pair.source.cost + pair.target.cost for pair in pairs]
-    results = run_balanced(partial(compare_pair, options=options), pairs, costs, core_count)
+    sizes = [pair.source.estimate_bytes() + pair.target.estimate_bytes() for pair in pairs]
+    max_tasks = source.max_tasks or target.max_tasks
+    results = run_balanced(
+        partial(compare_pair, options=options), pairs, sizes, core_count, max_tasks
+    )
     results.sort(key=lambda result: (result.pair.source.topic, result.pair.source.partition))
     topics = topics.drop_guesses(
         {row.pair.source.topic for row in results if row.has_match or row.failure}

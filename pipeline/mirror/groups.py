@@ -81,7 +81,8 @@ def read_side_groups(side: MirrorSide, core_count: int) -> SideGroups:
             groups.failures.append(f"{OFFSETS_TOPIC} could not be read: {cause}")
         elif any(task.size for task in log.tasks):
             logs.append(log._replace(is_compacted=True))
-    for log_groups in run_balanced(_try_groups, logs, [log.cost for log in logs], core_count):
+    sizes = [log.estimate_bytes() for log in logs]
+    for log_groups in run_balanced(_try_groups, logs, sizes, core_count, side.max_tasks):
         groups.by_id.update(log_groups.by_id)
         groups.failures.extend(log_groups.failures)
     _add_served_offsets(side, groups.by_id)

@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.fetch.audit_input import fetch_payloads
+from pipeline.cluster.fetch.batches import BatchReader, NotFetched
 from pipeline.cluster.fetch.cluster import Source
-from pipeline.cluster.messages import LATEST, EpochOffset, PartitionInfo
+from pipeline.cluster.messages import PartitionInfo
 from pipeline.model.errors import AuditError
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.examine import read_from
@@ -42,9 +43,7 @@ class LiveLog(NamedTuple):
     def _ask_end(self) -> int:
         key = self.partition.key
         with Client(self.cluster.connection, self.cluster.brokers) as client:
-            current = client.read_metadata([key.topic]).partitions.get(key)
-            if current and current.leader is not None:
-                answer = client.list_offsets(current.leader, [current], LATEST).get(key)
-                if isinstance(answer, EpochOffset):
-                    return answer.offset
-        raise AuditError(f"no leader of {key} has told its present end")
+            try:
+                return BatchReader(client).find_end(self.partition)
+            except NotFetched as error:
+                raise AuditError(f"the present end of {key} is unknown: {error.cause}") from None

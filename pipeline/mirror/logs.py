@@ -11,6 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from pipeline.ingest.tasks import Task
+from pipeline.inputs.fetch_rate import GUESSED_RECORD_BYTES
 from pipeline.mirror.live_logs import LiveLog
 from pipeline.mirror.sequences import Hashes, count_equal, find_last, select, spill, split
 from pipeline.model.errors import AuditError
@@ -78,6 +79,12 @@ class MirrorLog(NamedTuple):
         if self.fetched_end is None:
             return sum(task.cost for task in self.tasks)
         return self.fetched_end - self.copied_from
+
+    def estimate_bytes(self) -> int:
+        """The size of a file with only headers says little about its payloads."""
+        if self.fetched_end is not None and any(task.fetch_payloads for task in self.tasks):
+            return (self.fetched_end - self.copied_from) * GUESSED_RECORD_BYTES
+        return sum(task.cost for task in self.tasks)
 
 
 class LogView(NamedTuple):

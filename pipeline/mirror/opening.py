@@ -16,7 +16,9 @@ from pipeline.cluster.fetch import cluster as fetching
 from pipeline.cluster.fetch.audit_input import FOLDER, offer_payloads
 from pipeline.cluster.fetch.folder import CopyFolder
 from pipeline.cluster.fetch.plan import Planner
+from pipeline.cluster.login.tokens import TokenUnavailable
 from pipeline.cluster.messages import Unreachable
+from pipeline.inputs.fetch_rate import count_payload_tasks, count_readers
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER
 from pipeline.inputs.plan import build_plan
 from pipeline.mirror.asked_groups import AskedGroups, ask_groups, list_groups, shows_offsets_topic
@@ -42,7 +44,7 @@ def _name_side(role: str) -> Iterator[None]:
     """The errors of connections and inputs do not know that there are two of them."""
     try:
         yield
-    except (Unreachable, UsageError) as error:
+    except (Unreachable, TokenUnavailable, UsageError) as error:
         text = _OPTION_OF_SOURCE.sub("--target-", str(error)) if role == "target" else error
         raise type(error)(f"the {role} cannot be read: {text}") from None
 
@@ -95,7 +97,11 @@ class LiveSide:
         with _name_side(self._role):
             fetched = fetching.fetch_cluster(config, self._root, progress, after_planning)
         plan = build_plan([self._root])
-        cluster = fetched.source.divide_rate(core_count)
+        cluster = fetched.source
+        max_tasks = None
+        if cluster.bytes_per_second:
+            max_tasks = count_payload_tasks(cluster.bytes_per_second, core_count)
+            cluster = cluster.divide_rate(count_readers(max_tasks))
         if config.cluster.payloads:
             self._keep_groups()
         else:
@@ -107,6 +113,7 @@ class LiveSide:
             plan=plan,
             as_of_ms=started_ms,
             is_live=True,
+            max_tasks=max_tasks,
             asked_groups=self._asked_groups,
             live_logs={
                 task.partition.key: LiveLog(
@@ -257,7 +264,7 @@ def fetch_sides(
         if isinstance(source, LiveSide):
             try:
                 source = source.fetch(topics.targets.keys(), since_ms, core_count, begin_stage)
-            except (Unreachable, UsageError) as error:
+            except (Unreachable, TokenUnavailable, UsageError) as error:
                 raise AuditError(str(error)) from None  # It must not count as one of the target.
 
     if isinstance(target, LiveSide):

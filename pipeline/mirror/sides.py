@@ -29,6 +29,7 @@ class MirrorSide:
         as_of_ms: When its ends were fixed, or shortly before. Plain copies of log directories do not say that.
         outage: Why the last copy stands in for the cluster.
         asked_groups: They stand in for `__consumer_offsets`, if the cluster does not show that.
+        max_tasks: The rate limit is divided among so many tasks that fetch its payloads.
     """
 
     role: str
@@ -39,6 +40,7 @@ class MirrorSide:
     outage: str | None = None
     asked_groups: AskedGroups | None = None
     live_logs: Mapping[tuple[str, int], LiveLog] = field(default_factory=dict)
+    max_tasks: int | None = None
 
     @property
     def cluster_id(self) -> str:

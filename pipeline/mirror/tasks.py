@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from pipeline.ingest.tasks import BIN_BYTES
 from pipeline.storage import workers
 from pipeline.storage.workers import Item, Result
 
@@ -11,9 +12,15 @@ _SHARES_PER_CORE = 3
 
 
 def run_balanced(
-    function: Callable[[Item], Result], items: Sequence[Item], costs: Sequence[int], core_count: int
+    function: Callable[[Item], Result],
+    items: Sequence[Item],
+    sizes: Sequence[int],
+    core_count: int,
+    max_tasks: int | None,
 ) -> list[Result]:
-    shares = workers.balance(items, costs, core_count * _SHARES_PER_CORE)
+    """`sizes` are bytes. They count too, because executors may be added after the cores were counted."""
+    count = max(core_count * _SHARES_PER_CORE, sum(sizes) // BIN_BYTES)
+    shares = workers.balance(items, sizes, max_tasks or count)
     if len(shares) == 1:
         shares.append([])  # A single share would stay in the driver.
     by_share = workers.collect_tasks(lambda share: list(map(function, share)), shares)

@@ -36,7 +36,7 @@ class WaitingKind(StrEnum):
 
 
 class FetchCoverage(TypedDict, total=False):
-    """`fetch_warnings` are those lines of `fetched` that name records which the copy lacks."""
+    """`fetch_warnings` are those lines of `fetched` that name records which the copy lacks, or a quota."""
 
     fetched: list[str]
     fetch_warnings: list[str]

@@ -17,7 +17,7 @@ from pipeline.records.formats import load_decoder
 from pipeline.records.request import LogWindow
 from pipeline.records.sieve import EVENTS_PER_TASK, pack_events, sift_events
 from pipeline.settings.record_rules import Flow
-from pipeline.silver.record_reader import list_record_tasks
+from pipeline.silver.record_reader import list_record_tasks, share_rate
 from pipeline.silver.run import Run
 from pipeline.tables.spark_reader import make_local_frame
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -136,6 +136,7 @@ def _divide_logs(run: Run, readings: Sequence[Reading]) -> list[list[LogPart]]:
         ]
 
     shares = divide_tasks(run.spark, list(filter(list_parts, tasks)))
+    shares = share_rate(shares, run.config, count_cores(run.spark))
     return [[part for task in share for part in list_parts(task)] for share in shares]
 
 

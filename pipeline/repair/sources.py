@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.fetch.audit_input import fetch_payloads
-from pipeline.cluster.fetch.batches import explain_error
+from pipeline.cluster.fetch.batches import BatchReader, NotFetched
 from pipeline.cluster.fetch.cluster import Source, connect
-from pipeline.cluster.messages import LATEST, PartitionInfo, Refusal
+from pipeline.cluster.messages import PartitionInfo
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER
 from pipeline.inputs.plan import build_plan
@@ -107,12 +107,10 @@ def _check_cluster(audited_id: str, cluster_id: str) -> None:
 
 
 def _find_end(client: Client, partition: PartitionInfo, log: AuditedLog) -> int:
-    if partition.leader is None:
-        raise AuditError(f"{log} cannot be read: the partition has no leader.")
-    end = client.list_offsets(partition.leader, [partition], LATEST)[partition.key]
-    if isinstance(end, Refusal):
-        raise AuditError(f"{log} cannot be read: {explain_error(end).cause}.")
-    return end.offset
+    try:
+        return BatchReader(client).find_end(partition)
+    except NotFetched as error:
+        raise AuditError(f"{log} cannot be read: {error}.") from None
 
 
 def _read_files(tasks: Sequence[Task], offset: int) -> Iterator[Chunk]:

@@ -7,7 +7,6 @@ from typing import Any, NamedTuple
 
 from pipeline.coverage.fetches.fetched_copies import list_notes
 from pipeline.ingest import redaction
-from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
 from pipeline.inputs.state_dirs import read_state_dirs
 from pipeline.model.errors import UnknownCluster, UsageError
@@ -113,9 +112,7 @@ def _find_input(step: AuditStep) -> Plan:
         fetch_again.FaultyLog(records.topic, records.topic_id, records.partition)
         for records in list_wrongly_served(config.output, step.history)
     }
-    fetching = fetch_input.fetch_input(
-        config, count_cores(step.spark), step.begin_stage, faulty_logs
-    )
+    fetching = fetch_input.fetch_input(config, step.begin_stage, faulty_logs)
     return step.cleanup.enter_context(fetching)
 
 

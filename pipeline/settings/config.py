@@ -199,6 +199,13 @@ class Config(Strict):
         return [entry for entry in self.applications if entry.is_compared]
 
     @property
+    def compares_payloads(self) -> bool:
+        """Whether a record rule or a pipeline needs the contents of records."""
+        return bool(self.gate.records.rules) or any(
+            entry.needs_payloads for entry in self.pipelines
+        )
+
+    @property
     def counted_applications(self) -> list[CountedApplication]:
         return [
             CountedApplication(entry.group, entry.output_topics, entry.outputs_per_input)
@@ -237,6 +244,8 @@ def load(
     overrides = dict(overrides)
     suppression_file = _find_suppressions(file.values.pop("suppressions", None), file)
     suppression_file = _find_suppressions(overrides.pop("suppressions", None)) or suppression_file
+    if overrides.get("inputs") and isinstance(cluster := file.values.get("cluster"), dict):
+        cluster.pop("bootstrap_server", None)  # So the settings of a fetch also serve for its copy.
     for name, value in overrides.items():
         _override(file.values, name, value)
     try:

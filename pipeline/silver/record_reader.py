@@ -12,8 +12,11 @@ import pyarrow as pa
 
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.ingest.read_file import scan_part
-from pipeline.ingest.tasks import Task, list_tasks
+from pipeline.ingest.tasks import Task, list_tasks, sum_costs
+from pipeline.inputs.fetch_rate import count_payload_tasks, count_readers
+from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
+from pipeline.storage import workers
 from pipeline.storage.arrow import to_arrow
 from pipeline.storage.files import open_input
 from pipeline.wire.arrays import Chunk
@@ -47,6 +50,20 @@ def list_record_tasks(
     }
 
 
+def share_rate(shares: list[list[Task]], config: Config, core_count: int) -> list[list[Task]]:
+    """Returns the shares of a job so that they keep to the rate limit together. Run only one such job at a time."""
+    rate = config.cluster.max_bytes_per_second
+    if not rate or not any(task.fetch_payloads for share in shares for task in share):
+        return shares
+    costs = list(map(sum_costs, shares))
+    groups = workers.balance(shares, costs, count_payload_tasks(rate, core_count))
+    reader_count = count_readers(len(groups))
+    return [
+        [task._replace(reader_count=reader_count) for share in group for task in share]
+        for group in groups
+    ]
+
+
 def read_chunks(task: Task, first_offset: int = 0) -> Iterator[Chunk]:
     """Yields the readable batches. The first pass reports damage; a caller that needs every batch counts them.
 
@@ -56,7 +73,7 @@ def read_chunks(task: Task, first_offset: int = 0) -> Iterator[Chunk]:
         OSError: The file is still there, but can no longer be read.
     """
     if task.fetch_payloads:
-        for data in task.fetch_payloads(first_offset):
+        for data in task.fetch_payloads(first_offset, task.reader_count):
             yield from (
                 piece for piece in scan(read_from(data), len(data)) if isinstance(piece, Chunk)
             )

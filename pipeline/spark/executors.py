@@ -6,7 +6,7 @@ import logging
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from typing import TypeVar
 
@@ -21,7 +21,7 @@ from pipeline.model.errors import StorageError, UsageError
 from pipeline.model.text import sanitise
 from pipeline.spark import session
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import files, store
+from pipeline.storage import files, store, workers
 from pipeline.tables.job_names import name_jobs
 
 Result = TypeVar("Result")
@@ -187,3 +187,11 @@ def _find_obstacle(path: str) -> str | None:
         # The library's message may repeat a secret of the address.
         return INPUT_REFUSED
     return "it is missing there" if is_missing else None
+
+
+def use_for_tasks(spark: SparkSession) -> AbstractContextManager[None]:
+    """Inside the block, `workers.run_tasks` sends its work to this session."""
+    # The scheduler goes by the settings of the context, which those of a session can hide.
+    settings = spark.conf if session.is_connect(spark) else spark.sparkContext.getConf()
+    speculation = str(settings.get("spark.speculation", "false")).strip().lower()
+    return workers.use_engine(SparkTasks(spark), with_speculation=speculation == "true")

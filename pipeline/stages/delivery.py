@@ -96,6 +96,9 @@ class _Stage:
         self._run = run
         self._logs = PipelineLogs(run.to_facts())
         self._hash_key = make_hash_key()
+        # Each job that fetches payloads uses the whole rate.
+        has_rate_limit = run.plan.payload_readers and run.config.cluster.max_bytes_per_second
+        self._thread_count = 1 if has_rate_limit else _PIPELINES_AT_ONCE
         self._rows: list[Delivery] = []
         self._judgements: list[Judgement] = []
         self._ranges: list[DataFrame] = []
@@ -129,7 +132,7 @@ class _Stage:
 
     def plan(self, entries: Sequence[DeclaredApplication]) -> list[PipelineWindows]:
         # Both the log and the settings belong to the whole session, so no thread may change them.
-        with silence_query_log(), JobThreads(_PIPELINES_AT_ONCE) as pool:
+        with silence_query_log(), JobThreads(self._thread_count) as pool:
             opened = list(filter(None, pool.map(self._open, entries)))
             is_large = any(own.is_large for own in opened)
             with self._tune(is_large=is_large):
@@ -171,7 +174,7 @@ class _Stage:
         with (
             self._tune(is_large=is_large),
             silence_query_log(),
-            JobThreads(_PIPELINES_AT_ONCE) as pool,
+            JobThreads(self._thread_count) as pool,
         ):
             with name_subject("matching the records"):
                 result = ranges.keep_result(compare(self._run, requests, self._hash_key))

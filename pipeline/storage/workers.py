@@ -28,17 +28,25 @@ class Engine(Protocol):
 
 
 _engine: Engine | None = None
+_has_speculation = False
 
 
 @contextmanager
-def use_engine(engine: Engine) -> Iterator[None]:
+def use_engine(engine: Engine, *, with_speculation: bool = False) -> Iterator[None]:
     """Inside the block, `run_tasks` of every thread sends its work to this engine."""
-    global _engine
+    global _engine, _has_speculation
     _engine = engine
+    _has_speculation = with_speculation
     try:
         yield
     finally:
         _engine = None
+        _has_speculation = False
+
+
+def has_speculation() -> bool:
+    """Whether two attempts of a task can run at once. Work that writes files of fixed names must then stay here."""
+    return _has_speculation
 
 
 def is_distributed(shares: Sequence[Any]) -> bool:

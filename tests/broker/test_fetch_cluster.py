@@ -134,7 +134,7 @@ def test_load_leader_changes_and_a_dying_broker(version, tmp_path, fetch_results
                 fetching.result()
                 # What the workers add to the other topics depends on how long the last audit took.
                 bulk_bytes = sum(
-                    log.fetched_bytes
+                    log.noticed.fetched_bytes
                     for log in fetch_results[-1].logs
                     if log.task.partition.topic == "bulk"
                 )

@@ -82,7 +82,7 @@ class Nights:
         def count_fetched(*arguments: Any) -> Any:
             result = fetch_cluster(*arguments)
             for log in result.logs:
-                fetched[log.task.partition.key] += log.fetched_bytes
+                fetched[log.task.partition.key] += log.noticed.fetched_bytes
             return result
 
         with mock.patch.object(fetch_input, "fetch_cluster", count_fetched):

@@ -77,6 +77,7 @@ class Served(dict):
     may_miss_denied_topics = False
     broker_settings = MappingProxyType({})
     settings_refusal = None
+    throttled_ms = 0
 
     def is_slow(self, key, offset):
         """A test replaces this to get empty answers, as after a slow read of tiered storage."""

@@ -78,7 +78,7 @@ def test_lists_go_with_a_truncated_log(tmp_path, is_outdated):
     write_log(served[ORDERS], "a a a+", leader_epoch=1)
     set_index(served[ORDERS], [])
     mark_outdated(Config(read_all=is_outdated), str(tmp_path), ())
-    assert served.fetch_into(tmp_path).logs[0].change == "truncated"
+    assert served.fetch_into(tmp_path).logs[0].noticed.change == "truncated"
     assert read_lists(tmp_path) == [(1, 0, 2, [])]
 
 

@@ -68,7 +68,7 @@ def test_truncation_is_noticed(served, tmp_path, written_since):
     del served[ORDERS].batches[6:]
     _write(served[ORDERS], written_since, epoch=1)
     logs = served.fetch_into(tmp_path).logs
-    assert {log.task.partition.key: log.change for log in logs if log.change} == {
+    assert {log.task.partition.key: log.noticed.change for log in logs if log.noticed.change} == {
         ORDERS: "truncated"
     }
     assert "orders-0" in summarise_coverage(_check_copy(served, tmp_path))["fetched"][-1]
@@ -79,7 +79,7 @@ def test_what_the_cleaner_overtook_is_fetched_anew(served, tmp_path, removed):
     served.fetch_into(tmp_path)
     _write(served[ORDERS], 4)
     del served[ORDERS].batches[removed], served[ORDERS].batches[1]
-    assert served.fetch_into(tmp_path).logs[0].change == "compacted"
+    assert served.fetch_into(tmp_path).logs[0].noticed.change == "compacted"
     _check_copy(served, tmp_path)
 
 
@@ -90,7 +90,9 @@ def test_the_copy_of_a_compacted_log_is_fetched_anew_when_it_has_doubled(
     fetches = []
     for _ in range(7):
         log = served.fetch_into(tmp_path).logs[0]
-        fetches.append((log.change, log.fetched_bytes // BATCH_BYTES, len(log.state.segments)))
+        fetches.append(
+            (log.noticed.change, log.noticed.fetched_bytes // BATCH_BYTES, len(log.state.segments))
+        )
         del _write(served[ORDERS], 6).batches[:-10]
     assert [fetch[:2] for fetch in fetches[1:]] == [(None, 6), (None, 6), ("doubled", 10)] * 2
     assert fetches[0][2] == fetches[-1][2]

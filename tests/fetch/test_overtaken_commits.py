@@ -42,7 +42,7 @@ def test_after_a_compaction_all_logs_get_later_ends(served, tmp_path, is_continu
     served.before_fetch = commit_and_clean
     result = served.fetch_into(tmp_path)
     assert list_ends(result) == {OFFSETS: end, ORDERS: end}
-    changes = [log.change for log in result.logs if log.change]
+    changes = [log.noticed.change for log in result.logs if log.noticed.change]
     assert changes == (["compacted"] if is_continued and removed else [])
 
 

@@ -116,7 +116,7 @@ def fetches_of_cleaned_log(root, removed, refusal, topic):
 def test_a_tail_that_the_cleaner_removed_is_no_failure(fetches_of_cleaned_log):
     results, audit, doubts = fetches_of_cleaned_log
     for result in results:
-        assert (result.notes[0].failures, result.logs[0].change) == ([], None)
+        assert (result.notes[0].failures, result.logs[0].noticed.change) == ([], None)
     assert doubts == []
     assert (audit.replicas[0].history_start_offset, audit.replicas[0].is_complete) == (10, False)
 
@@ -126,7 +126,7 @@ def test_a_tail_that_was_removed_since_the_last_fetch_renews_the_copy(served, tm
     served.fetch_into(tmp_path)
     _remove_tail(_write(served[ORDERS], 2), removed)
     result = served.fetch_into(tmp_path)
-    assert (result.notes[0].failures, result.logs[0].change) == ([], "compacted")
+    assert (result.notes[0].failures, result.logs[0].noticed.change) == ([], "compacted")
 
 
 def test_a_replica_selector_is_followed(served, tmp_path):

@@ -14,7 +14,7 @@ from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import UsageError
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.run.topic_scope import adopt_scope
-from pipeline.settings.config import Config
+from pipeline.settings.config import Config, load
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.fetch.coordinator import UNSTABLE
 from tests.fetch.served import Log
@@ -109,6 +109,36 @@ def test_a_group_without_a_position_is_a_doubt(service, run, command, answer):
     exit_code, text = run(command, groups=[BILLING])
     assert exit_code == 3
     assert f"group {BILLING}" in text
+
+
+def test_an_input_that_a_loading_coordinator_has_hidden_is_missing(service, tmp_path):
+    loading = Refusal("COORDINATOR_LOAD_IN_PROGRESS", True)
+    loaded_ms = service.now_ms + 12_000
+    service.fetch_group_offsets = lambda *_: (
+        {BILLING: loading} if service.now_ms < loaded_ms else service.groups
+    )
+    entry = {"group": BILLING, "outputs": BILLING, "outputs_per_input": 1, "by": "key"}
+    (failure,) = service.fetch_into(tmp_path, applications=[entry]).notes[0].failures
+    assert failure.topic == ORDERS.topic
+    assert loading.name in failure.cause
+    assert service.fetch_into(tmp_path, applications=[entry]).notes[0].failures == []
+
+
+@pytest.mark.parametrize("throttled_ms", [0, 200])
+def test_a_throttled_fetch_says_so(service, run, throttled_ms):
+    service.throttled_ms = throttled_ms
+    exit_code, text = run("fetch", groups=[BILLING])
+    assert (exit_code, "--max-bytes-per-second" in text) == (0, throttled_ms > 0)
+
+
+def test_fetch_leads_to_an_audit_that_can_compare_records(run, tmp_path):
+    conf = tmp_path / "shop.yaml"
+    assert "--payloads" in run("fetch", groups=[BILLING])[1]
+    _, text = run("fetch", "--payloads", groups=[BILLING])
+    assert "--payloads" not in text
+    assert f"--conf {conf}" in text
+    conf.write_text("cluster: {bootstrap_server: 'unused.invalid:1'}")
+    assert load(str(conf), {"inputs": ["copy"]}).cluster.bootstrap_server is None
 
 
 def test_an_undeclared_group_counts_only_in_the_selected_topics(service, run):

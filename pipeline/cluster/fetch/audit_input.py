@@ -56,7 +56,6 @@ def check_cluster(config: Config) -> str:
 @contextmanager
 def fetch_input(
     config: Config,
-    core_count: int,
     begin_stage: Callable[[str, int], None],
     faulty_logs: Collection[FaultyLog] = (),
 ) -> Iterator[Plan]:
@@ -67,7 +66,7 @@ def fetch_input(
         begin_stage("finding files", 0)
         plan = build_plan([root], cluster_id=config.cluster_id)
         plan = replace(plan, roots=(fetched.source.connection.bootstrap_server,))
-        yield offer_payloads(plan, fetched, fetched.source.divide_rate(core_count))
+        yield offer_payloads(plan, fetched, fetched.source)
 
 
 @contextmanager
@@ -111,12 +110,19 @@ def offer_payloads(plan: Plan, fetched: FetchResult, source: Source) -> Plan:
 
 
 def fetch_payloads(
-    source: Source, partition: PartitionInfo, offsets: range, first_offset: int = 0
+    source: Source,
+    partition: PartitionInfo,
+    offsets: range,
+    first_offset: int = 0,
+    reader_count: int = 1,
 ) -> Iterator[bytes]:
-    """Yields whole batches. What was deleted meanwhile is left out; a caller that needs every record counts them."""
+    """Yields whole batches. What was deleted meanwhile is left out; a caller that needs every record counts them.
+
+    `reader_count` tasks share the rate of the source.
+    """
     offsets = range(max(offsets.start, first_offset), offsets.stop)
     with Client(source.connection, source.brokers) as client:
-        reader = BatchReader(client, source.bytes_per_second)
+        reader = BatchReader(client, source.divide_rate(reader_count).bytes_per_second)
         while offsets:
             try:
                 for piece in reader.read(partition, offsets.start, offsets.stop):

@@ -11,9 +11,11 @@ from typing import NamedTuple
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.fetch.settings import read_settings
+from pipeline.cluster.login.patience import Patience
 from pipeline.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
+    LATEST,
     Fetched,
     PartitionInfo,
     Refusal,
@@ -223,6 +225,34 @@ class BatchReader:
         self._due = time.monotonic()
         self._given_up: dict[int | None, NotFetched] = {}
         self._failed_topics: set[str] = set()
+
+    @property
+    def is_throttled(self) -> bool:
+        """Whether a quota has made this reader wait."""
+        return self._client.throttled_ms > 0
+
+    def find_end(self, partition: PartitionInfo) -> int:
+        """Returns the present high watermark, or raises `NotFetched` as `read` does."""
+        patience = Patience(self._patience_s)
+        while True:
+            try:
+                return self._ask_end(partition)
+            except NotFetched as error:
+                if not error.may_pass:
+                    raise
+                patience.wait_or_raise(error)
+                partition = self._refresh(partition)
+
+    def _ask_end(self, partition: PartitionInfo) -> int:
+        if partition.leader is None:
+            raise explain_error(NO_LEADER)
+        try:
+            answers = self._client.list_offsets(partition.leader, [partition], LATEST)
+        except Unreachable as error:
+            raise explain_error(error) from None
+        if isinstance(end := answers.get(partition.key, NO_LEADER), Refusal):
+            raise explain_error(end)
+        return end.offset
 
     def read(
         self,

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import math
 import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -24,10 +22,11 @@ from pipeline.cluster.messages import LATEST, TopicPartition
 from pipeline.cluster.topic_scope import TopicScope
 from pipeline.collect import MANIFEST
 from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes
+from pipeline.inputs.fetch_rate import GUESSED_RECORD_BYTES, count_connections
 from pipeline.inputs.served_offsets import CoordinatorAnswers
 from pipeline.model.advice import ACL_WARNING
 from pipeline.model.errors import StorageError
-from pipeline.model.text import AnnouncedStage, format_count, format_size, format_span
+from pipeline.model.text import format_count, format_size, format_span
 from pipeline.settings.config import Config
 from pipeline.storage import store, workers
 from pipeline.wire.limits import MIB
@@ -39,15 +38,13 @@ QUIET_S = 2.0
 _THREADS = 4
 _MAX_NEW_PLANS = 3
 _SHARE_BYTES = 256 * MIB
-_RATE_PER_SHARE = 32 * MIB
-"""The rate that one connection can reach. Under a rate limit, only as many shares are made as the limit needs."""
+_SPECULATION_NOTE = "only the driver fetches; spark.speculation=false is faster"
 _MAY_HIDE_TOPICS = (
     "the copy may lack a topic that an ACL hides from this user. This user cannot list the "
     f"ACLs, and {TXN_TOPIC} does not name every topic that transactions have used. Grant "
     f"Describe on the cluster, or list the topics by name in --topics. {ACL_WARNING}."
 )
 _LOG_COST_BYTES = MIB
-_GUESSED_RECORD_BYTES = 500
 
 
 class Source(NamedTuple):
@@ -139,6 +136,8 @@ def fetch_cluster(
 
         source = Source(client.connection, metadata.brokers, config.cluster.max_bytes_per_second)
         earlier_logs = _read_earlier_logs(root, tasks)
+        if workers.has_speculation():
+            progress.begin_stage(_SPECULATION_NOTE, 0)
         costs = _announce_size(planner, earlier_logs, source, progress)
         fetch = partial(_fetch_logs, source, root, costs, progress)
         logs = latest = fetch([task for task in tasks if task.partition.topic == OFFSETS_TOPIC])
@@ -178,7 +177,7 @@ def fetch_cluster(
         )
     notes = _note_cluster(config, planner, logs, scope)
     # If this machine's clock is ahead, markers that came after the noted ends would look as if they never came.
-    started_ms = min([started_ms, *(log.first_new_ms for log in logs if log.first_new_ms)])
+    started_ms = min([started_ms, *filter(None, (log.noticed.first_new_ms for log in logs))])
     period_ms = started_ms, time.time_ns() // 1_000_000
     complete = [log for log in logs if not log.failure]
     read_anew = _list_offsets_read_anew(earlier_logs, complete)
@@ -189,7 +188,8 @@ def fetch_cluster(
         log_notes = _note_logs(own_logs, started_offsets, last_ends)
         all_notes.append(_note_broker(notes, broker, log_notes, settings, answers))
         folder.finish(broker, own_logs, all_notes[-1], visit, period_ms)
-    return FetchResult(source, complete, all_notes, visit, sum(log.fetched_bytes for log in logs))
+    fetched_bytes = sum(log.noticed.fetched_bytes for log in logs)
+    return FetchResult(source, complete, all_notes, visit, fetched_bytes)
 
 
 def _may_lack_commits(planner: Planner, logs: Sequence[LogCopy]) -> bool:
@@ -197,10 +197,10 @@ def _may_lack_commits(planner: Planner, logs: Sequence[LogCopy]) -> bool:
     ends = {
         log.task.partition.key: log.task.noted_offset
         for log in logs
-        if log.has_new_hole and not log.failure and not log.task.may_skip_offsets
+        if log.noticed.has_new_hole and not log.failure and not log.task.may_skip_offsets
     }
     answers = planner.ask_leaders(ends, LATEST) if ends else {}
-    return any(isinstance(end, int) and end > ends[key] for key, end in answers.items())
+    return any(not isinstance(end, int) or end > ends[key] for key, end in answers.items())
 
 
 def _continue_offsets_tasks(tasks: Sequence[LogTask], read: Sequence[LogCopy]) -> list[LogTask]:
@@ -214,17 +214,14 @@ def _continue_offsets_tasks(tasks: Sequence[LogTask], read: Sequence[LogCopy]) -
 
 def _join_reads(first: Sequence[LogCopy], second: Sequence[LogCopy]) -> list[LogCopy]:
     """Returns the second reads of some replicas, with the changes and the bytes of the first."""
-    changes = {log.task.partition.key: log.change for log in first if log.change}
-    sizes = {(log.task.partition.key, log.task.broker): log.fetched_bytes for log in first}
-    return [
-        replace(
-            log,
-            change=changes.get(log.task.partition.key, log.change),
-            fetched_bytes=log.fetched_bytes
-            + sizes.get((log.task.partition.key, log.task.broker), 0),
-        )
-        for log in second
-    ]
+    changes = {log.task.partition.key: log.noticed.change for log in first if log.noticed.change}
+    by_replica = {(log.task.partition.key, log.task.broker): log.noticed for log in first}
+    for log in second:
+        log.noticed.change = changes.get(log.task.partition.key, log.noticed.change)
+        if earlier := by_replica.get((log.task.partition.key, log.task.broker)):
+            log.noticed.fetched_bytes += earlier.fetched_bytes
+            log.noticed.is_throttled |= earlier.is_throttled
+    return list(second)
 
 
 def _read_earlier_logs(root: str, tasks: Sequence[LogTask]) -> list[LogCopy]:
@@ -235,7 +232,7 @@ def _read_earlier_logs(root: str, tasks: Sequence[LogTask]) -> list[LogCopy]:
 def _list_offsets_read_anew(earlier_logs: Sequence[LogCopy], logs: Sequence[LogCopy]) -> set[int]:
     """Returns the partitions of `__consumer_offsets` of which no replica has kept a batch of an earlier fetch."""
     stored = {log.task.partition.key for log in earlier_logs if log.state.segments}
-    continued = stored & {log.task.partition.key for log in logs if log.change is None}
+    continued = stored & {log.task.partition.key for log in logs if log.noticed.change is None}
     anew = {log.task.partition.key for log in logs} - continued
     return {key.partition for key in anew if key.topic == OFFSETS_TOPIC}
 
@@ -249,25 +246,21 @@ def _announce_size(
     keys = [log.task.partition.key for log in logs]
     extent = f"{format_count(sum(counts), 'offset')} of {format_count(len(set(keys)), 'partition')}"
     if not any(counts):
-        progress.begin_stage(AnnouncedStage("fetching: no partition has grown"), 0)
+        progress.begin_stage("fetching: no partition has grown", 0)
         return dict.fromkeys(keys, _LOG_COST_BYTES)
     if (sizes := planner.estimate_bytes(logs)) is None:
         progress.begin_stage(
-            AnnouncedStage(
-                f"fetching {extent} (the size is unknown; reading it needs "
-                "the permission Describe on the cluster)"
-            ),
+            f"fetching {extent} (the size is unknown; reading it needs "
+            "the permission Describe on the cluster)",
             0,
         )
-        sizes = [count * _GUESSED_RECORD_BYTES for count in counts]
+        sizes = [count * GUESSED_RECORD_BYTES for count in counts]
     else:
         if source.bytes_per_second:
             extent += (
                 f", {format_span(1000 * sum(sizes) / source.bytes_per_second)} at the given rate"
             )
-        progress.begin_stage(
-            AnnouncedStage(f"fetching about {format_size(sum(sizes))}: {extent}"), sum(sizes)
-        )
+        progress.begin_stage(f"fetching about {format_size(sum(sizes))}: {extent}", sum(sizes))
     return {key: size + _LOG_COST_BYTES for key, size in zip(keys, sizes, strict=True)}
 
 
@@ -281,12 +274,12 @@ def _fetch_logs(
     task_costs = [costs[task.partition.key] for task in tasks]
     count = max(_THREADS, sum(task_costs) // _SHARE_BYTES)
     if source.bytes_per_second:
-        count = math.ceil(source.bytes_per_second / _RATE_PER_SHARE)
+        count = count_connections(source.bytes_per_second)
     shares = workers.balance(tasks, task_costs, count)
     fetch = partial(_fetch_share, source.divide_rate(len(shares) or 1), root)
     # An empty share is added, because a single one would stay in the driver.
-    if workers.is_distributed(padded := [*shares, []]):
-        return [log for logs in workers.run_tasks(fetch, padded) for log in logs]
+    if workers.is_distributed(padded := [*shares, []]) and not workers.has_speculation():
+        return [log for logs in workers.collect_tasks(fetch, padded) for log in logs]
     with ThreadPoolExecutor(count if source.bytes_per_second else _THREADS) as pool:
         try:
             return [
@@ -353,6 +346,8 @@ def _note_cluster(
     config: Config, planner: Planner, logs: Sequence[LogCopy], scope: TopicScope | None
 ) -> FetchNotes:
     failures = [*planner.failures, *(log.failure for log in logs if log.failure)]
+    if scope:
+        failures += scope.list_missed_inputs()
     coordinators = [log for log in logs if log.task.partition.topic == TXN_TOPIC]
     return FetchNotes(
         topics=config.selection.topics,
@@ -362,6 +357,7 @@ def _note_cluster(
         are_coordinators_idle=bool(coordinators)
         and all(failure.topic != TXN_TOPIC for failure in failures)
         and all(log.state.end_offset == log.task.noted_offset for log in coordinators),
+        is_throttled=any(log.noticed.is_throttled for log in logs),
         is_topic_scope=scope is not None,
         positions=scope.positions if scope else {},
         absent_topics=sorted(planner.absent_topics) if scope else [],
@@ -419,7 +415,8 @@ def _note_logs(
             end_offset=log.state.end_offset,
             started_offset=started_offsets.get(key),
             cut=cut if start_offset > log.task.log_start_offset else None,
-            change=log.change,
+            change=log.noticed.change,
+            has_broker_damage=log.state.has_broker_damage,
             has_grown=last_ends.get(key) != log.task.noted_offset,
             may_skip_offsets=log.task.may_skip_offsets,
             leader=partition.leader,

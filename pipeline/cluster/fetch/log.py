@@ -1,7 +1,8 @@
 """Brings the folder of one replica up to date. This runs in threads or in Spark tasks.
 
 A file is always written whole, and can only grow. `fetched.json` is written after it, and says how many bytes of which
-files count. So a killed fetch loses nothing that an earlier one has stored.
+files count. So a killed fetch loses nothing that an earlier one has stored. It also holds what the task has noticed, so
+that a second attempt of the task has the same result.
 """
 
 from __future__ import annotations
@@ -30,9 +31,11 @@ from pipeline.inputs.fetch_notes import LOG_STATE, Change, Failure
 from pipeline.inputs.metadata import PARTITION_METADATA
 from pipeline.inputs.named_topics import read_named_topics
 from pipeline.inputs.stripped import scan_file
+from pipeline.model.errors import StorageError
 from pipeline.storage import store
 from pipeline.wire import codecs
 from pipeline.wire.arrays import Chunk
+from pipeline.wire.batch import is_damage
 from pipeline.wire.errors import WireError
 from pipeline.wire.examine import read_from
 from pipeline.wire.limits import MIB
@@ -58,6 +61,7 @@ class LogTask(NamedTuple):
         is_compared: Other replicas are fetched too, so no other broker may stand in for this one.
         may_skip_offsets: See `FetchedLog`. Then a hole in the log does not show that the cleaner has run.
         planned_ms: The driver's time. It tells the responses of this fetch from those of earlier ones.
+        plan_id: It tells another attempt of this task from a later task for the same replica.
     """
 
     partition: PartitionInfo
@@ -72,6 +76,7 @@ class LogTask(NamedTuple):
     may_skip_offsets: bool = False
     may_be_compacted: bool = False
     planned_ms: int = 0
+    plan_id: str = ""
 
     @property
     def topic_id(self) -> str | None:
@@ -85,6 +90,27 @@ class FetchedSegment(NamedTuple):
     base_offset: int
     end_offset: int
     size_bytes: int
+
+
+class TaskNotes(BaseModel):
+    """What one `LogTask` has noticed in all its attempts.
+
+    Attributes:
+        first_new_ms: The time of the first batch from `noted_offset` on.
+        has_new_hole: Offsets were missing in what this task has read.
+        high_watermark: That of the last response.
+        whole_from: Above this offset, a hole may have swallowed the markers or tombstones of batches that the copy
+            has from an earlier task.
+    """
+
+    plan_id: str
+    change: Change | None = None
+    fetched_bytes: int = 0
+    first_new_ms: int | None = None
+    has_new_hole: bool = False
+    is_throttled: bool = False
+    high_watermark: int = 0
+    whole_from: int | None = None
 
 
 class LogState(BaseModel):
@@ -103,6 +129,8 @@ class LogState(BaseModel):
         may_have_transactions: Earlier releases did not note that a log has none.
         is_outdated: The next fetch reads the log from its start.
         may_miss_tombstones: Earlier releases continued a copy after a batch from which the cleaner had taken records.
+        has_broker_damage: See `FetchedLog`.
+        last_task: The notes of the task that has written this state.
     """
 
     topic_id: str | None
@@ -120,6 +148,8 @@ class LogState(BaseModel):
     may_have_transactions: bool = True
     is_outdated: bool = False
     may_miss_tombstones: bool = True
+    has_broker_damage: bool = False
+    last_task: TaskNotes | None = None
 
     @property
     def size_bytes(self) -> int:
@@ -168,19 +198,14 @@ class LogCopy:
     """A replica's folder before or after its fetch.
 
     Attributes:
-        first_new_ms: The time of the first batch from `noted_offset` on.
         is_refused: The `failure` is that the user may not read the topic.
-        has_new_hole: Offsets were missing in what this fetch has read.
     """
 
     task: LogTask
     state: LogState
-    change: Change | None = None
-    fetched_bytes: int = 0
-    first_new_ms: int | None = None
+    noticed: TaskNotes
     failure: Failure | None = None
     is_refused: bool = False
-    has_new_hole: bool = False
 
     @property
     def next_offset(self) -> int:
@@ -200,27 +225,34 @@ def _begin_state(task: LogTask) -> LogState:
 
 
 def read_log_copy(root: str, task: LogTask) -> LogCopy:
-    """Returns what can be kept of an earlier fetch, as far as that shows without reading a batch."""
-    empty = _begin_state(task)
+    """Returns what can be kept of an earlier fetch or attempt, as far as that shows without reading a batch."""
     folder = task.locate(root)
-    if (state := read_state(folder)) is None:
-        return LogCopy(task, empty)
-    if state.topic_id != task.topic_id:
-        return LogCopy(task, empty, "re-created")
-    if state.last_batch and state.last_batch.last_offset >= task.end_offset:
-        return LogCopy(task, empty, "truncated")
-    state.segments = [file for file in state.segments if file.end_offset > task.readable_offset]
-    sizes = {entry.name: entry.size_bytes for entry in store.list_folder(folder)}
-    is_usable = (
-        state.last_batch
-        and state.segments
-        and state.segments[0].base_offset <= task.start_offset <= state.segments[-1].end_offset
-        and state.segments[-1].end_offset == state.last_batch.last_offset + 1
-        and state.has_payloads == task.has_payloads
-        and all(state.is_stored(segment, sizes) for segment in state.segments)
+    stored = read_state(folder)
+    if stored and stored.last_task and stored.last_task.plan_id == task.plan_id:
+        # The first attempt has judged the earlier fetch. What it has added must not count as a change of the log.
+        is_usable = not stored.segments or _can_continue(folder, stored, task)
+        return LogCopy(task, stored if is_usable else _begin_state(task), stored.last_task)
+    state, change = _judge_earlier_fetch(folder, stored, task)
+    whole_from = None if task.may_skip_offsets else state.end_offset
+    state.end_offset = task.end_offset
+    return LogCopy(
+        task, state, TaskNotes(plan_id=task.plan_id, change=change, whole_from=whole_from)
     )
-    if not is_usable:
-        return LogCopy(task, empty)
+
+
+def _judge_earlier_fetch(
+    folder: str, state: LogState | None, task: LogTask
+) -> tuple[LogState, Change | None]:
+    empty = _begin_state(task)
+    if state is None:
+        return empty, None
+    if state.topic_id != task.topic_id:
+        return empty, "re-created"
+    if state.last_batch and state.last_batch.last_offset >= task.end_offset:
+        return empty, "truncated"
+    state.segments = [file for file in state.segments if file.end_offset > task.readable_offset]
+    if not _can_continue(folder, state, task):
+        return empty, None
     if (
         task.may_be_compacted
         and state.first_bytes is not None
@@ -228,10 +260,22 @@ def read_log_copy(root: str, task: LogTask) -> LogCopy:
     ):
         # The topics that the removed records named stay known.
         searched = state.model_dump(include={"named_topics", "searched_offset", "has_holes"})
-        return LogCopy(task, empty.model_copy(update=searched), "doubled")
+        return empty.model_copy(update=searched), "doubled"
     if state.may_miss_tombstones and task.has_payloads and task.may_be_compacted:
         state.is_outdated = True
-    return LogCopy(task, state)
+    return state, None
+
+
+def _can_continue(folder: str, state: LogState, task: LogTask) -> bool:
+    sizes = {entry.name: entry.size_bytes for entry in store.list_folder(folder)}
+    return bool(
+        state.last_batch
+        and state.segments
+        and state.segments[0].base_offset <= task.start_offset <= state.segments[-1].end_offset
+        and state.segments[-1].end_offset == state.last_batch.last_offset + 1
+        and state.has_payloads == task.has_payloads
+        and all(state.is_stored(segment, sizes) for segment in state.segments)
+    )
 
 
 def fetch_log(
@@ -239,8 +283,9 @@ def fetch_log(
 ) -> LogCopy:
     """Fetches what the folder lacks. `on_piece` is called with the number of offsets in each answer."""
     log = read_log_copy(root, task)
+    noticed = log.noticed
+    discarded_bytes = 0
     for _ in range(_RESTARTS):
-        fetched_bytes = log.fetched_bytes
         try:
             _LogWriter(root, log).append_from(reader, on_piece)
             log.failure = None
@@ -255,12 +300,14 @@ def fetch_log(
                 )
             elif isinstance(error, LogChanged) and (
                 # After a truncation in mid-fetch, the noted end and the visit are about another log.
-                error.change == "compacted" or log.fetched_bytes == fetched_bytes
+                error.change == "compacted" or noticed.fetched_bytes == discarded_bytes
             ):
-                log.change = error.change
+                if noticed.change != "truncated":  # No routine change may hide that.
+                    noticed.change = error.change
             else:
                 break
         log.state = _begin_state(log.task)
+        discarded_bytes = noticed.fetched_bytes
     return log
 
 
@@ -268,9 +315,9 @@ class _LogWriter:
     def __init__(self, root: str, log: LogCopy) -> None:
         self._log = log
         self._folder = log.task.locate(root)
-        # Above this offset, a hole may have swallowed the markers or tombstones of batches that the copy still has.
-        is_continued = log.state.segments and not log.task.may_skip_offsets
-        self._whole_from = log.state.end_offset if is_continued else None
+        if not log.state.segments:
+            log.noticed.whole_from = None
+        self._whole_from = log.noticed.whole_from
         self._last_batch = log.state.last_batch
         self._next_offset = log.next_offset
         self._interval_s = _FIRST_WRITE_S
@@ -288,10 +335,10 @@ class _LogWriter:
         if task.partition.topic == TXN_TOPIC and "has_holes" not in log.state.model_fields_set:
             log.state.has_holes = any(map(self._has_stored_hole, log.state.segments))
         # While we read, the cleaner may drop a coordinator's record in favour of one beyond the end. So we catch up.
-        high_watermark = task.end_offset
+        end_offset = log.state.end_offset
         is_leader = task.broker == task.partition.leader
         for _ in range(2 if task.partition.topic == TXN_TOPIC and is_leader else 1):
-            log.state.end_offset = high_watermark
+            log.state.end_offset = end_offset
             for piece in reader.read(
                 task.partition,
                 self._next_offset,
@@ -301,9 +348,10 @@ class _LogWriter:
                 with_aborts=task.partition.topic != TXN_TOPIC,
             ):
                 on_piece(piece.batches[-1].last_offset + 1 - self._next_offset)
+                log.noticed.is_throttled |= reader.is_throttled
                 self._add(piece)
-                high_watermark = piece.high_watermark
-            if high_watermark <= log.state.end_offset:
+            end_offset = log.noticed.high_watermark
+            if end_offset <= log.state.end_offset:
                 break
         self._check_hole(log.state.end_offset)
         if is_first := log.state.first_bytes is None:
@@ -317,16 +365,16 @@ class _LogWriter:
 
     def _check_hole(self, next_offset: int) -> None:
         """Raises `LogChanged` if the log continues only at `next_offset`, and that makes the earlier copy useless."""
-        self._log.has_new_hole |= next_offset > self._next_offset
+        self._log.noticed.has_new_hole |= next_offset > self._next_offset
         if self._whole_from is not None and next_offset > max(self._next_offset, self._whole_from):
             raise LogChanged("compacted")
 
     def _check_records(self, piece: Piece) -> None:
-        """Raises `LogChanged` if a new batch has lost records. They may be the tombstones of values in the copy."""
-        if self._whole_from is None:
-            return
+        """Notes damage. Raises `LogChanged` if a new batch has lost records, which may be tombstones for the copy."""
         for chunk in scan(read_from(bytes(piece.data)), len(piece.data)):
-            if isinstance(chunk, Chunk):
+            if not isinstance(chunk, Chunk):
+                self._log.state.has_broker_damage |= is_damage(chunk.reason)
+            elif self._whole_from is not None:
                 batches = chunk.arrays
                 is_thinned = batches.records_count <= batches.last_offset - batches.base_offset
                 is_new = batches.last_offset >= self._whole_from
@@ -356,6 +404,7 @@ class _LogWriter:
             self._write_state()
 
     def _write_state(self) -> None:
+        self._log.state.last_task = self._log.noticed
         write_state(self._folder, self._log.state)
 
     def _locate(self, segment: FetchedSegment) -> str:
@@ -365,6 +414,9 @@ class _LogWriter:
         """Removes the files, and the ends of files, that the state does not list."""
         sizes = self._log.state.list_files()
         kept = {*sizes, LOG_STATE, PARTITION_METADATA} if sizes else set()
+        if not sizes and self._log.noticed.change:
+            self._write_state()  # Without the old files, another attempt could not notice the change.
+            kept.add(LOG_STATE)
         # The state goes before its segments.
         for entry in reversed(store.list_folder(self._folder)):
             address = store.join(self._folder, entry.name)
@@ -383,7 +435,8 @@ class _LogWriter:
 
     def _add(self, piece: Piece) -> None:
         log = self._log
-        log.fetched_bytes += len(piece.data)
+        log.noticed.fetched_bytes += len(piece.data)
+        log.noticed.high_watermark = piece.high_watermark
         self._base_offset = min(self._base_offset, piece.batches[0].base_offset)
         for batch in piece.batches:
             if batch.leader_epoch >= 0:
@@ -391,8 +444,10 @@ class _LogWriter:
                 log.state.has_holes |= batch.base_offset > max(
                     self._next_offset, log.state.searched_offset
                 )
-            if log.first_new_ms is None and batch.base_offset >= log.task.noted_offset:
-                log.first_new_ms = batch.timestamp_ms
+            if log.noticed.first_new_ms is None and batch.base_offset >= log.task.noted_offset:
+                log.noticed.first_new_ms = batch.timestamp_ms
+            if self._last_batch and batch.base_offset <= self._last_batch.last_offset:
+                log.state.has_broker_damage = True
             self._last_batch = batch
             self._next_offset = batch.last_offset + 1
         if log.task.has_payloads:
@@ -459,8 +514,13 @@ class _LogWriter:
         added = self._abort_lists if joined[-1] is new else b""
         if not added and all(segment is joined[0] for segment in stored):
             return
-        addresses = (store.join(self._folder, _name_abort_file(segment)) for segment in stored)
-        content = b"".join([*map(store.read_bytes, addresses), added])
+        earlier_lists = (
+            _read_unchanged(
+                store.join(self._folder, _name_abort_file(segment)), sizes[segment.base_offset]
+            )
+            for segment in stored
+        )
+        content = b"".join([*earlier_lists, added])
         store.write_bytes(store.join(self._folder, _name_abort_file(joined[0])), content)
         sizes[joined[0].base_offset] = len(content)
         checksums = self._log.state.abort_checksums
@@ -482,7 +542,9 @@ class _LogWriter:
         if is_expiring or first.size_bytes >= SMALL_BYTES:
             return first, 1
         contents = (
-            bytes(self._content) if segment is new else store.read_bytes(self._locate(segment))
+            bytes(self._content)
+            if segment is new
+            else _read_unchanged(self._locate(segment), segment.size_bytes)
             for segment in segments
         )
         content, count = join_segments(contents, has_payloads=self._log.state.has_payloads)
@@ -491,6 +553,18 @@ class _LogWriter:
         store.write_bytes(self._locate(first), content)
         end_offset = segments[count - 1].end_offset
         return FetchedSegment(first.base_offset, end_offset, len(content)), count
+
+
+def _read_unchanged(address: str, size_bytes: int) -> bytes:
+    """An executor that Spark has given up may still be writing. To append to its file would store batches twice."""
+    content = store.read_bytes(address)
+    if len(content) != size_bytes:
+        # Spark logs this text, so it names nothing that `redact` hides.
+        raise StorageError(
+            "another process has changed a file of the copy during the fetch. Run the command again.",
+            is_transient=True,
+        )
+    return content
 
 
 class _LoadedFile:

@@ -27,12 +27,12 @@ class Move(NamedTuple):
 
 def move_partitions(root: str, moves: Sequence[Move]) -> None:
     """Renames local folders. An object store has to copy each file, so during an audit Spark's tasks do that."""
-    if not store.is_remote(root):
+    if not store.is_remote(root) or workers.has_speculation():
         _move_share(moves)
         return
     shares = [moves[at : at + _MOVES_PER_SHARE] for at in range(0, len(moves), _MOVES_PER_SHARE)]
     # An empty share is added, because a single one would stay in the driver.
-    list(workers.run_tasks(_move_share, [*shares, []]))
+    workers.collect_tasks(_move_share, [*shares, []])
 
 
 def _move_share(moves: Sequence[Move]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+import uuid
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -180,6 +181,7 @@ class Planner:
             ]
             cuts = self._find_cuts(cuttable, since_ms, stable, ends)
         planned_ms = time.time_ns() // 1_000_000
+        plan_id = uuid.uuid4().hex
         tasks = [
             LogTask(
                 partition=partition,
@@ -194,6 +196,7 @@ class Planner:
                 may_skip_offsets=self._may_skip_offsets(key.topic),
                 may_be_compacted=self.settings.may_be_compacted(key.topic),
                 planned_ms=planned_ms,
+                plan_id=plan_id,
             )
             for key, partition in self._partitions.items()
             for broker in self._choose_brokers(partition)

@@ -12,13 +12,16 @@ from importlib.util import find_spec
 from urllib.parse import quote_plus, unquote, urlsplit
 
 from pipeline.cluster.login.files import read_login_file
+from pipeline.cluster.login.tokens import TokenRequest, obtain_token
 from pipeline.model.errors import ConfigError
 
 OAUTHBEARER = "OAUTHBEARER"
 MSK_IAM = "AWS_MSK_IAM"
 _WITH_PASSWORD = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 _OPTION = re.compile(r"""([\w.$-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\0- ;"']+)""")
+_OPTION_OR_COMMENT = re.compile(rf"(?P<option>{_OPTION.pattern})|//[^\r\n]*|/\*(?s:.*?)(?:\*/|\Z)")
 _MODULE = re.compile(r"[\w.$]+\s+(?:required|requisite|sufficient|optional)\s*;?", re.IGNORECASE)
+_ESCAPE = re.compile(r"\\(?:(?P<octal>[0-3][0-7]{2}|[0-7]{1,2})|(?P<other>.))")
 _ESCAPES = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _OAUTH_ALIASES = {
     "tokenEndpoint": ("sasl.oauthbearer.token.endpoint.url", "oauth.token.endpoint.uri"),
@@ -31,7 +34,6 @@ _FIXED_TOKEN = "oauth.access.token"
 _URLENCODE = "sasl.oauthbearer.header.urlencode"
 _UNSECURED_CLAIM = "unsecuredLoginStringClaim_"
 _ASSERTION_PREFIXES = ("sasl.oauthbearer.assertion.", "oauth.client.assertion")
-_TOKEN_TIMEOUT_S = 10
 
 
 @dataclass(frozen=True)
@@ -54,11 +56,24 @@ class Sasl:
             if name.startswith(prefix)
         }
 
+    @property
+    def token_request(self) -> TokenRequest | None:
+        """None unless the tokens come from an endpoint."""
+        endpoint = self.options.get("tokenEndpoint")
+        if self.mechanism != OAUTHBEARER or not endpoint or endpoint.startswith("file:"):
+            return None
+        return TokenRequest(
+            endpoint,
+            (self._encode_credential("clientId"), self._encode_credential("clientSecret")),
+            scope=self.options.get("scope", "").strip(),
+            audience=self.options.get("oauth.audience", "").strip(),
+        )
+
     def fetch_token(self) -> str:
-        """Returns a token for OAUTHBEARER. It is asked for at each login, so it may expire during a long fetch."""
+        """Returns a token for OAUTHBEARER. Each login calls this, because a token may expire during a long fetch."""
+        if request := self.token_request:
+            return obtain_token(request)
         if endpoint := self.options.get("tokenEndpoint"):
-            if not endpoint.startswith("file:"):
-                return self._request_token(endpoint)
             try:
                 return (
                     read_login_file(unquote(urlsplit(endpoint).path))
@@ -70,38 +85,6 @@ class Sasl:
                     f"the OAuth token file {endpoint} cannot be read: {error.strerror}"
                 ) from None
         return self.options.get(_FIXED_TOKEN) or self._build_unsecured_token()
-
-    def _request_token(self, endpoint: str) -> str:
-        """Uses the grant `client_credentials` (KIP-768)."""
-        import requests  # Slow to import, and few need it.
-
-        name = f"the OAuth token endpoint at {urlsplit(endpoint).hostname}"
-        form = {"grant_type": "client_credentials"}
-        for parameter, option in (("scope", "scope"), ("audience", "oauth.audience")):
-            if value := self.options.get(option, "").strip():
-                form[parameter] = value
-        try:
-            answer = requests.post(
-                endpoint,
-                data=form,
-                headers={"Accept": "application/json"},
-                auth=(self._encode_credential("clientId"), self._encode_credential("clientSecret")),  # type: ignore[arg-type]  # bytes keep UTF-8
-                timeout=_TOKEN_TIMEOUT_S,
-                allow_redirects=False,
-            )
-        except requests.exceptions.SSLError:
-            raise ConfigError(
-                f"the TLS connection to {name} failed. If a private authority issued its certificate, set "
-                "REQUESTS_CA_BUNDLE to the file with that authority's certificate."
-            ) from None
-        except requests.RequestException as error:
-            raise ConfigError(f"{name} cannot be reached ({type(error).__name__})") from None
-        try:
-            return str(answer.json()["access_token"])
-        except (ValueError, KeyError, TypeError):
-            raise ConfigError(
-                f"{name} returned no token (HTTP {answer.status_code}). Check clientId, clientSecret and scope."
-            ) from None
 
     def _encode_credential(self, option: str) -> bytes:
         """Kafka: `ClientCredentialsRequestFormatter`. Java's `URLEncoder` differs from Python's in `*` and `~`."""
@@ -179,6 +162,7 @@ def _require(options: Mapping[str, str], *names: str) -> None:
 
 def _parse_jaas(text: str) -> dict[str, str]:
     """Returns the options of `MODULE required name="value" ...;` (Kafka: `JaasConfig`)."""
+    text = _OPTION_OR_COMMENT.sub(lambda match: match["option"] or " ", text)
     if text and not _MODULE.fullmatch(_OPTION.sub("", text).strip()):
         raise ConfigError(
             'sasl.jaas.config cannot be parsed. It must have this form: MODULE required name="value" name="value";'
@@ -189,4 +173,11 @@ def _parse_jaas(text: str) -> dict[str, str]:
 def _unquote(value: str) -> str:
     if value[0] not in "\"'":
         return value
-    return re.sub(r"\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), value[1:-1])
+    return _ESCAPE.sub(_unescape, value[1:-1])
+
+
+def _unescape(match: re.Match[str]) -> str:
+    """Java: `StreamTokenizer`."""
+    if match["octal"]:
+        return chr(int(match["octal"], 8))
+    return _ESCAPES.get(match["other"], match["other"])

@@ -24,8 +24,11 @@ from pipeline.model.errors import ConfigError
 
 _JKS_MAGICS = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 _PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOTALL)
+_CA_LOCATION = "ssl.ca.location"
+_HASHED_NAME = re.compile(r"[0-9a-f]{8}\.[0-9]+")
+"""In a folder of certificates, OpenSSL trusts only the files with such a name."""
 _SOURCES = {
-    "truststore": ("ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location"),
+    "truststore": ("ssl.truststore.location", "ssl.truststore.certificates", _CA_LOCATION),
     "keystore": (
         "ssl.keystore.location",
         "ssl.keystore.key",
@@ -79,6 +82,8 @@ class _Store(NamedTuple):
 
 def read_tls(properties: Mapping[str, str]) -> Tls:
     """Reads the stores. Their type is recognised by content, because Java opens PKCS12 as JKS too."""
+    if properties.get(_CA_LOCATION) == "probe":  # librdkafka then uses the system's certificates.
+        properties = {**properties, _CA_LOCATION: ""}
     truststore, keystore = (_read_store(properties, kind) for kind in _SOURCES)
     identity = None
     password = secrets.token_hex().encode()
@@ -135,12 +140,26 @@ def _read_store(properties: Mapping[str, str], kind: str) -> _Store | None:
 def _read_source(name: str, value: str) -> bytes:
     if not name.endswith(".location") or "-----BEGIN " in value:
         return value.encode()
+    path = os.path.expanduser(value)
     try:
-        return read_login_file(os.path.expanduser(value))
+        if name == _CA_LOCATION and os.path.isdir(path):
+            return _read_certificate_folder(path)
+        return read_login_file(path)
     except OSError as error:
         raise ConfigError(
             f"the file {value}, which {name} names, cannot be read: {error.strerror}"
         ) from None
+
+
+def _read_certificate_folder(folder: str) -> bytes:
+    names = sorted(filter(_HASHED_NAME.fullmatch, os.listdir(folder)))
+    paths = list(filter(os.path.isfile, (os.path.join(folder, name) for name in names)))
+    if not paths:
+        raise ConfigError(
+            f"the folder {folder}, which {_CA_LOCATION} names, has no certificate with a hashed name. Run "
+            "openssl rehash on the folder, or name the file of the certificate."
+        )
+    return b"".join(map(read_login_file, paths))
 
 
 def _read_pem(data: bytes, key_password: str | None) -> _Store:

@@ -18,6 +18,10 @@ from schemas.codes import INTERNAL_TOPICS
 
 _NAMED = 5
 _REMOVED = "the folder of its broker is not in the copy"
+THROTTLED = (
+    "a broker throttled the fetch. Its quota may also have slowed applications with the same user or client.id. "
+    "Set --max-bytes-per-second well below the quota, or give the audit its own user and client.id"
+)
 _CHANGES = {
     "truncated": "the log was truncated since the last fetch, so records that consumers could read before are gone",
     "re-created": "the topic was deleted and created again since the last fetch",
@@ -127,6 +131,8 @@ def describe_fetch(notes: Sequence[FetchNotes], *, with_routine: bool = True) ->
             continue
         if names := [f"{topic}-{number}" for topic, number, log in logs if log.change == change]:
             yield f"{_join(names)}: {words}. Each of these partitions was fetched again"
+    if any(note.is_throttled for note in notes):
+        yield THROTTLED
 
 
 def _list_logs(notes: Sequence[FetchNotes]) -> Iterator[tuple[str, int, FetchedLog]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
+from pipeline.coverage.fetches.fetched_copies import list_notes
 from pipeline.coverage.fetches.topic_scope import explain_unknown_position, find_positions
 from pipeline.delivery.due.asked_positions import read_history
 from pipeline.delivery.due.logs import Log, PipelineLogs
@@ -153,7 +154,10 @@ class DeclaredLogs:
         patterns = self._config.selection.topics
         if patterns is not None and not fits(key.topic, patterns):
             return NotComparable(DeliveryObstacle.NOT_COPIED, f"--topics left out {key.topic}")
-        if key.topic in self.logs.topics:
+        failures = (row for notes in list_notes(self._run.plan) for row in notes.failures)
+        if any((row.topic, row.partition) == (key.topic, None) for row in failures):
+            name = f"{key.topic}, which could not be fetched"
+        elif key.topic in self.logs.topics:
             name = f"{key.topic}-{key.partition}"
         else:
             name = key.topic + suggest_nearest(key.topic, self.logs.topics)

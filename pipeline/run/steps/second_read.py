@@ -33,10 +33,7 @@ _NO_PATHS = (
 
 def describe_needs(run: Run) -> list[str]:
     """Says after `ingest` or `replay` what the remaining steps need of the input."""
-    is_compared = run.config.gate.records.rules or any(
-        entry.needs_payloads for entry in run.config.pipelines
-    )
-    if not is_compared and not (run.config.deep and run.config.stage == "ingest"):
+    if not run.config.compares_payloads and not (run.config.deep and run.config.stage == "ingest"):
         return []
     if not all(
         file.path for file in hide_private_parts(run.plan, is_redacted=run.config.redact).files
@@ -45,7 +42,7 @@ def describe_needs(run: Run) -> list[str]:
             f"This run cannot pass, because deep, by, where, upserts and gate.records need the contents of "
             f"records. {_NO_PATHS}"
         ]
-    last_step = "detect" if is_compared else "replay"
+    last_step = "detect" if run.config.compares_payloads else "replay"
     return [KEEP_INPUT.format(step=last_step)]
 
 

@@ -16,8 +16,8 @@ from pipeline.model.summary import Timing
 from pipeline.records.formats import load_decoder
 from pipeline.run.steps.handover import Origin
 from pipeline.settings.config import Config
-from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import commits, workers
+from pipeline.spark.executors import use_for_tasks
+from pipeline.storage import commits
 from pipeline.tables import stored
 from pipeline.tables.job_names import name_jobs, name_stage
 from pipeline.tables.kept_rows import release_rows
@@ -89,7 +89,7 @@ class AuditStep:
 def open_step(spark: SparkSession, config: Config, progress: ReportProgress) -> Iterator[AuditStep]:
     """Yields a step. Inside the block, Spark's tasks also do the work of `workers.run_tasks`."""
     _check_gate_files(config)
-    with commits.remember_listings(), workers.use_engine(SparkTasks(spark)):
+    with commits.remember_listings(), use_for_tasks(spark):
         try:
             with name_jobs(spark, "starting"), ExitStack() as cleanup:
                 cleanup.callback(release_rows, spark)

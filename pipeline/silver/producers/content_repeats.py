@@ -22,7 +22,7 @@ from pipeline.ingest.tasks import balance_tasks
 from pipeline.replay.columns import UNSET
 from pipeline.replay.producer import repeats
 from pipeline.replay.producer.repeats import WrittenRecord
-from pipeline.silver.record_reader import batch_rows, list_record_tasks, read_chunks
+from pipeline.silver.record_reader import batch_rows, list_record_tasks, read_chunks, share_rate
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import group_sorted
 from pipeline.storage.arrow import build_arrow_schema
@@ -68,7 +68,9 @@ def divide_files(run: Run) -> list[tuple[int, int, bytes]]:
     """Divides the log files among tasks. Returns `FILES` in the order of the shares."""
     tasks, starts = list_record_tasks(run.to_facts(), run.replicas, run.ingested.whole)
     files = []
-    for share, group in enumerate(balance_tasks(tasks, count_cores(run.spark) * _TASKS_PER_CORE)):
+    cores = count_cores(run.spark)
+    shares = share_rate(balance_tasks(tasks, cores * _TASKS_PER_CORE), run.config, cores)
+    for share, group in enumerate(shares):
         by_replica = defaultdict(list)
         for task in group:
             by_replica[task.replica_id].append((task, starts[task.segment_id]))

@@ -19,7 +19,7 @@ from pipeline.ingest.shares import count_cores, pickle_share, send_to_shares
 from pipeline.ingest.tasks import balance_tasks
 from pipeline.inputs.store_folder import StoreFolder
 from pipeline.model.query import Query, RowT
-from pipeline.silver.record_reader import list_record_tasks, make_hash_key
+from pipeline.silver.record_reader import list_record_tasks, make_hash_key, share_rate
 from pipeline.silver.run import Run
 from pipeline.silver.streams.changelogs import Changelog, ChangelogRow
 from pipeline.silver.streams.state_stores import Comparison, KeyCounts
@@ -262,9 +262,12 @@ class ContentReader:
         run = self._run
         replicas = [log.replica for log, _ in logs.values()]
         tasks, starts = list_record_tasks(run.to_facts(), replicas, run.ingested.whole)
-        task_count = count_cores(run.spark) * _TASKS_PER_CORE
+        cores = count_cores(run.spark)
+        task_count = cores * _TASKS_PER_CORE
         shares: dict[tuple[int, int | None], list[ChangelogFile | StoreFiles]] = defaultdict(list)
-        for share, own in enumerate(balance_tasks(tasks, task_count)):
+        for share, own in enumerate(
+            share_rate(balance_tasks(tasks, task_count), run.config, cores)
+        ):
             for task in own:
                 log, start = logs[task.replica_id]
                 file = ChangelogFile(

@@ -58,6 +58,29 @@ def test_jaas_quoting(load, written, password):
     assert sasl.options == {"username": "me", "password": password}
 
 
+@pytest.mark.parametrize(
+    ("written", "password"),
+    [
+        ('"a//b/*c*/"; // password="old"', "a//b/*c*/"),
+        ('"new" /* it\'s not password="old" */;', "new"),
+        (r'"a\\101\\60\\477\\8";', "aA0'78"),
+    ],
+)
+def test_jaas_comments_and_octal_escapes(load, written, password):
+    assert load(f"{PLAIN}username=me password={written}").sasl.options["password"] == password
+
+
+def test_librdkafka_may_name_a_folder_or_the_certificates_of_the_system(load, tmp_path):
+    setting = "security.protocol=SSL\nssl.ca.location="
+    assert load(f"{setting}probe").tls.trusted is None
+    trusted = load(f"{TRUST}me-trust.jks").tls.trusted
+    (tmp_path / "ca.pem").write_text(trusted)
+    with pytest.raises(UsageError, match="openssl rehash"):
+        load(f"{setting}{tmp_path}")
+    (tmp_path / "0a1b2c3d.0").symlink_to("ca.pem")
+    assert load(f"{setting}{tmp_path}").tls.trusted == trusted
+
+
 def test_config_providers(load, stores, monkeypatch):
     monkeypatch.setenv("KAFKA_USER", "me")
     (stores / "secrets").write_text(f"key={PASSWORD}")
@@ -140,6 +163,7 @@ def test_a_token_is_requested_as_the_java_client_does(load, options, setting, se
     jaas = f'sasl.jaas.config=a.Module required clientId=" me" clientSecret="a+ *~" {options};'
     sasl = load(f"{OAUTH}{jaas}\nsasl.oauthbearer.header.urlencode={setting}").sasl
     with mock.patch("requests.post") as post:
+        post.return_value.status_code = 200
         sasl.fetch_token()
     assert post.call_args.kwargs["auth"] == (b"me", secret)
     assert post.call_args.kwargs["data"] == {"grant_type": "client_credentials"} | form
@@ -224,6 +248,7 @@ def test_every_file_has_a_size_limit(load, stores):
 def test_a_failed_connection_says_why_the_file_had_no_effect(load, text, part):
     with (
         mock.patch("socket.create_connection", side_effect=ConnectionResetError),
+        mock.patch.object(client, "CONTACT_PATIENCE_S", 0),
         pytest.raises(Unreachable) as raised,
     ):
         client.Client(load(text)).read_metadata()
