@@ -56,7 +56,7 @@ A setting that you leave out, or write without a value, has its default. `conf/a
 can start from a copy of it. Options on the command line override the file. For Spark's own settings, see
 [Your Spark settings](operations.md#your-spark-settings).
 
-The file may have up to 1 MiB, and a file of suppressions 16 MiB. The number of entries has no other limit.
+The file may have up to 1 MiB, and a file of suppressions 16 MiB. Either may have up to a million keys and values.
 
 The audit checks the file before it reads any log. If a key is unknown, or a value has the wrong type or is out of
 range, the audit names the file and the line, and exits with 2.

@@ -74,7 +74,3 @@ def find_nearest(word: str, candidates: Iterable[str]) -> str | None:
 
 def format_suggestion(name: str | None) -> str:
     return "" if name is None else f" (did you mean {name!r}?)"
-
-
-class AnnouncedStage(str):
-    """The name of a stage that is printed even where no terminal shows the progress."""

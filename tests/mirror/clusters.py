@@ -145,8 +145,8 @@ def serve(clusters):
 def run_tasks_here():
     """Inside the block, `mirror` starts no Spark, so `workers` runs the same tasks in this process."""
 
-    def compare(config, opened, spark):
-        return audit_mirror(config, opened, 1, lambda stage, size: None)
+    def compare(config, opened, spark, show_stage, *, with_ui):
+        return audit_mirror(config, opened, 1, show_stage)
 
     with mock.patch.object(mirror_job, "_compare", compare):
         yield

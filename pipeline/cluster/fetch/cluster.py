@@ -108,12 +108,14 @@ def fetch_cluster(
     of the logs are fixed, before any of them is read.
     """
     progress = progress or FetchProgress()
+    progress.begin_stage("connecting to the brokers", 0)
     folder = CopyFolder(root)
     with connect(config) as client:
         scope = TopicScope(client, config) if config.is_topic_scope else None
         if scope:
             config = scope.config
             scope.await_outputs(progress.begin_stage)
+        progress.begin_stage("planning the fetch", 0)
         started_ms = time.time_ns() // 1_000_000
         planner = Planner(client, config, folder.topics)
         metadata = planner.metadata
