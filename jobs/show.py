@@ -10,7 +10,7 @@ from functools import cached_property, partial
 
 from jobs import self_check
 from pipeline.answers import questions
-from pipeline.answers.answer import Answer, Fact
+from pipeline.answers.answer import Answer, Fact, Word
 from pipeline.answers.answer_text import print_answer
 from pipeline.answers.consumers.application_list import print_applications
 from pipeline.answers.copy_tables import CopyTables, open_copies
@@ -296,7 +296,7 @@ def _show_text_alone(paste: Paste, reason: str) -> int:
     if not answer:
         raise UsageError(reason)
     answer.facts.insert(
-        0, Fact("UNKNOWN", f"Only the text itself was read, because of this: {reason}")
+        0, Fact(Word.UNKNOWN, f"Only the text itself was read, because of this: {reason}")
     )
     _print_answers([answer], str)
     return 3
@@ -367,7 +367,7 @@ def _show_answer(
     except LostTable as error:
         if not exact and not related:
             raise
-        answers = [Answer([Fact("UNKNOWN", f"Only the findings can be shown: {error}")])]
+        answers = [Answer([Fact(Word.UNKNOWN, f"Only the findings can be shown: {error}")])]
     _print_answers(answers, ask)
     read_views = partial(_read_views, stored, summary, findings)
     views = read_views(question)
@@ -456,7 +456,7 @@ def _show_errors_alone(question: str, paste: Paste, ask: rule_text.Ask) -> bool:
             "The text names no partition, producer or group of this run, so only its error is explained. To learn "
             "what became of the records, add the lines around it, or ask for the transactional id or the group."
         )
-        _print_answers([Answer([Fact("UNKNOWN", text, "no_subject")]), *errors], ask)
+        _print_answers([Answer([Fact(Word.UNKNOWN, text, "no_subject")]), *errors], ask)
         return True
     if is_text and (unknown_error := answer_unknown_error(paste)):
         errors.append(unknown_error)

@@ -30,20 +30,25 @@ class FaultKind(NamedTuple):
 
 
 def sum_up_kinds(tables: RunTables, problems: Sequence[Problem]) -> list[FaultKind]:
-    """Returns the kinds of the serious problems in the order of the table, or nothing if these problems are few."""
-    serious = list(filter(_is_serious, problems))
-    if len(serious) <= MAX_FITTING:
+    """Returns the pressing kinds and the frequent ones in the order of the table, or nothing if their problems fit."""
+    by_kind = group_rows(
+        filter(_is_serious, problems),
+        lambda row: (row.first.code, row.first.label, row.first.certainty == PROVEN),
+    )
+    kinds = [
+        rows
+        for rows in by_kind.values()
+        if len(rows) > MAX_FITTING or any(row.is_pressing for row in rows)
+    ]
+    if sum(map(len, kinds)) <= MAX_FITTING:
         return []
-    findings = [finding for problem in serious for finding in problem.findings]
+    findings = [finding for rows in kinds for problem in rows for finding in problem.findings]
     by_id = {row.finding_id: row for row in load_ranges(tables.allow_lost(), findings)}
-    with_ranges = (
-        problem._replace(findings=[by_id[row.finding_id] for row in problem.findings])
-        for problem in serious
-    )
-    kinds = group_rows(
-        with_ranges, lambda row: (row.first.code, row.first.label, row.first.certainty == PROVEN)
-    )
-    return list(map(_sum_up, kinds.values()))
+
+    def add_ranges(problem: Problem) -> Problem:
+        return problem._replace(findings=[by_id[row.finding_id] for row in problem.findings])
+
+    return [_sum_up(list(map(add_ranges, rows))) for rows in kinds]
 
 
 def list_kind_lines(kinds: Sequence[FaultKind]) -> Iterator[Line]:

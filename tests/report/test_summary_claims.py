@@ -193,9 +193,11 @@ def test_the_sum_of_a_kind_claims_only_what_is_proven_and_counted(losses):
         return sum_up_kinds(RunTables("out", RUN_ID), find_problems(summary(), findings))
 
     assert not sum_up(losses[:MAX_FITTING])
+    suspected = [replace(row, certainty="suspicion") for row in losses[1:12]]
+    assert not sum_up([losses[0], *suspected[:MAX_FITTING]])
     uncounted = replace(losses[0], ranges=())
-    proven, unproven = sum_up([uncounted, replace(losses[1], certainty="suspicion"), *losses[2:]])
-    assert "at least 116" in proven.extent
+    proven, unproven = sum_up([uncounted, *suspected, *losses[12:]])
+    assert "at least 96" in proven.extent
     assert "unproven" in unproven.extent
 
 
