@@ -6,6 +6,14 @@ from enum import StrEnum
 
 from schemas.table import COSTLY_KEY, Column, OneRun, Table
 
+CANDIDATE_EFFECTS = {
+    "lost": "maybe_lost",
+    "removed": "maybe_lost",
+    "repeated": "maybe_repeated",
+    "aborted": "maybe_aborted",
+}
+"""For an effect in `silver.delivery_range`, that of the rows which list its candidates."""
+
 
 class DeliveryObstacle(StrEnum):
     """Why a pipeline, or a partition of it, was not fully checked. The run cannot pass then."""
@@ -316,6 +324,19 @@ DELIVERY = Table(
             "With `upserts`, the last TRUNCATE event of Debezium that the pipeline had to apply.",
             True,
         ),
+        Column(
+            "first_partition_count",
+            "int",
+            "The number of partitions of the topic in the first run that checked the pipeline and knew that number. "
+            "Further partitions are due from their first record.",
+            True,
+        ),
+        Column(
+            "has_shared_ids",
+            "boolean",
+            "Whether more than a tenth of the pipeline's compared input repeats an id.",
+            True,
+        ),
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),
@@ -339,15 +360,17 @@ DELIVERY_RANGE = Table(
         Column(
             "effect",
             "string",
-            "lost, removed, repeated, aborted or unexpected. A gap in a table that cannot be decided is unchecked.",
+            "lost, removed, repeated, aborted or unexpected. A gap in a table that cannot be decided is unchecked. "
+            "If ids repeat, maybe_lost, maybe_repeated and maybe_aborted list all candidates.",
         ),
         Column("first_offset", "long", "The first offset of the range."),
         Column("last_offset", "long", "Its last offset."),
-        Column("record_count", "long", "The number of affected records in it."),
+        Column("record_count", "long", "The number of its offsets."),
         Column(
             "is_exact",
             "boolean",
-            "False if other records with the same ids may be the affected ones.",
+            "False if other records may be the affected ones. If ids repeat, such a range only gives their number, "
+            "and the candidates give their offsets.",
         ),
         Column(
             "cause",

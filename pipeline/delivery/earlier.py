@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 from typing import NamedTuple, TypeVar
 
 from pyspark.sql import DataFrame
@@ -39,6 +40,7 @@ class EarlierRun(NamedTuple):
     Attributes:
         is_complete: That run has checked everything.
         recreated_topics: The inputs that have another topic id now.
+        first_partition_counts: By input topic, see `silver.delivery`.
     """
 
     run_id: str | None
@@ -48,6 +50,7 @@ class EarlierRun(NamedTuple):
     all_inputs: dict[Partition, Delivery]
     is_complete: bool = False
     recreated_topics: frozenset[str] = frozenset()
+    first_partition_counts: Mapping[str, int] = MappingProxyType({})
 
     @property
     def is_before_1_5(self) -> bool:
@@ -62,6 +65,11 @@ class EarlierRun(NamedTuple):
     def get_due_offset(self, log: Log) -> int:
         row = self.inputs.get(log.key)
         return (row.due_offset or 0) if row else 0
+
+    def is_added(self, key: Partition) -> bool:
+        """Whether a run has checked the pipeline on this topic before the partition existed."""
+        count = self.first_partition_counts.get(key.topic)
+        return count is not None and key.partition >= count
 
     def has_same_rules(self, entry: DeclaredApplication) -> bool:
         return self.has_declaration(entry) and not self.is_before_1_5
@@ -117,6 +125,11 @@ def find_earlier_run(run: Run, logs: PipelineLogs, entry: DeclaredApplication) -
             is_complete=not any(row.obstacle for row in rows),
             all_inputs=all_inputs,
             recreated_topics=recreated,
+            first_partition_counts={
+                key.topic: row.first_partition_count
+                for key, row in inputs.items()
+                if row.first_partition_count
+            },
         )
     return EarlierRun(None, 0, {}, {}, {})
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 
 from pipeline.delivery.due.due_offsets import PipelineWindows
 from pipeline.delivery.due.logs import Log
@@ -15,13 +16,17 @@ from pipeline.model.grouping import group_rows
 from pipeline.model.keys import Partition
 from pipeline.model.text import format_count
 from pipeline.records.comparison import NOT_READ
-from pipeline.records.request import FAULTS, Fate, Request
+from pipeline.records.request import CANDIDATES, FAULTS, Fate, Request
 from schemas.delivery import DeliveryObstacle, MissingCause
 from schemas.gold import Effect
 
 _ALL = range(2**62)
 _RARELY_SHARED = 10
 """An id still identifies an event if at most one input record in so many repeats one."""
+_KEEP_OUTPUT = (
+    "If compaction or retention removed them, set the topic's min.compaction.lag.ms or retention.ms to more than the "
+    "time between two audits"
+)
 _SHARED_IDS = (
     "several input records have the same id, so a difference at the edge of the copy proves nothing. "
     "Set by to a unique event id"
@@ -114,10 +119,22 @@ class Judgement:
             (row.last_offset + 1 for row in self._of_inputs[Fate.BEFORE_START, key]), default=0
         )
 
+    def find_output_starts(self) -> dict[Partition, int]:
+        """Returns from where the outputs are still complete, if removed records may explain missing ones."""
+        if not (self.count(Fate.LOST) or self.count(Fate.BEFORE_START)):
+            return {}
+        return {
+            total.key: total.last_offset + 1
+            for total in self._totals[Fate.GONE]
+            if not self._logs[total.key].skips_offsets
+        }
+
     def needs_whole_logs(self) -> bool:
         """Whether the new records alone show something that older ones may explain."""
         if self.is_whole:
             return False
+        if self.has_shared_ids:
+            return True
         if any(self._totals[fate] for fate in (Fate.LOST, Fate.REPEATED, Fate.ABORTED)):
             return True
         if self.windows.tables:
@@ -168,11 +185,16 @@ class Judgement:
     def decide(self) -> None:
         """Raises `NotComparable` if the table has rows that this input cannot have given."""
         self._unproven = set(self._list_unproven())
-        if self.count(Fate.AMBIGUOUS) and self._has_shared_ids:
+        if self.count(Fate.AMBIGUOUS) and self.has_shared_ids:
             self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
         for fate in FAULTS:
             if fate not in self._unproven:
                 self.proven += [part for part in self._list_parts(fate) if not part.is_empty]
+        with_stand_ins = {part.total.fate for part in self.proven if not part.is_exact}
+        for fate, candidates in CANDIDATES.items():
+            if fate in with_stand_ins:
+                totals = self._totals[candidates]
+                self.proven += [ProvenPart(total, _ALL, is_exact=False) for total in totals]
 
     def _list_parts(self, fate: Fate) -> Iterator[ProvenPart]:
         """Yields each total of a fault that can be reported, with the offsets in which it is proven."""
@@ -181,7 +203,7 @@ class Judgement:
             if fate is Fate.ABORTED:
                 if reads_aborted:
                     unshared = _ALL[self.windows.get_shared_end(total.key) :]
-                    yield ProvenPart(total, unshared, is_exact=True)
+                    yield ProvenPart(total, unshared, total.is_exact or total.is_resent)
                 continue
             # If an aborted record was sent again and both arrived, that is one fault.
             is_reported_as_aborted = total.is_resent and reads_aborted
@@ -225,6 +247,32 @@ class Judgement:
                     log_start=log.start if log else 0,
                     stop=stop,
                 )
+            yield from self._list_carried_candidates(key)
+
+    def _list_carried_candidates(self, key: Partition) -> Iterator[CarriedPart]:
+        """A stand-in may be in another partition than its candidates, so these stay while any stand-in can."""
+        log = self._logs.get(key)
+        for fate, candidates in CANDIDATES.items():
+            is_repairable = self.windows.tables or fate is Fate.LOST
+            if is_repairable and self._replaces_earlier_faults:
+                continue
+            outlasts_log = self.windows.tables and fate is Fate.LOST
+            yield CarriedPart(
+                *self._entry.key,
+                *key,
+                effect=candidates.value,
+                log_start=log.start if log and not outlasts_log else 0,
+                stop=_ALL.stop,
+            )
+
+    @cached_property
+    def _replaces_earlier_faults(self) -> bool:
+        """Whether the earlier run had no fault, or this one has decided all input anew."""
+        if not any(row.has_faults for row in self._earlier.inputs.values()):
+            return True
+        if self.doubt or self.windows.absent or self.count(Fate.BEFORE_START):
+            return False
+        return not any(due.start for due in self._due.values())
 
     def list_output_states(self) -> Iterator[OutputState]:
         """An output whose input may be newer than the copy is left to the next run."""
@@ -244,8 +292,8 @@ class Judgement:
             for other in self.windows.logs.facts.config.applications
         )
 
-    @property
-    def _has_shared_ids(self) -> bool:
+    @cached_property
+    def has_shared_ids(self) -> bool:
         input_count = self.count(Fate.DUE) + self.count(Fate.PENDING)
         return self.count(Fate.SHARED_ID) * _RARELY_SHARED > input_count
 
@@ -307,10 +355,10 @@ class Judgement:
             place = f"{total.topic}-{total.partition}" if total.topic else "its table"
             if total.topic and total.first_offset is not None:
                 place += f" (first at offset {total.first_offset})"
-            self._note(
-                DeliveryObstacle.NOT_DECODED,
-                f"the id of {records} of {place} cannot be read: {total.remark}",
-            )
+            text = f"the id of {records} of {place} cannot be read: {total.remark}"
+            if is_removed:
+                text += f". {_KEEP_OUTPUT}"
+            self._note(DeliveryObstacle.NOT_DECODED, text)
 
     def _require_same_topic(self) -> None:
         """Quotes no number that only the table has, because a column that was named by mistake may hold a payload."""
@@ -472,6 +520,20 @@ class Judgement:
         if total.fate == Fate.REPEATED:
             # An input that is not in the copy may have had the id twice too.
             return range(0) if all(row.is_output for row in self._totals[Fate.REPEATED]) else _ALL
+        if not total.is_exact:
+            return _ALL if self._are_candidates_proven else range(0)
+        return self._limit_loss(total)
+
+    @cached_property
+    def _are_candidates_proven(self) -> bool:
+        """A stand-in may be old although the missing output is that of the newest record with its id."""
+        candidates = self._totals[Fate.MAYBE_LOST]
+        return all(total.last_offset in self._limit_loss(total) for total in candidates)
+
+    def _limit_loss(self, total: Total) -> range:
+        """Returns the offsets whose output the copy must have, and notes a doubt if others are missing."""
+        windows = self.windows
+        log = self._logs[total.key]
         proven = windows.timeline.find_passed(log, is_proven=True) if windows.outputs else _ALL.stop
         proven = max(
             proven, windows.earlier.get_due_offset(log) if self._earlier.is_complete else 0
@@ -490,6 +552,6 @@ class Judgement:
             return not total.is_exact and (
                 windows.timeline.is_output_cut or bool(self._totals[Fate.BEFORE_START])
             )
-        if not self._has_shared_ids:
+        if not self.has_shared_ids:
             return False
         return bool(windows.absent) or any(log.start or not log.is_final for log in windows.inputs)

@@ -45,7 +45,9 @@ def find_failed_trials(
     """A partition that has also failed `before` gets no further trial."""
     if not judgement.windows.timeline.has_asked_positions:
         return {}
-    losses = group_rows((row for row in totals if row.fate == Fate.LOST), attrgetter("key"))
+    has_stand_ins = any(row.fate == Fate.LOST and not row.is_exact for row in totals)
+    fates = (Fate.LOST, Fate.MAYBE_LOST) if has_stand_ins else (Fate.LOST,)
+    losses = group_rows((row for row in totals if row.fate in fates), attrgetter("key"))
     failed = {}
     for log in judgement.windows.inputs:
         own = losses[log.key]
@@ -65,8 +67,8 @@ def _judge_cut_trial(
     if not offsets:
         return None
     text = (
-        f"{_name_missing(windows, log, max(offsets))}. They are lost, unless retention has removed their output. Only "
-        "an audit of the cluster can tell. Later runs with the same --output check the newer records"
+        f"{_name_missing(windows, log, max(offsets), losses)}. They are lost, unless retention has removed their "
+        "output. Only an audit of the cluster can tell. Later runs with the same --output check the newer records"
     )
     return FailedTrial(log.end, (DeliveryObstacle.NOT_COPIED, text))
 
@@ -88,14 +90,17 @@ def _judge_young_trial(
     if not offsets or windows.entry.deletes == "allowed":
         return FailedTrial(end_offset)
     text = (
-        f"{_name_missing(windows, log, max(offsets))}. They are lost, unless it has only just read them. To find out, "
-        f"audit again with the same --output after {format_span(windows.entry.max_delay)} (max_delay)"
+        f"{_name_missing(windows, log, max(offsets), losses)}. They are lost, unless it has only just read them. "
+        f"To find out, audit again with the same --output after {format_span(windows.entry.max_delay)} (max_delay)"
     )
     return FailedTrial(end_offset, (DeliveryObstacle.NOT_DUE, text))
 
 
-def _name_missing(windows: PipelineWindows, log: Log, offset: int) -> str:
-    return f"it has passed records that are not in {windows.entry.output_name}, such as offset {offset} of {log.name}"
+def _name_missing(windows: PipelineWindows, log: Log, offset: int, losses: Sequence[Total]) -> str:
+    example = f"offset {offset} of {log.name}"
+    if not all(row.is_exact for row in losses):
+        example += " or another record with its id"
+    return f"it has passed records that are not in {windows.entry.output_name}, such as {example}"
 
 
 def add_doubts(

@@ -32,6 +32,11 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.detect.applications.declared.candidates import (
+    IDS_REPEAT,
+    NARROW_CANDIDATES,
+    select_covered,
+)
 from pipeline.detect.applications.declared.delivery_advice import advise, advise_on_older_rows
 from pipeline.detect.applications.declared.delivery_causes import (
     EventAtRange,
@@ -41,6 +46,7 @@ from pipeline.detect.applications.declared.delivery_causes import (
 from pipeline.detect.applications.declared.missing_records import DELETABLE, Variant, explain_causes
 from pipeline.detect.common.detector import CausedBy, Detector, FindingClass, Lifetime, Objection
 from pipeline.detect.consumers.classes import READS_UNCOMMITTED, SKIPPED
+from pipeline.model.advice import Advice
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.delivery import Delivery
@@ -51,7 +57,7 @@ from pipeline.model.text import format_count, format_span, format_utc, plural, s
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
-from schemas.delivery import MissingCause
+from schemas.delivery import CANDIDATE_EFFECTS, MissingCause
 from schemas.gold import Effect
 
 CODE = "delivery"
@@ -113,6 +119,7 @@ class _Range(NamedTuple):
     cause: str
     operations: str
     topic_generation: int
+    has_stand_ins: bool
 
     @property
     def variant(self) -> Variant:
@@ -129,6 +136,9 @@ class _Range(NamedTuple):
             is_exact=self.is_exact,
         )
 
+    def to_candidate(self, effect: str) -> AffectedRange:
+        return self._replace(effect=effect).to_affected_range()._replace(record_count=None)
+
 
 _ROWS = Query(Delivery, "SELECT * FROM {delivery}", needs=("delivery",))
 _RANGES = Query(
@@ -136,7 +146,8 @@ _RANGES = Query(
     f"""SELECT group_id, output, effect, topic, partition, min(first_offset) AS first_offset,
         max(last_offset) AS last_offset, sum(record_count) AS record_count,
         count(*) = 1 AND bool_and(is_exact) AS is_exact, coalesce(cause, '{MissingCause.NEVER_ARRIVED}') AS cause,
-        coalesce(max_by(operations, first_offset), '') AS operations, coalesce(topic_generation, 0) AS topic_generation
+        coalesce(max_by(operations, first_offset), '') AS operations, coalesce(topic_generation, 0) AS topic_generation,
+        NOT bool_and(is_exact) AS has_stand_ins
     FROM (SELECT *, least(:most + 1, row_number() OVER (
             PARTITION BY group_id, output, effect, topic, cause ORDER BY partition, first_offset)) AS number
         FROM {{delivery_range}} WHERE effect != 'unchecked')
@@ -180,7 +191,11 @@ def _find_faults(facts: Facts) -> Iterator[Finding]:
     )
     for entry in facts.config.pipelines:
         rows = _list_rows(facts, entry)
-        reported = [row for row in ranges[entry.key] if not _is_allowed(entry, row)]
+        reported = [
+            row
+            for row in ranges[entry.key]
+            if row.effect not in CANDIDATE_EFFECTS.values() and not _is_allowed(entry, row)
+        ]
         subjects = group_rows(reported, attrgetter("effect", "topic", "variant"))
         for (effect, topic, _), own in subjects.items():
             sources = own
@@ -191,7 +206,10 @@ def _find_faults(facts: Facts) -> Iterator[Finding]:
                 sources = [row for row in of_input if row.effect == effect]
             is_former = _is_former(own[0], rows)
             spans = [] if is_former else [row.to_affected_range() for row in sources]
-            yield _describe_ranges(entry, rows, own, find_events(facts, entry, rows, spans))
+            finding = _describe_ranges(entry, rows, own, find_events(facts, entry, rows, spans))
+            if not is_former and any(row.has_stand_ins for row in own):
+                finding = _name_candidates(entry, finding, own, ranges[entry.key])
+            yield finding
         if entry.tables and (count := rows[0].unexpected_count):
             yield _describe(entry, rows, Effect.UNEXPECTED, rows[0].topic, count)
         with_older_rows = max(rows, key=lambda row: row.older_rows_removed or 0)
@@ -209,6 +227,47 @@ def _find_faults(facts: Facts) -> Iterator[Finding]:
                 of_topic,
                 has_unmatched_letters=any(row.unmatched_dead_letter_count for row in rows),
             )
+
+
+def _name_candidates(
+    entry: DeclaredApplication,
+    finding: Finding,
+    own: Sequence[_Range],
+    of_pipeline: Sequence[_Range],
+) -> Finding:
+    """Replaces the stand-ins among the ranges of a finding with all records that they may stand for."""
+    effect = finding.label
+    is_output = finding.topic in entry.output_topics
+    candidates = [
+        row.to_candidate(effect)
+        for row in of_pipeline
+        if row.effect == CANDIDATE_EFFECTS[effect]
+        and (row.topic in entry.output_topics) == is_output
+    ]
+    stand_ins = {row.to_affected_range() for row in own if row.has_stand_ins}
+    if covered := select_covered(stand_ins, candidates):
+        finding = replace(
+            finding,
+            explanation=f"{finding.explanation} {IDS_REPEAT}",
+            advice=Advice(NARROW_CANDIDATES, finding.advice),
+        )
+    else:
+        candidates = []
+    if entry.dead_letters and effect == Effect.LOST and not finding.assumes:
+        # An unmatched letter may belong to any missing record, and not only to the one that it has excused.
+        excused = [
+            row.to_candidate(effect)
+            for row in of_pipeline
+            if row.cause == MissingCause.MAYBE_DEAD_LETTER
+            and row.topic_generation == own[0].topic_generation
+        ]
+        candidates += excused
+        if excused or not entry.compares_ids:
+            covered = stand_ins
+    spans = [
+        span._replace(record_count=None) if span in covered else span for span in finding.ranges
+    ]
+    return replace(finding, ranges=[*spans, *candidates])
 
 
 def _is_allowed(entry: DeclaredApplication, span: _Range) -> bool:
@@ -305,6 +364,11 @@ def _describe_ranges(
     ]
     if len(spans) > MAX_RANGES:
         sentences.append("The table silver.delivery_range has all ranges exactly.")
+    role = (
+        f"record that may be {first.effect}"
+        if first.has_stand_ins
+        else f"first {first.effect} record"
+    )
     return replace(
         finding,
         severity=MINOR if variant.is_minor else finding.severity,
@@ -320,10 +384,11 @@ def _describe_ranges(
             has_history=rows[0].table_written_ms is not None,
             is_former_topic=is_former,
             has_truncate=bool(truncates),
+            has_added_partition=any(
+                row.event == PipelineEvent.ADDED_PARTITION.name for row in events
+            ),
         ),
-        places=[
-            Place(first.topic, first.partition, first.first_offset, f"first {first.effect} record")
-        ],
+        places=[Place(first.topic, first.partition, first.first_offset, role)],
         ranges=spans,
         instance_names=(*finding.instance_names, *variant.list_id_parts()),
     )

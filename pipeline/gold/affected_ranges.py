@@ -8,6 +8,8 @@ from itertools import pairwise
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pipeline.detect import delivery
+from pipeline.detect.applications.declared.candidates import label_candidates
 from pipeline.gold.proofs.batches import ProducerRange
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.model.advice import Advice
@@ -117,10 +119,17 @@ def _divide(span: AffectedRange, batches: Iterable[_Batch]) -> list[AffectedRang
     ] or [span]
 
 
+def label_ranges(finding: Finding, ranges: Iterable[AffectedRange]) -> Finding:
+    """Returns the finding with these ranges, and with their `kind`."""
+    finding = replace(finding, ranges=tuple(ranges))
+    return label_candidates(finding) if finding.code == delivery.CODE else finding
+
+
 def update_ranges(logs: PresentLogs, finding: Finding, proven_ms: int) -> Finding:
     """Says which of a finding's records the present logs still hold, and warns of ranges that are not exact."""
     if not finding.ranges:
         return finding
+    finding = label_ranges(finding, finding.ranges)
     ranges = tuple(
         part
         for span in finding.ranges
@@ -195,6 +204,6 @@ def load_ranges(tables: RunTables, findings: Sequence[Finding]) -> list[Finding]
     rows.sort(key=itemgetter("topic", "partition", "first_offset", "effect"))
     by_id = group_rows(rows, itemgetter("finding_id"))
     return [
-        replace(finding, ranges=tuple(map(AffectedRange.from_row, by_id[finding.finding_id])))
+        label_ranges(finding, map(AffectedRange.from_row, by_id[finding.finding_id]))
         for finding in findings
     ]

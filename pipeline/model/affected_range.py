@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -21,6 +22,15 @@ class Writer(NamedTuple):
     producer_epoch: int | None = None
 
 
+class RangeKind(StrEnum):
+    """What a range of a pipeline is if it is not exact."""
+
+    CANDIDATE = "candidate"
+    """All affected records are in the finding's ranges, but this one may hold none of them."""
+    UNRELIABLE = "unreliable"
+    """Only its count is right. The affected records may be in no range."""
+
+
 class AffectedRange(NamedTuple):
     """A row of `gold.affected_range`, which explains the fields.
 
@@ -29,6 +39,7 @@ class AffectedRange(NamedTuple):
         topic_id: Only `gold.proof` stores it, so that a later run can tell a new topic of the same name.
         is_recalled: An earlier run found it in transactions that later ones cannot see. Only `gold.proof` stores it.
         writer: Exactly its records in the range are affected. The audit then looks them up. It is not stored.
+        kind: It is not stored either, because `label_ranges` derives it.
     """
 
     topic: str
@@ -42,6 +53,7 @@ class AffectedRange(NamedTuple):
     topic_id: str | None = None
     is_recalled: bool = False
     writer: Writer | None = None
+    kind: RangeKind | None = None
 
     @classmethod
     def from_offsets(
@@ -58,7 +70,7 @@ class AffectedRange(NamedTuple):
     def to_row(self) -> dict[str, Any]:
         """Returns an element of `gold.proof.ranges`."""
         row = self._asdict() | {"effect": self.effect.value}
-        del row["writer"]
+        del row["writer"], row["kind"]
         return row
 
     @property
@@ -78,7 +90,8 @@ class AffectedRange(NamedTuple):
         if part == self:
             yield self
         elif part.offset_count > 0:
-            yield part._replace(record_count=part.offset_count if self.is_dense else None)
+            counts_offsets = self.is_dense or self.kind is RangeKind.UNRELIABLE
+            yield part._replace(record_count=part.offset_count if counts_offsets else None)
 
 
 def join_ranges(ranges: Iterable[AffectedRange]) -> tuple[AffectedRange, ...]:

@@ -78,6 +78,8 @@ class Delivery(NamedTuple):
     expired_letter_count: int | None = None
     expired_letters_end_offset: int | None = None
     truncate_offset: int | None = None
+    first_partition_count: int | None = None
+    has_shared_ids: bool | None = None
 
     @property
     def has_faults(self) -> bool:

@@ -19,7 +19,16 @@ from pipeline.records.matching import (
     read_transactions,
 )
 from pipeline.records.offsets import count_copies, unite_requests
-from pipeline.records.request import FAULTS, MAYBE_DELETED, RESENT, RESULT, Fate, Need, Request
+from pipeline.records.request import (
+    CANDIDATES,
+    FAULTS,
+    MAYBE_DELETED,
+    RESENT,
+    RESULT,
+    Fate,
+    Need,
+    Request,
+)
 from pipeline.silver.run import Run
 from pipeline.tables.spark_reader import make_local_frame
 
@@ -38,9 +47,13 @@ _COUNTS_OF_ID = {
     "earlier_outputs": f"is_target AND zone = {Zone.EARLIER}",
     "due_outputs": f"is_target AND {_IS_DUE}",
 }
-# Of several inputs with one id, the first ones count as lost, because they may lie before the application's start.
+# Of several inputs with one id, the first ones are the stand-ins, because they may lie before the application's start.
 _IS_LOST = "in_target < least * (earlier_inputs + due_inputs - number + 1) AND (in_target = 0 OR early_elsewhere = 0)"
 _IS_DROPPED = f"{_IS_INPUT} AND {_IS_DUE} AND least = 0 AND in_target = 0"
+_IS_EXACT_LOSS = "(in_source = 1 OR in_target = 0)"
+_IS_EXACT_REPEAT = "(in_source <= 1 AND (most <= 1 OR NOT is_target))"
+_IS_EXACT_ABORTED = "(in_source = 0 AND in_target >= in_aborted)"
+_HAS_EACH_ATTEMPT = "((in_source = 1 AND in_target > most * in_aborted) IS TRUE)"
 _FATES_OF_EVENT = {
     Fate.LOST: f"{_IS_INPUT} AND {_IS_DUE} AND {_IS_LOST}",
     # The output of an earlier or a pending input may stand in for a missing one.
@@ -51,6 +64,11 @@ _FATES_OF_EVENT = {
     Fate.ABORTED: f"""is_aborted AND {_IS_DUE}
         AND in_target > IF(number + open_inputs = 1, 0, most * (number + open_inputs - 1))""",
     Fate.UNEXPECTED: f"is_target AND {_IS_DUE} AND in_source + in_aborted = 0 AND (most IS NULL OR number <= allowed)",
+    Fate.MAYBE_LOST: f"""{_IS_INPUT} AND {_IS_DUE} AND NOT {_IS_EXACT_LOSS}
+        AND in_target < least * due_inputs AND early_elsewhere = 0""",
+    Fate.MAYBE_REPEATED: f"NOT is_aborted AND topic IS NOT NULL AND NOT {_IS_EXACT_REPEAT} AND surplus > 0",
+    Fate.MAYBE_ABORTED: f"""is_aborted AND {_IS_DUE} AND NOT {_IS_EXACT_ABORTED} AND NOT {_HAS_EACH_ATTEMPT}
+        AND in_target > IF(in_source + open_inputs = 0, 0, most * (in_source + open_inputs))""",
     Fate.DROPPED: f"{_IS_DROPPED} AND counted_below IS NOT NULL",
     Fate.DROPPED_AGAIN: f"{_IS_DROPPED} AND offset < counted_below",
     Fate.RECOUNTED: f"is_selective AND NOT is_aborted AND {_IS_DUE} AND offset < counted_below",
@@ -68,14 +86,16 @@ _FATES_WITHOUT_ID = {
     Fate.WITHOUT_ID: f"{_IS_INPUT} AND ({_IS_DUE} OR is_selective AND zone = {Zone.PENDING})",
     Fate.UNCHECKED_OUTPUT: "is_target",
 }
+_CANDIDATES = tuple(map(str, CANDIDATES.values()))
 _IS_EXACT = f"""CASE fate
-  WHEN '{Fate.LOST}' THEN in_source = 1 OR in_target = 0
-  WHEN '{Fate.REPEATED}' THEN in_source <= 1 AND (most <= 1 OR NOT is_target)
-  WHEN '{Fate.ABORTED}' THEN in_source = 0 AND in_target >= in_aborted
-  ELSE true END"""
+  WHEN '{Fate.LOST}' THEN {_IS_EXACT_LOSS}
+  WHEN '{Fate.REPEATED}' THEN {_IS_EXACT_REPEAT}
+  WHEN '{Fate.ABORTED}' THEN {_IS_EXACT_ABORTED}
+  ELSE fate NOT IN {_CANDIDATES} END"""
 _REMARK = f"""CASE fate
   WHEN '{Fate.UNDECODED}' THEN remark
   WHEN '{Fate.REPEATED}' THEN IF(in_aborted > 0 AND in_target <= most * (in_source + in_aborted), '{RESENT}', NULL)
+  WHEN '{Fate.ABORTED}' THEN IF({_HAS_EACH_ATTEMPT}, '{RESENT}', NULL)
   END"""
 _FATES_OF_RANGE = {
     Fate.LOST: "state IN ('readable', 'deletable') AND copies < least",
@@ -292,7 +312,7 @@ def _form_runs(ranges: DataFrame) -> DataFrame:
     )
     return (
         ranges.withColumn("fate", F.expr(fate))
-        .withColumn("run", F.when(F.col("fate").isin(list(map(str, FAULTS))), run_key))
+        .withColumn("run", F.when(F.col("fate").isin(*map(str, FAULTS), *_CANDIDATES), run_key))
         .groupBy(*log, "fate", "run")
         .agg(*map(F.expr, figures))
         .filter("record_count > 0")

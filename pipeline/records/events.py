@@ -15,6 +15,7 @@ import pyarrow.compute as pc
 from pipeline.ingest.shares import unpickle_share
 from pipeline.ingest.tasks import Task
 from pipeline.records.formats import Decode, Decoder, decode_json
+from pipeline.records.holes import HoleFinder
 from pipeline.records.identity import Identities
 from pipeline.records.request import Fate, LogWindow
 from pipeline.settings.patterns import fits
@@ -108,11 +109,15 @@ class Reading(NamedTuple):
 
 
 class LogPart(NamedTuple):
-    """A file or a part of one, with the offsets that count for all its readings."""
+    """A file or a part of one, with the offsets that count for all its readings.
+
+    `copied` has the offsets that the whole file had when its headers were read.
+    """
 
     task: Task
     offsets: range
     readings: Sequence[Reading]
+    copied: range = range(0)
 
 
 def read_events(
@@ -179,8 +184,10 @@ def _read_part(
     expected = _list_identities(part.readings)
     totals = Counter({OFFSETS: 0})
     counts: dict[int, Counter[str]] = {reading.number: Counter() for reading in part.readings}
+    holes = HoleFinder(range(max(start, part.copied.start), min(stop, part.copied.stop)))
     for chunk in read_chunks(part.task, start):
         batches = chunk.arrays
+        holes.add(batches)
         inside = np.minimum(batches.last_offset + 1, stop) - np.maximum(batches.base_offset, start)
         inside = inside.clip(0, batches.records_count.clip(0))
         is_aborted = uncommitted.contains(batches)
@@ -195,6 +202,15 @@ def _read_part(
                     if reading.rule:
                         yield from _build_events(reading, ids, places, counts[reading.number])
     yield _build_counts(part.readings, counts, totals)
+    if part.task.fetch_payloads and (last_gone := holes.find_last_offset()) is not None:
+        yield from _build_gone(part.readings, last_gone)
+
+
+def _build_gone(readings: Sequence[Reading], offset: int) -> Iterator[pa.RecordBatch]:
+    for reading in readings:
+        if isinstance(reading.rule, DeliveryRule) and reading.is_target:
+            row = {"reading": reading.number, "remark": Fate.GONE, "weight": 1, "offset": offset}
+            yield pa.RecordBatch.from_pylist([row], EVENT)
 
 
 def _list_identities(readings: Sequence[Reading]) -> list[str]:

@@ -129,10 +129,16 @@ def _divide_logs(run: Run, readings: Sequence[Reading]) -> list[list[LogPart]]:
         if segment.first_offset is None or segment.last_offset is None:
             return []
         by_offsets = group_rows(by_replica[task.replica_id], lambda reading: reading.window.read)
+        copied = range(segment.first_offset, segment.last_offset + 1)
         return [
-            LogPart(task, range(max(starts[task.segment_id], offsets.start), offsets.stop), sharing)
+            LogPart(
+                task,
+                range(max(starts[task.segment_id], offsets.start), offsets.stop),
+                sharing,
+                copied,
+            )
             for offsets, sharing in by_offsets.items()
-            if max(offsets.start, segment.first_offset) < min(offsets.stop, segment.last_offset + 1)
+            if max(offsets.start, copied.start) < min(offsets.stop, copied.stop)
         ]
 
     shares = divide_tasks(run.spark, list(filter(list_parts, tasks)))

@@ -89,6 +89,10 @@ class Fate(StrEnum):
     """Aborted input that was delivered."""
     UNEXPECTED = "unexpected"
     """Due output that no input explains."""
+    MAYBE_LOST = "maybe_lost"
+    """Like the next two, the `CANDIDATES` of a fault."""
+    MAYBE_REPEATED = "maybe_repeated"
+    MAYBE_ABORTED = "maybe_aborted"
     DUE = "due"
     """All readable input in `LogWindow.due` that could be compared, whatever became of it."""
     PENDING = "pending"
@@ -115,6 +119,8 @@ class Fate(StrEnum):
     """Input that is both dropped and recounted, if ids are compared."""
     UNDECODED = "undecoded"
     """Records whose id could not be read. Each may be the counterpart of any record of the other side."""
+    GONE = "gone"
+    """Output that the broker has removed since its headers were fetched. Only `last_offset` has a meaning."""
     DEAD_LETTER = "dead_letter"
     """Input of `Request.dead_letters` without an output. Like the next two, it is neither `DUE` nor `PENDING`."""
     DUPLICATE = "duplicate"
@@ -133,8 +139,15 @@ class Fate(StrEnum):
 
 
 FAULTS = (Fate.LOST, Fate.REPEATED, Fate.ABORTED, Fate.UNEXPECTED)
+CANDIDATES = {
+    Fate.LOST: Fate.MAYBE_LOST,
+    Fate.REPEATED: Fate.MAYBE_REPEATED,
+    Fate.ABORTED: Fate.MAYBE_ABORTED,
+}
+"""If five records have one id and four outputs, one is lost, but nothing says which. So one of them gets the fault
+as a *stand-in*, which is not exact and only serves the count. All five are *candidates*."""
 RESENT = "resent"
-"""The remark of a repeat that may instead be the delivery of an aborted record with the same id."""
+"""The remark of a repeat that may instead be the delivery of an aborted record with the same id, and of that record."""
 MAYBE_DELETED = "maybe_deleted"
 """The remark of a loss of records with `Need.OUTPUT_UNLESS_DELETED`."""
 
@@ -142,7 +155,8 @@ RESULT = (
     "request int, fate string, is_output boolean, topic string, partition int, first_offset bigint, "
     "last_offset bigint, record_count bigint, surplus_count bigint, is_exact boolean, remark string"
 )
-"""A row for each run of consecutive offsets with one of `FAULTS`, and one for each partition and other fate.
+"""A row for each run of consecutive offsets with one of `FAULTS` or `CANDIDATES`, and one for each partition and
+other fate.
 
 `request` is the position in the list of requests. Rows of a table that is compared by id have no topic or offsets.
 `surplus_count` is the number of outputs too many. `is_exact` is false if other records with the same id may be the

@@ -30,6 +30,9 @@ NOT_MEASURED = (
 )
 SETTLED = "settled_"
 """Begins the kind of an offence if the missing output cannot be on its way."""
+TOMBSTONES_REPEAT = (
+    "Some keys have several tombstones, and an example stands for any tombstone of its key"
+)
 _BY_ID = "`by: value.FIELD`, `by: header.NAME`, or `by: value` if the values do not change"
 _ONLY_EQUAL_BYTES = (
     ". This finds only identical bytes. To find duplicates that differ in a "
@@ -301,6 +304,8 @@ class _Compared:
         failure = f"{subject} of {topic} {plural(count, 'is', 'are')} {state}"
         if is_tombstone:
             failure += " (if that is intended, set `tombstones: ignore`)"
+            if self.offences[kind].get("repeated_in_source"):
+                failure += f". {TOMBSTONES_REPEAT}"
         elif kind.endswith("too_few"):
             failure += f" (expected {_describe_times(rule)} for each record)"
         examples = self._list_examples(kind, f"tombstone {state}" if is_tombstone else state)

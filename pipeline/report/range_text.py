@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pipeline.model.affected_range import AffectedRange
+from pipeline.model.affected_range import AffectedRange, RangeKind
 from pipeline.model.text import format_count, format_offsets
 from pipeline.report.words import mention_rest, spell_out
 from schemas.gold import Effect
@@ -28,6 +28,11 @@ def format_place(span: AffectedRange) -> str:
 
 def format_range(span: AffectedRange) -> str:
     """Returns a text such as `orders-0 offsets 3..5: 3 records lost (exact, still in the log)`."""
+    if span.kind:
+        text = f"may be {EFFECTS[span.effect]}"
+        if span.kind is RangeKind.UNRELIABLE:
+            text = f"{format_count(span.offset_count, 'record')} {EFFECTS[span.effect]}, but maybe at other offsets"
+        return f"{format_place(span)}: {text} ({span.kind}, {_READABILITY[span.is_readable]})"
     records = "records" if span.record_count is None else format_count(span.record_count, "record")
     if not span.is_exact:
         records = f"{span.record_count:,} of them" if span.record_count else "some or all"

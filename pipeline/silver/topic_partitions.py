@@ -35,7 +35,8 @@ class TopicPartitions:
         for log_dir in self._plan.log_dirs:
             for topic, number in log_dir.high_watermarks:
                 self._named.setdefault(topic, set()).add(number)
-        for topic, count in find_partition_counts(list_notes(self._plan)).items():
+        self._fetched_counts = find_partition_counts(list_notes(self._plan))
+        for topic, count in self._fetched_counts.items():
             for number in range(count):
                 self._named.setdefault(topic, set()).add(number)
         for row in facts.select(_NOT_COPIED):
@@ -50,6 +51,12 @@ class TopicPartitions:
         counts.append(min(max(named) + 1, len(named) + _MAX_UNNAMED))
         keys = [Partition(topic, number) for number in sorted(named.union(range(max(counts))))]
         return [key for key in keys if key in self._copied or not self._was_never_written(key)]
+
+    def count_partitions(self, topic: str) -> int | None:
+        """Folders prove no number, because the copy may lack a broker. They only show that a number is outdated."""
+        counts = [history.count_partitions(topic) or 0 for history in self._plan.histories.values()]
+        count = max([self._fetched_counts.get(topic, 0), *counts])
+        return count if count > max(self._named.get(topic, {0})) else None
 
     def list_topics_with_gaps(self) -> list[str]:
         """Returns the topics whose numbers show that a broker is not in the copy, such as 0 and 2."""

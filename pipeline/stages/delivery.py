@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from operator import attrgetter
@@ -54,6 +54,8 @@ _EXECUTORS_LOST = (
     "Spark lost executors during two attempts to compare it, and could not restore their rows. Run the audit "
     "again, if possible on executors that are not preempted"
 )
+_MAX_CUTS = 3
+"""If the broker removes more output during each comparison, the pipeline ends with a doubt."""
 _PIPELINES_AT_ONCE = 4
 """Spark plans the queries of a small table for longer than it runs them, and plans each on one core."""
 
@@ -107,6 +109,7 @@ class _Stage:
         self._older_rows: dict[Judgement, OlderRows | None] = {}
         self._missing_before: dict[ranges.FaultKey, int] = {}
         self._failed_trials: dict[tuple[str, str], FailedTrials] = defaultdict(dict)
+        self._cut_counts: Counter[tuple[str, str]] = Counter()
 
     def attempt(self, given_up: Sequence[DeclaredApplication] = ()) -> bool:
         """Compares and writes. Returns False if kept rows were lost, and another attempt has to replace the tables."""
@@ -158,7 +161,7 @@ class _Stage:
     def compare(
         self, pipelines: list[PipelineWindows], *, may_continue: bool
     ) -> list[PipelineWindows]:
-        """Compares all pipelines in one plan. Returns those that need their whole logs, or whose trial has failed."""
+        """Compares all pipelines in one plan. Returns those that need their whole logs, or other offsets."""
         if not pipelines:
             return []
         is_whole = {own: not (may_continue and own.can_continue) for own in pipelines}
@@ -169,7 +172,7 @@ class _Stage:
             for own in pipelines
         )
         undecided = []
-        after_trial = []
+        to_plan = []
         proven = []
         with (
             self._tune(is_large=is_large),
@@ -184,11 +187,13 @@ class _Stage:
                 judgement = Judgement(own, requests[number], totals[number], is_whole=is_whole[own])
                 trials = self._failed_trials[own.entry.key]
                 with self._note_obstacle(own.entry):
-                    if judgement.needs_whole_logs():
+                    if self._cut_outputs(judgement):
+                        to_plan.append(own.entry)
+                    elif judgement.needs_whole_logs():
                         undecided.append(own)
                     elif failed := find_failed_trials(judgement, totals[number], trials):
                         trials.update(failed)
-                        after_trial.append(own.entry)
+                        to_plan.append(own.entry)
                     else:
                         decisions[judgement] = pool.submit(self._decide, judgement, result)
         for judgement, decision in decisions.items():
@@ -198,7 +203,18 @@ class _Stage:
                 self._judgements.append(judgement)
         if proven:
             self._ranges.append(ranges.select_proven(result, proven))
-        return undecided + self.plan(after_trial) if after_trial else undecided
+        return undecided + self.plan(to_plan) if to_plan else undecided
+
+    def _cut_outputs(self, judgement: Judgement) -> bool:
+        """Leaves out the output of which only the headers are left. Returns whether there was any."""
+        key = judgement.windows.entry.key
+        starts = judgement.find_output_starts()
+        if not starts or self._cut_counts[key] == _MAX_CUTS:
+            return False
+        self._cut_counts[key] += 1
+        for partition, start in starts.items():
+            self._logs.raise_start(partition, start)
+        return True
 
     @contextmanager
     def _tune(self, *, is_large: bool) -> Iterator[None]:

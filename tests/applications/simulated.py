@@ -4,7 +4,7 @@ import itertools
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-from tests.support import builders, log_layout
+from tests.support import builders, log_layout, metadata_records
 from tests.support.builders import ABORT, COMMIT, NOW_MS, Rec
 from tests.support.group_records import Member, classic_group
 
@@ -31,6 +31,7 @@ class Broker:
         self.log_starts, self.cleaner_offsets = {}, {}
         self.producer_ids = itertools.count(1)
         self.incarnations = Counter()
+        self.has_metadata_log = False
 
     def get_end(self, partition):
         return self.logs[partition][-1].end if self.logs[partition] else 0
@@ -102,8 +103,19 @@ class Broker:
                 if start > base:
                     folder.log_starts[partition] = start
         folder.cleaner_offsets |= self.cleaner_offsets
+        if self.has_metadata_log:
+            folder.segment("__cluster_metadata", 0, [builders.batch(0, self._list_metadata())])
         folder.finish(clean=not is_running)
         return root
+
+    def _list_metadata(self):
+        values = []
+        for topic, number in sorted(self.logs):
+            topic_id = log_layout.topic_id(topic, self.incarnations[topic])
+            if number == 0:
+                values.append(metadata_records.topic(topic, topic_id))
+            values.append(metadata_records.partition(number, (1,), topic_id))
+        return [Rec(None, value) for value in values]
 
 
 class Producer:

@@ -18,7 +18,7 @@ KINDS = ("plain", "transactional", "offsets", "ids", "spark")
 
 
 class Pipeline:
-    """Reads `NAME-in`. A record is its topic, partition and offset, which are also its key."""
+    """Reads `NAME-in`. A record is its topic, partition and offset, which by default are also its key."""
 
     def __init__(self, broker, name, kind, **settings):
         self.broker, self.rng, self.name, self.kind = broker, broker.rng, name, kind
@@ -31,11 +31,24 @@ class Pipeline:
         for partition in (*self.inputs, *self.outputs):
             broker.logs.setdefault(partition, [])
 
+    def identify(self, record):
+        return str(record)
+
+    def _encode(self, record):
+        return Rec(self.identify(record).encode())
+
+    def add_partition(self):
+        key = f"{self.name}-in", len(self.inputs)
+        self.inputs.append(key)
+        self.positions[key] = 0
+        self.broker.logs[key] = []
+        return key
+
     def feed(self, count=3, outcome=COMMIT):
         for partition in self.inputs:
             end = self.broker.get_end(partition)
             records = [(*partition, end + number) for number in range(count)]
-            self.loader.transact({partition: list(map(_encode, records))}, outcome=outcome)
+            self.loader.transact({partition: list(map(self._encode, records))}, outcome=outcome)
             self.aborted.update(records if outcome == ABORT else ())
 
     def work(self, change=list, *, is_late=False, reads_aborted=False):
@@ -55,7 +68,7 @@ class Pipeline:
             self.sources |= {
                 (*key, at): record for at, record in enumerate(batch, broker.get_end(key))
             }
-            batch[:] = map(_encode, batch)
+            batch[:] = map(self._encode, batch)
         if self.kind == "transactional":
             self.producer.transact(by_output, self.name, self.positions)
         elif self.kind == "spark":
@@ -90,7 +103,7 @@ class Pipeline:
             "by": "key",
         }
         if not self.outputs:
-            rows = [(*record, str(record)) for record in self.rows]
+            rows = [(*record, self.identify(record)) for record in self.rows]
             table = make_local_frame(
                 spark, rows, "topic string, partition int, offset bigint, key string"
             )
@@ -103,10 +116,6 @@ class Pipeline:
             start = {f"{self.name}-in": {0: 0, 1: 0}}
             entry["checkpoint"] = write_checkpoint(root / entry.pop("group"), start, self.batches)
         return entry | self.settings
-
-
-def _encode(record):
-    return Rec(str(record).encode())
 
 
 def check_counts(row):
@@ -143,15 +152,19 @@ class Night:
         for row in tables.read(DELIVERY).to_pylist():
             self.rows[Path(row["group_id"]).name].append(row)
             check_counts(row)
+        exact = defaultdict(list)
         for row in tables.read(gold.AFFECTED_RANGE).to_pylist():
             offsets = range(row["first_offset"], row["last_offset"] + 1)
-            records[row["finding_id"]] += [(row["topic"], row["partition"], at) for at in offsets]
+            places = [(row["topic"], row["partition"], at) for at in offsets]
+            records[row["finding_id"]] += places
+            exact[row["finding_id"]] += places if row["is_exact"] else ()
         self.all_findings = defaultdict(list)
         sources = {copy: record for own in pipelines for copy, record in own.sources.items()}
         for row in tables.read(gold.FINDING, only={"code": ["delivery"]}).to_pylist():
             name = Path(row["group_id"]).name
             affected = records[row["finding_id"]]
             row["records"] = sorted(sources.get(record, record) for record in affected)
+            row["exact"] = {sources.get(record, record) for record in exact[row["finding_id"]]}
             self.all_findings[name].append(row)
         for name, findings in self.all_findings.items():
             for row in sorted(findings, key=lambda row: row["status"] in gold.CURRENT):

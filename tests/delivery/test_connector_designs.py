@@ -116,7 +116,7 @@ def shop(spark, tmp_path_factory):
         ("keys", {"no_newer_row": "c-"}),
         ("unique", {"lost": "c4 d5", "keeps_deleted_keys": "b2"}),
         ("letters", {"lost": "d3 e4"}),
-        ("bare", {"no_dead_letter": "b?", "lost": "c2 d3"}),
+        ("bare", {"no_dead_letter": "b?", "lost": "b? c2 d3"}),
         ("bare_ids", {"lost": "d3"}),
         ("recreated", {"lost": "e2"}),
         ("late", {}),
@@ -252,7 +252,7 @@ def test_later_nights_forget_neither_a_loss_nor_a_dead_letter(spark, tmp_path):
     assert {topic: shop.list_faults(topic) for topic in shop.sinks} == {
         "added": {"lost": "b2"},
         "kept": {"lost": "f4"},
-        "unseen": {"no_dead_letter": "b?", "lost": "d3"},
+        "unseen": {"no_dead_letter": "b?", "lost": "b? d3"},
         "late": {"lost": "a1"},
         "mistaken": {},
         "keys": {"lost": "b-"},

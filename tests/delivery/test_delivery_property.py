@@ -6,8 +6,10 @@ from collections import Counter, defaultdict
 import pytest
 
 from pipeline.delivery.due import due_offsets
+from pipeline.records import matching
 from schemas.delivery import InputCount, OutputCount
 from tests.applications.simulated import Broker
+from tests.delivery.changing_pipelines import Compacted, Growing, RareSharedIds, SharedIds
 from tests.delivery.simulated_pipelines import KINDS, MAX_DELAY_MS, Night, Pipeline
 from tests.delivery.simulated_tables import TableJob, audit_tables
 from tests.support.builders import ABORT, COMMIT
@@ -57,7 +59,7 @@ def count_outputs(rows):
     return sum(row[name.column] or 0 for row in rows for name in OutputCount)
 
 
-@pytest.mark.parametrize(
+each_seed = pytest.mark.parametrize(
     "seed",
     [
         0,
@@ -67,6 +69,9 @@ def count_outputs(rows):
         ),
     ],
 )
+
+
+@each_seed
 def test_each_fault_is_reported_once_and_no_correct_record(spark, tmp_path, monkeypatch, seed):
     monkeypatch.setattr(due_offsets, "MIN_OVERLAP", 2)
     broker = Broker(random.Random(seed))
@@ -108,6 +113,73 @@ def test_each_fault_is_reported_once_and_no_correct_record(spark, tmp_path, monk
                 due = {record for record in records if pipeline.passed_ms[record] < due_ms}
                 assert due - set(pipeline.late) <= reported[name, label], (number, name, label)
     assert max(new_counts.values()) == 1
+
+
+def check_ranges(pipeline, night, settled, unchecked_count):
+    """The audits so far had to decide the `settled` records, and have left `unchecked_count` offsets out."""
+    name = pipeline.name
+    assert not night.list_obstacles(name), night.rows[name]
+    assert set(night.findings[name]) == {pipeline.fault} - {None}, name
+    for label, finding in night.findings[name].items():
+        damaged = pipeline.list_faults()[label]
+        unnamed = (damaged & settled) - set(finding["records"])
+        assert unnamed <= pipeline.list_excused(), name
+        assert len(unnamed) <= unchecked_count, name
+        assert finding["exact"] <= damaged, name
+        ids = set(map(pipeline.identify, damaged))
+        assert set(map(pipeline.identify, finding["records"])) <= ids, name
+        assert finding["record_count"] == len((damaged & settled) - unnamed), name
+        assert finding["extent"] == finding["record_count"], name
+
+
+@each_seed
+def test_the_ranges_hold_the_damaged_records(spark, tmp_path, monkeypatch, seed):
+    broker = Broker(random.Random(seed))
+    broker.has_metadata_log = True
+    designs = [
+        (SharedIds, "transactional", "lost"),
+        (RareSharedIds, "plain", "repeated"),
+        (Growing, "plain", "lost"),
+        (Compacted, "transactional", "lost"),
+    ]
+    if seed:
+        designs += [
+            (SharedIds, "ids", "lost"),
+            (SharedIds, "plain", None),
+            (RareSharedIds, "ids", "repeated"),
+            (Growing, "offsets", "lost"),
+            (Growing, "transactional", None),
+            (Compacted, "plain", "lost"),
+            (Compacted, "plain", None),
+        ]
+    pipelines = [
+        design(broker, f"{design.__name__}_{kind}_{fault}", kind, fault).run()
+        for design, kind, fault in designs
+    ]
+    compacted = [pipeline for pipeline in pipelines if isinstance(pipeline, Compacted)]
+    list_tasks = matching.list_record_tasks
+
+    def list_fetching_tasks(facts, *arguments):
+        for pipeline in compacted:
+            pipeline.offer_payloads(facts.plan)
+        return list_tasks(facts, *arguments)
+
+    monkeypatch.setattr(matching, "list_record_tasks", list_fetching_tasks)
+    unchecked = Counter()
+    for _ in range(3 if seed else 2):
+        for pipeline in pipelines * 3:
+            pipeline.run(pipeline.damage, broker.rng.randint(2, 4))
+        broker.now_ms += 2 * MAX_DELAY_MS
+        settled = {record for pipeline in pipelines for record in pipeline.passed_ms}
+        for pipeline in compacted:
+            if pipeline.kind == "plain":
+                pipeline.run(pipeline.damage)  # The cleaner is faster than the audit of these.
+        night = Night(spark, tmp_path, pipelines)
+        broker.now_ms += 2 * MAX_DELAY_MS
+        for pipeline in pipelines:
+            unchecked[pipeline] += night.count(pipeline.name, "unchecked")
+            check_ranges(pipeline, night, settled, unchecked[pipeline])
+            pipeline.begin_day()
 
 
 def change_table(job, *, is_faulty):

@@ -9,7 +9,7 @@ from pipeline import audit
 from pipeline.records.comparison import compare
 from pipeline.records.identity import hash_columns
 from pipeline.records.offsets import reduce_to_blocks
-from pipeline.records.request import FAULTS, RESENT, Fate, LogWindow, Request
+from pipeline.records.request import CANDIDATES, FAULTS, RESENT, Fate, LogWindow, Request
 from pipeline.tables.spark_reader import make_local_frame
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.gate.test_record_gate import assert_answer, run_audit
@@ -46,15 +46,39 @@ PIPELINES = [
     ("A!a", "aa", {}, "aborted ~0-0, due 1, resent 2-2, resent >1-1"),
     ("[a]B", "ab", {}, "due 1"),
     ("aab", "aba", {}, "due 3, shared_id 1"),
-    ("baa", "ba", {}, "due 3, lost ~1-1, shared_id 1"),
+    ("baa", "ba", {}, "due 3, lost ~1-1, maybe_lost ~1-2, shared_id 1"),
+    (
+        "[baca]a",
+        "bca",
+        {},
+        "due 4, lost ~1-1, maybe_lost ~1-1, maybe_lost ~3-3, pending 1, shared_id 2",
+    ),
+    ("baa", "b", {}, "due 3, lost 1-2, shared_id 1"),
+    (
+        "aab",
+        "aaab",
+        {},
+        "due 3, maybe_repeated >~0-2, maybe_repeated ~0-1, repeated >~2-2, repeated ~0-0, shared_id 1",
+    ),
+    ("AA!b", "ab", {}, "aborted ~0-0, due 1, maybe_aborted ~0-1"),
     ("a[a]", "a", {}, "ambiguous 1, due 1, shared_id 1"),
     ("[a]aa", "aa", {}, "ambiguous 1, due 1, pending 2, shared_id 2"),
     ("[a]aa", "aaa", {}, "due 1, pending 2, shared_id 2"),
     ("abcde", "ce", {"started_by": 5}, "before_start 2, due 5, lost 3-3"),
     ("abc", "c", {"started_by": 1}, "before_start 1, due 3, lost 1-1"),
-    ("abca", "ca", {"started_by": 4}, "before_start ~2, due 4, shared_id 1"),
+    (
+        "abca",
+        "ca",
+        {"started_by": 4},
+        "before_start ~2, due 4, maybe_lost ~0-0, maybe_lost ~3-3, shared_id 1",
+    ),
     ("abc", "b", {"bounds": (0, 1)}, "due 3"),
-    ("abc", "aabccc", {"bounds": (2, 2)}, "due 3, lost 1-1, repeated 2-2, repeated >~5-5"),
+    (
+        "abc",
+        "aabccc",
+        {"bounds": (2, 2)},
+        "due 3, lost 1-1, maybe_repeated >~3-5, repeated 2-2, repeated >~5-5",
+    ),
     ("aB!c", "aaab", {"bounds": (1, None)}, "aborted 1-1, due 2, lost 3-3"),
     ("a-", "a", {}, "due 2, lost 1-1"),
     ("a-", "a", {"ignores_tombstones": True}, "due 1, unchecked 1"),
@@ -208,9 +232,9 @@ def audited(spark, tmp_path_factory):
 
 
 def describe(row):
-    has_offsets = row.fate in FAULTS and row.topic
+    has_offsets = row.fate in (*FAULTS, *CANDIDATES.values()) and row.topic
     amount = f"{row.first_offset}-{row.last_offset}" if has_offsets else row.record_count
-    fate = RESENT if row.remark == RESENT else row.fate
+    fate = RESENT if (row.fate, row.remark) == (Fate.REPEATED, RESENT) else row.fate
     return f"{fate} {'>' * row.is_output}{'~' * (not row.is_exact)}{amount}"
 
 

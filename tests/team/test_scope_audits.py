@@ -262,3 +262,31 @@ def test_a_copy_of_disks_shows_only_what_its_topics_prove(spark, tmp_path):
     }
     hangs = [doubt for doubt in read_doubts(run.summary) if doubt.kind is DoubtKind.MAY_HANG]
     assert [doubt.partitions for doubt in hangs] == [{("payments", 1)}]
+
+
+@pytest.mark.full
+def test_a_late_output_is_no_loss_of_an_older_record_with_its_id(audit):
+    service = SharedKafka()
+    service.relay("billing", range(10))
+    service.wait(3600)
+    applications = [declare_relay("billing")]
+    audit(service, applications=applications)
+    service.write(ORDERS.topic, [4, 5])
+    service.wait(3600)
+    service.relay("billing", [5])
+    second = audit(service, applications=applications)
+    assert (second.lost, second.obstacles) == ({}, {"billing": DeliveryObstacle.NOT_DUE})
+
+
+@pytest.mark.full
+def test_offsets_that_an_earlier_run_has_seen_may_have_expired(audit):
+    service = SharedKafka()
+    service.relay("billing", range(10))
+    applications = [declare_relay("billing", max_delay="5s")]
+    first = audit(service, applications=applications)
+    del service.groups["billing"]
+    service.wait(60)
+    second = audit(service, applications=applications, selection={"topics": "shop-*,billing"})
+    (doubt,) = second.doubts
+    assert first.run.run_id in doubt.message
+    assert "offsets.retention.minutes" in doubt.message

@@ -12,6 +12,7 @@ from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.record_replicas import find_batch
 from pipeline.answers.logs.records import find_partition_txn
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
+from pipeline.gold.affected_ranges import label_ranges
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding, format_certainty
@@ -39,7 +40,8 @@ def name_findings(copy: CopyTables, replica: Row, offset: int) -> Iterator[Fact]
     is_aborted = txn is not None and txn["marker_type"] == ControlType.ABORT
     by_id = group_rows(rows, itemgetter("finding_id"))
     for finding in sort_findings([row for row in copy.all_findings if row.finding_id in by_id]):
-        for span in map(AffectedRange.from_row, by_id[finding.finding_id]):
+        stored = map(AffectedRange.from_row, by_id[finding.finding_id])
+        for span in label_ranges(finding, stored).ranges:
             if relation := _relate(finding, span, batch, is_aborted=is_aborted):
                 yield _describe_range(finding, span, relation)
                 if finding.status == "resolved":  # Its fact is the same for each range.

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 
 from pipeline.coverage.fetches.fetched_copies import list_notes
 from pipeline.coverage.fetches.topic_scope import explain_unknown_position, find_positions
 from pipeline.delivery.due.asked_positions import read_history
 from pipeline.delivery.due.logs import Log, PipelineLogs
+from pipeline.delivery.earlier import EarlierRun
 from pipeline.delivery.obstacles import NotComparable
 from pipeline.inputs.spark_checkpoint import SparkCheckpoint, UnreadableCheckpoint, read_checkpoint
 from pipeline.model.keys import Partition
@@ -48,7 +49,10 @@ class DeclaredLogs:
         NotComparable
     """
 
-    def __init__(self, run: Run, logs: PipelineLogs, entry: DeclaredApplication) -> None:
+    def __init__(
+        self, run: Run, logs: PipelineLogs, entry: DeclaredApplication, earlier: EarlierRun
+    ) -> None:
+        self._earlier = earlier
         self.logs = logs
         self.entry = entry
         self._run = run
@@ -58,6 +62,9 @@ class DeclaredLogs:
         self.asked_positions = None
         if entry.group and run.config.is_topic_scope:
             if reason := explain_unknown_position(self._positions, entry.group):
+                answers = self._positions.get(entry.group)
+                if answers and not (answers[-1].failure or answers[-1].topics):
+                    reason += self._mention_expiry(())
                 raise NotComparable(DeliveryObstacle.NO_PROGRESS, reason)
             self.asked_positions = read_history(run, logs, entry.group)
         keys = self._list_inputs()
@@ -96,8 +103,24 @@ class DeclaredLogs:
             if self.asked_positions is not None:
                 source = "the answer of its coordinator"
             text = f"{source} holds no offset of it for {min(unread, default='any input')}"
+            text += self._mention_expiry(unread)
             raise NotComparable(DeliveryObstacle.NO_PROGRESS, text)
         return [key for key in keys if key.topic in wanted]
+
+    def _mention_expiry(self, topics: Collection[str]) -> str:
+        """Returns further sentences if the earlier run saw offsets for one of the topics, by default for any."""
+        had_offsets = any(
+            row.position is not None and (not topics or row.topic in topics)
+            for row in self._earlier.all_inputs.values()
+        )
+        if self.checkpoint or not had_offsets:
+            return ""
+        return (
+            f". It had offsets in run {self._earlier.run_id}, so they may have expired (offsets.retention.minutes) "
+            "or been deleted. If so, restore them before the group starts, or it may skip or repeat records. "
+            "That run has them in silver.delivery, but the group may have read further since. "
+            "If the application is retired, remove its declaration"
+        )
 
     def _list_topics_of(self, group: str) -> set[str]:
         if group in self._positions:

@@ -9,6 +9,7 @@ from an unexpected one. So it decides only if everything fits, and otherwise the
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cached_property
 
 from pyspark.sql import DataFrame
 
@@ -63,9 +64,9 @@ class PipelineWindows:
         self.entry = entry
         self._run = run
         self._config = run.config
-        declared = DeclaredLogs(run, logs, entry)
-        self.checkpoint = declared.checkpoint
         self.earlier = find_earlier_run(run, logs, entry)
+        declared = DeclaredLogs(run, logs, entry, self.earlier)
+        self.checkpoint = declared.checkpoint
         self.inputs = declared.inputs
         self.absent = declared.absent
         self.outputs = declared.outputs
@@ -123,6 +124,13 @@ class PipelineWindows:
         """Whether its input has ever had so many records that generating code pays off."""
         return sum(log.end for log in self.inputs) > _LARGE_OFFSETS
 
+    @cached_property
+    def first_partition_counts(self) -> dict[str, int | None]:
+        """By input topic, see `silver.delivery`."""
+        topics = {key.topic for key in self.timeline.progress}
+        counts = {topic: self.logs.count_partitions(topic) for topic in topics}
+        return {**counts, **self.earlier.first_partition_counts}
+
     @property
     def has_topic_column(self) -> bool:
         return all(table.topic for table in self.entry.tables)
@@ -139,6 +147,8 @@ class PipelineWindows:
             return False
         if self.tables and any(row.has_faults for row in self.earlier.inputs.values()):
             return False
+        if any(row.has_shared_ids for row in self.earlier.inputs.values()):
+            return False  # The output of an older record would hide the loss of a new one.
         return all(log.start <= self.earlier.get_due_offset(log) for log in self.inputs)
 
     def make_request(self, *, is_whole: bool) -> Request:
@@ -165,8 +175,9 @@ class PipelineWindows:
 
     def find_start(self, log: Log) -> int | None:
         """Returns where the pipeline is known to have begun, without a look at any payload."""
-        if log.key in self.formers and log.key in self.timeline.progress:
-            return 0  # The pipeline is older than the topic.
+        is_newer_than_pipeline = log.key in self.formers or self.earlier.is_added(log.key)
+        if is_newer_than_pipeline and log.key in self.timeline.progress:
+            return 0
         progress = self.timeline.progress.get(log.key)
         earlier = self.earlier.inputs.get(log.key)
         starts = (

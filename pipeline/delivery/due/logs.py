@@ -29,6 +29,7 @@ class Log(NamedTuple):
         stable_end: Where a read_committed consumer stops.
         reached_ms: The copy has everything that was written before this time.
         open_since_ms: When its oldest open transaction began.
+        skips_offsets: Its service uses offsets that no consumer gets, so a hole does not show a removal.
         is_final, is_intact, has_payloads: See `CopiedLog`.
     """
 
@@ -47,6 +48,7 @@ class Log(NamedTuple):
     is_intact: bool
     has_payloads: bool
     may_be_compacted: bool = False
+    skips_offsets: bool = False
 
     @property
     def key(self) -> Partition:
@@ -173,6 +175,19 @@ class PipelineLogs:
         """Returns all that the topic is known to have, even if the copy lacks them."""
         return self._partitions.list_partitions(topic)
 
+    def count_partitions(self, topic: str) -> int | None:
+        """Returns None unless the cluster or its metadata log has told the number."""
+        return self._partitions.count_partitions(topic)
+
+    def raise_start(self, key: Partition, start: int) -> None:
+        """Notes that the broker has removed records below an offset, although the copy has their headers."""
+        log = self._logs[key]
+        self._logs[key] = log._replace(
+            start=max(start, log.start),
+            stable_end=max(start, log.stable_end),
+            may_be_compacted=True,
+        )
+
     def find_offsets_after(self, logs: Iterable[Log], time_ms: int) -> dict[Partition, int]:
         """Returns where the first batch with a later timestamp begins, for the logs that have one."""
         keys = {log.replica_id: log.key for log in logs}
@@ -242,4 +257,5 @@ class PipelineLogs:
             has_payloads=copied.has_payloads,
             may_be_compacted=bool(log.cleaner_offset)
             or copied.complete_from > copied.deleted_below,
+            skips_offsets=bool(log.skipped_count),
         )

@@ -195,15 +195,23 @@ class Timeline:
         ):
             # The deleted output belongs to input that was due in the earlier run.
             offset = min(offset, earlier_due)
-        elif earlier and self._cut_ms <= self._earlier.copied_ms:
+        elif self._cut_ms <= self._earlier.copied_ms:
             # It belongs at least to input that the earlier run has seen.
-            offset = min(offset, earlier.end_offset or log.end)
+            offset = min(offset, self._find_earlier_end(log))
         if self._is_cut_by_client_time:
             # The output may carry the timestamps of its input, unless it is newer than all input.
             later = self._logs.find_offsets_after(self._inputs, self._cut_ms - 1)
             offset = max(offset, later.get(log.key, log.end if later else 0))
         is_settled = earlier and self._earlier.is_complete and not earlier.lost_count
         return max(offset, earlier_due) if is_settled else offset
+
+    def _find_earlier_end(self, log: Log) -> int:
+        """Returns an offset that an input had not exceeded in the earlier run."""
+        earlier = self._earlier.inputs.get(log.key)
+        if earlier and earlier.end_offset is not None:
+            return earlier.end_offset
+        is_new = self._earlier.is_added(log.key) and log.key not in self._earlier.all_inputs
+        return 0 if is_new else log.end
 
     @cached_property
     def _written_after_cut(self) -> dict[Partition, int]:

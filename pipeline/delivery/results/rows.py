@@ -149,6 +149,7 @@ def _describe_position(windows: PipelineWindows, log: Log) -> Delivery:
         topic_id=log.topic_id,
         table_version=windows.tables[0].version if len(windows.tables) == 1 else None,
         end_offset=log.stable_end,
+        first_partition_count=windows.first_partition_counts.get(log.topic),
     )
     if earlier and (not progress or earlier.position == progress.position):
         return row._replace(position=earlier.position, position_ms=earlier.position_ms)
@@ -182,6 +183,7 @@ def _add_counts(judgement: Judgement, row: Delivery, log: Log, window: LogWindow
         due_offset=window.due.stop,
         dropped_count=judgement.count(Fate.DROPPED, log.key),
         pending_count=judgement.count(Fate.PENDING, log.key),
+        has_shared_ids=judgement.has_shared_ids,
         unchecked_count=unchecked,
     )
 

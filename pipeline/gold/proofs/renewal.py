@@ -180,9 +180,13 @@ def add_ranges(proof: Proof, earlier: Iterable[AffectedRange]) -> Proof:
 def add_extent(new: Finding, earlier: Finding) -> int:
     """What retention or a repair has removed still counts, so that it leaves no room under a `max_extent`."""
     before = count_offsets(earlier.ranges)
-    united = count_offsets([*earlier.ranges, *new.ranges])
+    # Candidates have no count. They grow with each correct record that has the id of a damaged one.
+    counted = [span for span in new.ranges if span.is_exact or span.record_count]
+    growth = count_offsets([*earlier.ranges, *counted]) - before
     count = new.record_count or 0
-    return max((earlier.extent or 0) + min(united - before, count), count)
+    if len(counted) < len(new.ranges):
+        growth = max(growth, count - (earlier.record_count or 0))
+    return max((earlier.extent or 0) + min(growth, count), count)
 
 
 def count_growth(new: LastCount, earlier: LastCount) -> int:

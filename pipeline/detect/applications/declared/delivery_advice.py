@@ -40,6 +40,10 @@ _MAY_BE_RIGHT = (
     MissingCause.MAYBE_SUPERSEDED,
     MissingCause.MAYBE_DEAD_LETTER,
 )
+_READ_ADDED_PARTITIONS = (
+    "Check the consumer's auto.offset.reset. With latest, which is the default, it skips the records that reach a new "
+    "partition before the group does. With earliest, it reads them."
+)
 _FILE_SINK = (
     "If the table is a folder with _spark_metadata, Spark reads only the files that are listed there, and ignores "
     "appended ones. Write the rows to another folder, and declare and read both."
@@ -64,6 +68,7 @@ def advise(
     has_history: bool = False,
     is_former_topic: bool = False,
     has_truncate: bool = False,
+    has_added_partition: bool = False,
 ) -> Advice:
     """`has_new_checkpoint` says that a checkpoint began at one of the finding's ranges.
 
@@ -103,6 +108,8 @@ def advise(
         "unexpected": _explain_unexpected(),
         "stalled": _end_stall(),
     }[label]
+    if has_added_partition and entry.group:
+        steps.insert(1, _READ_ADDED_PARTITIONS)
     if lacks_rows and has_merged_updates and not entry.upserts:
         steps.insert(0, DECLARE_UPSERTS)
     return Advice(
@@ -274,7 +281,7 @@ def _repair_repeats(entry: DeclaredApplication, checkpoint_step: str) -> list[st
         "has moved the group's offsets back.",
         "Compare the rows of each repeated record. If they are the same event, remove only the surplus ones."
         if entry.tables
-        else "Tell the readers of the output. The ranges of this finding are the surplus copies.",
+        else "Tell the readers of the output. The exact ranges of this finding are surplus copies.",
     ]
 
 

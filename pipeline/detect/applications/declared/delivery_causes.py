@@ -22,6 +22,7 @@ class PipelineEvent(Enum):
     """The values say only what the logs show."""
 
     NEW_CHECKPOINT = "The job began with a new checkpoint at {place}."
+    ADDED_PARTITION = "The loss begins at {place}. That partition is newer than the pipeline."
     REWIND = "The group's offset went back to {place}."
     MOVED = "The group's offset was raised to {place} while the group had no members."
     NEW_OWNER = "After a restart or a rebalance, another member continued from {place}."
@@ -92,7 +93,15 @@ def find_events(
     ]
     events = list(facts.select(_EVENTS, spans=places))
     restarts = {(row.topic, row.partition): row.restart_offset for row in rows}
+    added_starts = {
+        (row.topic, row.partition, 0)
+        for row in rows
+        if row.first_partition_count and (row.partition or 0) >= row.first_partition_count
+    }
     for span in spans:
+        start = span.topic, span.partition, span.first_offset
+        if is_lost and start in added_starts:
+            events.append(EventAtRange(PipelineEvent.ADDED_PARTITION.name, *start))
         if (offset := restarts.get((span.topic, span.partition))) is not None:
             distance = offset - span.last_offset - 1 if is_lost else span.first_offset - offset
             # A new checkpoint with the old txnAppId loses its first batches.
