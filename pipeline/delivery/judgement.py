@@ -185,7 +185,11 @@ class Judgement:
     def decide(self) -> None:
         """Raises `NotComparable` if the table has rows that this input cannot have given."""
         self._unproven = set(self._list_unproven())
-        if self.count(Fate.AMBIGUOUS) and self.has_shared_ids:
+        # A stand-in before the start may stand for a later record, which is then lost.
+        may_hide_loss = not self.windows.timeline.is_output_cut and any(
+            not total.is_exact for total in self._totals[Fate.BEFORE_START]
+        )
+        if (self.count(Fate.AMBIGUOUS) or may_hide_loss) and self.has_shared_ids:
             self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
         for fate in FAULTS:
             if fate not in self._unproven:

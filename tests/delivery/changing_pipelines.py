@@ -27,7 +27,10 @@ class Changing(Pipeline):
 
 
 class SharedIds(Changing):
-    """Most keys are those of a few customers, in all partitions."""
+    """Most keys are those of a few customers, in all partitions. Without a known start, a loss is only a doubt."""
+
+    def declare(self, spark, root):
+        return super().declare(spark, root) | {"starts": "earliest"}
 
     def identify(self, record):
         return f"customer {record[2] % 3}" if record[2] % 5 else str(record)

@@ -131,6 +131,9 @@ def nights(spark, tmp_path_factory):
     add("tail_by_topic", "spark", outputs={"table": "tail_by_topic", **COLUMNS}).run().run(
         lambda _: []
     )
+    one_id = add("one_id")
+    one_id.identify = lambda record: str(record[:2])
+    one_id.run().run(lose_second)
     first = audit()
 
     del expires.rows[:2]
@@ -139,7 +142,7 @@ def nights(spark, tmp_path_factory):
     rewound.positions[rewound.inputs[0]] = 1
     broker.commit("rewound", rewound.positions)
     rewound.work()
-    for name in (*WRONG, *LOST_TAILS, "overtaken"):
+    for name in (*WRONG, *LOST_TAILS, "overtaken", "one_id"):
         del pipelines[name]
     return first, audit()
 
@@ -184,6 +187,9 @@ class TestTwoNights:
         stall = nights[0].findings["at_end"]["stalled"]
         assert stall["certainty"] == "consistent_with"
         assert "starts_at_beginning" in stall["open_assumptions"]
+
+    def test_a_loss_among_equal_ids_does_not_pass_for_a_late_start(self, nights):
+        assert nights[0].list_obstacles("one_id") == {DeliveryObstacle.AMBIGUOUS}
 
     def test_an_unexpected_record_stays_open(self, nights):
         first, second = (night.findings["invents"]["unexpected"] for night in nights)

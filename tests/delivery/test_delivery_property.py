@@ -118,7 +118,10 @@ def test_each_fault_is_reported_once_and_no_correct_record(spark, tmp_path, monk
 def check_ranges(pipeline, night, settled, unchecked_count):
     """The audits so far had to decide the `settled` records, and have left `unchecked_count` offsets out."""
     name = pipeline.name
-    assert not night.list_obstacles(name), night.rows[name]
+    assert not night.list_obstacles(name), (
+        name,
+        [row["obstacle_text"] for row in night.rows[name]],
+    )
     assert set(night.findings[name]) == {pipeline.fault} - {None}, name
     for label, finding in night.findings[name].items():
         damaged = pipeline.list_faults()[label]

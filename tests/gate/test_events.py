@@ -15,6 +15,7 @@ from pipeline import audit
 from pipeline.model.errors import UsageError
 from pipeline.records import matching
 from pipeline.records.events import read_events
+from pipeline.records.suite import TOMBSTONES_REPEAT
 from pipeline.report import terminal
 from pipeline.report.run_text import select_rules
 from pipeline.settings.config import load
@@ -44,6 +45,7 @@ TOPICS = {
     "pairs": "a1 a1 b4 b4",
     "lines": "a1 a1 a1 b4",
     "users": "a1 b4 a-",
+    "deleted-twice": "a1 b4 a- a-",
     "mirror": "b4 a1 a-",
     "undeleted": "a- a1 b4",
     "nulls": "a- b-",
@@ -65,6 +67,7 @@ CASES = [
     (f"same_keys: from: in, to: all, {ID}", "passed", {}),
     (f"same_keys: from: in, to: cancelled, {ID}", "failed", {"missing": 1, "repeated": 1}),
     ("same_keys: from: in, to: all, by: [key, header.id]", "passed", {}),
+    ("same_keys: from: deleted-twice, to: users", "failed", TOMBSTONES_REPEAT),
     ("same_keys: from: users, to: mirror", "passed", {}),
     (f"same_keys: from: users, to: mirror, {ID}", "passed", {}),
     ("same_keys: from: users, to: firsts, by: record", "failed", {"missing_tombstone": 1}),
