@@ -91,12 +91,23 @@ def assert_findings_of_sample(process: CompletedProcess[str], output: str) -> No
     assert find_mismatches(findings, json.loads((SAMPLE / "expect.json").read_text())) == []
 
 
+def read_last_events(folder: Path) -> str:
+    return max(folder.glob("driver/events/*/events_*")).read_text()
+
+
 def test_input_and_output_in_shared_folders(audit: Audit, folder: Path) -> None:
     assert_findings_of_sample(audit("../logs", "../output"), str(folder / "output"))
     assert list(folder.glob("worker-0/app-*/*/audit-code.zip")), "no executor received the code"
-    events = "".join(file.read_text() for file in folder.glob("*/events/*/events_*"))
+    events = read_last_events(folder)
     assert f'"{DESCRIPTION}":"{STAGE}: ' in events
     assert '"spark.ui.enabled"' not in events
+
+
+def test_a_redacted_run_has_no_web_ui(audit: Audit, folder: Path) -> None:
+    """The executors cannot reach this output, so the run ends early."""
+    (folder / "redact.yaml").write_text("redact: true")
+    assert audit("../logs", "redacted", "--conf", "../redact.yaml").returncode == 4
+    assert '"spark.ui.enabled":"false"' in read_last_events(folder)
 
 
 def configure_executor_log(folder: Path, level: str) -> tuple[str, ...]:
