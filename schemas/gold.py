@@ -179,6 +179,13 @@ FINDING = Table(
             "Findings of one partition with the same value form one [problem](report.md#problems).",
             True,
         ),
+        Column(
+            "is_lower_bound",
+            "boolean",
+            "True if `record_count` leaves out transactions that may have the same damage. Reports then say "
+            '"at least".',
+            True,
+        ),
     ),
     ("run_id", "finding_id"),
     since=(1, 0),

@@ -74,7 +74,7 @@ from pipeline.detect.consumers.missing_offsets import list_short_returns
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, MAJOR, PROVEN, Finding
 from pipeline.model.summary import CountedStretch
-from pipeline.model.text import format_count, sanitise, suggest_nearest
+from pipeline.model.text import format_bound, format_count, sanitise, suggest_nearest
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
 from schemas.applications import INPUT_REASONS, OUTPUT_REASONS, InputReason, OutputReason
@@ -285,7 +285,10 @@ def _describe_deviation(count: DeclaredCount, deviation: Deviation) -> Finding:
     outputs = ", ".join(count.declaration.outputs)
     records = deviation.record_count
     remarks = []
+    # A group may begin anywhere, so its first commit has no count that could be wrong.
+    is_lower_bound = any(reason.code != InputReason.FIRST_COMMIT for reason in count.left_out)
     if deviation.is_missing and (undecided := count.missing_records - records):
+        is_lower_bound = True
         place = f"be among the records that {outputs} got without offsets"
         if deviation.detours:
             place = (
@@ -294,10 +297,12 @@ def _describe_deviation(count: DeclaredCount, deviation: Deviation) -> Finding:
         remarks.append(f"The transactions lack {undecided:,} more, which may {place}.")
     direction = "few" if deviation.is_missing else "many"
     record_offset = tally.short_record_offset if deviation.is_missing else tally.long_record_offset
+    amount = format_bound(format_count(records, "record"), is_lower_bound)
     finding = profile.describe(
         records,
+        is_lower_bound=is_lower_bound,
         label=MISSING_OUTPUT.name if deviation.is_missing else EXTRA_OUTPUT.name,
-        title=f"Group {profile.group_id} wrote {format_count(records, 'record')} too {direction} to {outputs}",
+        title=f"Group {profile.group_id} wrote {amount} too {direction} to {outputs}",
         explanation=" ".join(_explain_count(count, remarks)),
         places=[profile.cite(record_offset, "last transaction with a wrong count")],
     )

@@ -133,6 +133,7 @@ class Finding:
     end_reason: str | None = None
     proven_by: str | None = None
     leader_change_offset: int | None = None
+    is_lower_bound: bool | None = None
     evidence: tuple[Evidence, ...] = ()
     copy: int = 0
     places: Sequence[Place] = ()

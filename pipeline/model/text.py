@@ -42,6 +42,11 @@ def format_size(size_bytes: int) -> str:
     return format_count(size_bytes, "byte")
 
 
+def format_bound(amount: str, is_lower_bound: bool | None) -> str:
+    """Returns a text such as `3 records`, or `at least 3 records`."""
+    return f"at least {amount}" if is_lower_bound else amount
+
+
 def format_span(milliseconds: float) -> str:
     """Formats a length of time in a suitable unit."""
     for unit, size in (("days", 86_400_000), ("h", 3_600_000), ("min", 60_000)):

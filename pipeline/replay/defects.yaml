@@ -303,12 +303,13 @@
   title: A race in the broker gives a group an old or an aborted offset
   component: broker
   effect: The group coordinator confirms a marker before it has applied the marker to its memory. If the producer's next
-    offset commit arrives in between, it gets the outcome of the previous transaction. A consumer that starts then
-    repeats or skips records. The log stays correct.
+    offset commit arrives in between, it gets the outcome of the previous transaction. A consumer that then starts, or
+    goes back after an abort, repeats or skips records. The log stays correct.
   only_with: the old group coordinator
   needs_old_coordinator: true
   fixed: [3.9.1, 4.0.0]
   classes: [served_offset/ahead, served_offset/behind, served_offset/forgotten, application_offsets/short_at_restart,
+    application_offsets/skipped_after_abort,
     application_offsets/repeated_output, declared_application/missing_output, declared_application/extra_output,
     delivery/lost, delivery/repeated, committed_offset/regressed, offset_race/window, offset_race/bypass,
     offset_race/regression, offset_race/healed]

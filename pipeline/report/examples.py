@@ -10,7 +10,7 @@ from pipeline.detect import get_detector, get_offset_topic, streams_state
 from pipeline.detect.applications.classes import WITHOUT_PLUS_ONE
 from pipeline.detect.markers.classes import FIRST_ENDED
 from pipeline.model.finding import INFO, PROVEN, Evidence, Finding, format_certainty
-from pipeline.model.text import format_count
+from pipeline.model.text import format_bound, format_count
 from pipeline.replay.application import application_name
 from pipeline.report.causes import find_effects, is_other_damage
 from pipeline.report.urgency import Urgency, rate_urgency
@@ -139,7 +139,9 @@ def list_affected(finding: Finding) -> list[str]:
     unit = "key" if finding.code == streams_state.CODE else "record"
     if finding.is_of(WITHOUT_PLUS_ONE):  # Its title does not say what happened to the records.
         unit = "repeated record"
-    return [format_count(finding.record_count, unit)] if finding.record_count else []
+    if not finding.record_count:
+        return []
+    return [format_bound(format_count(finding.record_count, unit), finding.is_lower_bound)]
 
 
 def name_application(finding: Finding, pattern: str | None) -> str:
@@ -166,6 +168,8 @@ def list_fields(finding: Finding, pattern: str | None) -> Row:
             "end_reason",
         ]
     }
+    if finding.is_lower_bound:
+        fields["record_count"] = f"at least {finding.record_count}"
     if finding.status == "open":
         fields["status"] = f"open (the finding was {_SEEN_BEFORE})"
     if finding.proven_by:

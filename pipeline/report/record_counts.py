@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from pipeline.detect import (
     get_detector,
@@ -12,6 +13,7 @@ from pipeline.detect.applications.classes import WITHOUT_PLUS_ONE
 from pipeline.detect.markers.classes import VANISHED
 from pipeline.model.affected_range import AffectedRange, join_ranges
 from pipeline.model.finding import PROVEN, Finding
+from pipeline.model.text import format_bound
 from pipeline.report.causes import is_other_damage
 from pipeline.report.examples import list_affected
 from pipeline.report.range_text import EFFECTS
@@ -59,7 +61,7 @@ def _format_effects(findings: Sequence[Finding]) -> str:
     effects = _list_effects(findings)
     needs_joined_ranges = len(findings) > 1 and effects
     if any(row.record_count for row in findings) and not needs_joined_ranges:
-        return _format_largest_count(findings, effects)
+        return _format_largest_count(findings, effects, is_part=len(findings) > 1)
     if all(finding.record_count == 0 for finding in findings):
         return "none so far"
     if not effects:
@@ -87,7 +89,7 @@ def _list_effects(findings: Sequence[Finding]) -> list[Effect]:
 def _format_joined_ranges(findings: Sequence[Finding], effects: Sequence[Effect]) -> str:
     counts = [_count_effect(findings, effect) for effect in effects]
     if counts == [_SOME] and (counted := _select_counted(findings, effects[0])):
-        return f"at least {_format_largest_count(counted, effects)}"
+        return _format_largest_count(counted, effects, is_part=True)
     return ", ".join(
         f"{count} {_name_effect(effect)}" for count, effect in zip(counts, effects, strict=True)
     )
@@ -98,7 +100,8 @@ def _count_effect(findings: Sequence[Finding], effect: Effect) -> str:
     has_all_ranges = all(row.ranges for row in findings if row.code == findings[0].code)
     has_vanished = effect == Effect.LOST and any(row.is_of(VANISHED) for row in findings)
     ranges = [span for span in _list_ranges(findings) if span.effect == effect]
-    return _count(ranges, is_whole=has_all_ranges and not has_vanished)
+    has_lower_bound = any(row.is_lower_bound for row in _select_counted(findings, effect))
+    return _count(ranges, is_whole=has_all_ranges and not has_vanished and not has_lower_bound)
 
 
 def _select_counted(findings: Sequence[Finding], effect: Effect) -> list[Finding]:
@@ -112,13 +115,15 @@ def _select_counted(findings: Sequence[Finding], effect: Effect) -> list[Finding
     ]
 
 
-def _format_largest_count(findings: Sequence[Finding], effects: Sequence[Effect]) -> str:
+def _format_largest_count(
+    findings: Sequence[Finding], effects: Sequence[Effect], *, is_part: bool
+) -> str:
     """Without ranges, the findings may be about the same records, so their counts cannot be added."""
     largest = max(findings, key=lambda row: row.record_count or 0)
+    is_lower_bound = is_part or largest.is_lower_bound
     if len(effects) == 1 and findings[0].code != streams_state.CODE:
-        return f"{largest.record_count:,} {_name_effect(effects[0])}"
-    affected = list_affected(largest)[0]
-    return f"at least {affected}" if len(findings) > 1 else affected
+        return format_bound(f"{largest.record_count:,} {_name_effect(effects[0])}", is_lower_bound)
+    return list_affected(replace(largest, is_lower_bound=is_lower_bound))[0]
 
 
 def _rank_outer_first(span: AffectedRange) -> tuple[str, int, int, int, bool]:

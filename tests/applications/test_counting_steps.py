@@ -139,7 +139,7 @@ def list_imbalances(*transactions, abort_share=0.1):
             txn._replace(record_offset=number) for number, txn in enumerate(transactions)
         ],
         deviating_count=len(transactions),
-        usual_topics=[],
+        usual_topics=["out"],
         abort_share=abort_share,
         restart_share=0.1,
     )

@@ -100,7 +100,20 @@ class Relay:
 
 SKIP = "commit, abort, restart 85"
 REPEAT = "abort, commit, restart 75"
+REDONE = "abort, commit, abort, commit, abort, commit"
+"""After three aborts, the member goes back correctly. It then stands at 90."""
+SKIP_AND_RETRY = f"{REDONE}, abort, seek 95, abort"
 CASES = {
+    "skip-after-abort": (f"{REDONE}, abort, seek 95", {}, [(90, 94)]),
+    "skip-and-retry": (SKIP_AND_RETRY, {}, [(90, 94)]),
+    "repeat-after-abort": (f"{REDONE}, abort, seek 85", {}, [(85, 89)]),
+    "went-back-only-twice": ("abort, commit, abort, commit, abort, seek 90", {}, []),
+    "went-back-at-a-restart": (
+        "abort, commit, abort, commit, abort, restart 85, commit, abort, seek 95",
+        {},
+        [],
+    ),
+    "skip-of-second-abort": (f"{REDONE}, abort 3, abort, seek 95", {}, []),
     "skip": (SKIP, {}, [(80, 84)]),
     "repeat": (REPEAT, {}, [(75, 79)]),
     "both-dropped": ("commit, commit, restart 75", {}, [(75, 84)]),
@@ -132,9 +145,11 @@ CASES = {
 }
 """The steps of each group, its options, and the offsets that the race would explain."""
 ALL_CASES = CASES | {
-    "uneven": (CASES["skip-and-repeat"][0], {"max_notes": 9}, [(80, 84), (95, 99)])
+    "uneven": (CASES["skip-and-repeat"][0], {"max_notes": 9}, [(80, 84), (95, 99)]),
+    "uneven-retry": (SKIP_AND_RETRY, {"max_notes": 9}, [(90, 94)]),
+    "uneven-no-seek": (CASES["went-back-only-twice"][0], {"max_notes": 9}, []),
 }
-"""The further group keeps no ratio, so only a comparison of its records shows where it began."""
+"""The further groups keep no ratio, so only a comparison of their records shows where they began."""
 DECLARATIONS = {
     "undeclared": lambda name: [],
     "group": lambda name: [{"group": name}],
@@ -171,6 +186,7 @@ def damage(root, declaration, names):
         ("counts", list(CASES)),
         ("group", ["skip", "repeat"]),
         ("by", ["uneven"]),
+        pytest.param("by", ["uneven-retry", "uneven-no-seek"], marks=pytest.mark.full),
         pytest.param("by", ["skip-and-repeat"], marks=pytest.mark.full),
         pytest.param("by", ["longer-skip"], marks=pytest.mark.full),
     ],
@@ -184,6 +200,12 @@ def test_the_race_is_named_with_the_offsets_that_it_would_explain(damage, names)
         advice = " ".join(str(finding.advice) for finding in findings)
         named = set(re.findall(rf"(\d+) to (\d+) of {name}-in-(\d)", advice))
         assert sorted((int(first), int(last)) for first, last, _ in named) == expected, name
+        if name == "skip-and-retry":
+            (loss,) = findings
+            assert (loss.record_count, loss.is_lower_bound) == (5, False)
+            assert [(row.first_offset, row.last_offset, row.is_exact) for row in loss.ranges] == [
+                (90, 94, True)
+            ]
 
 
 FIXES = {"given": {"kafka_version": "3.9.1"}, "logged": {"transaction_version": 2}}

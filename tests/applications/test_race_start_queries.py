@@ -83,6 +83,26 @@ NEIGHBOURS = {name: OTHER_KEYS[name] for name in ("copy", "group_id", "topic", "
             [],
             [[15, 10]],
         ),
+        "an abort without a restart": (
+            [OLD, commit(15, outcome="aborted"), commit(20)],
+            [],
+            [[15, 10]],
+        ),
+        "an abort in another partition": (
+            [OLD, commit(15, outcome="aborted", partition=1), commit(20)],
+            [],
+            [],
+        ),
+        "aborts have their own limit": (
+            [
+                OLD,
+                restart(),
+                commit(25, outcome="aborted", producer_epoch=1),
+                commit(30, producer_epoch=1),
+            ],
+            [],
+            [[10], [25, 20, 10]],
+        ),
         "an open commit between": ([OLD, commit(15, outcome="undecided"), restart()], [], [[10]]),
         "a row that a night repeats": ([OLD, commit(10, is_carried=True), restart()], [], [[10]]),
         **{

@@ -102,6 +102,19 @@ def list_offsets_and_counts(wrong_starts):
         "a commit since the abort": (make_start(ABORT, commit(45, 75, 80)), []),
         "not exposed": (make_start(ABORT._replace(is_exposed=False)), []),
         "not fetched": (make_start(ABORT, **SAME_MEMBER), []),
+        "its own abort after a commit": (make_start(LAST, ABORT, **SAME_MEMBER), [(85, 5, 5)]),
+        "its own second abort": (
+            make_start(LAST, commit(35, 80, 80, "aborted"), ABORT, **SAME_MEMBER),
+            [],
+        ),
+        "its own abort under another leader": (
+            make_start(LAST, ABORT, **SAME_MEMBER, leader_epoch=4),
+            [],
+        ),
+        "the abort of another producer": (
+            make_start(LAST, ABORT, **SAME_MEMBER, producer_id=8),
+            [],
+        ),
         "one offset has no record": (make_start(ABORT, record_count=9), [(85, 4, 5)]),
         "the records are not counted": (make_start(ABORT, record_count=None), [(85, 0, 5)]),
     },
@@ -126,6 +139,7 @@ LAST_TWO = [(75, 5, 5), (70, 10, 10)]
         "two producers": (make_start(SECOND._replace(producer_id=8), LAST), [(75, 5, 5)]),
         "the last is not exposed": (make_start(SECOND, LAST._replace(is_exposed=False)), []),
         "not fetched": (make_start(LAST, **SAME_MEMBER), []),
+        "fetched after its own abort": (make_start(LAST, ABORT, **SAME_MEMBER), [(75, 5, 5)]),
         "the first commit of the group": (make_start(LAST._replace(first_offset=None)), []),
         "a commit of no record": (make_start(commit(30, 80, 80)), []),
         "a commit of one record": (make_start(commit(30, 79, 80)), [(79, 1, 1)]),
@@ -275,6 +289,40 @@ def test_a_lower_commit_is_enough_only_without_counts(monkeypatch, version, has_
     select = give_results({race_starts._STARTS: [make_start(SECOND, LAST, committed_offset=79)]})
     found = race_starts.find_wrong_starts(make_facts(select, kafka_version=version), [group])
     assert [wrong.served_offset for wrong in found] == served
+
+
+@for_cases(
+    ("changes", "harmful_count", "expected"),
+    {
+        "three times": ({}, 2, True),
+        "twice": ({"redone_count": 2}, 1, False),
+        "only half of the time": ({}, 3, False),
+        "older losses are not known": ({"is_cut": True}, 2, False),
+    },
+)
+def test_whether_a_group_usually_goes_back(changes, harmful_count, expected):
+    harmed = [SimpleNamespace(abort=AbortedTxn(at_ms, 5, [])) for at_ms in range(harmful_count)]
+    usual = {"ratio": 1, "redone_count": 3, "is_cut": False, "transactions": harmed}
+    assessment = SimpleNamespace(balances=[SimpleNamespace(**usual | changes)])
+    skip = SKIP._replace(start=make_start(LAST, ABORT, **SAME_MEMBER))
+    assert race_starts._usually_goes_back(None, assessment, [skip]) == expected
+
+
+@for_cases(
+    ("is_checked", "lost_count", "expected"),
+    {
+        "three of four arrived": (True, 1, True),
+        "two arrived": (True, 2, False),
+        "they were not compared": (False, 0, False),
+    },
+)
+def test_without_counts_a_comparison_shows_that(monkeypatch, is_checked, lost_count, expected):
+    start = make_start(LAST, ABORT, **SAME_MEMBER)
+    skips = [SKIP._replace(start=start, raced=ABORT._replace(marker_offset=at)) for at in range(4)]
+    lost = [SimpleNamespace(number=number) for number in range(lost_count)]
+    monkeypatch.setattr(race_starts, "is_checked_for_loss", lambda *_: is_checked)
+    monkeypatch.setattr(race_starts, "_compare", lambda *_: lost)
+    assert race_starts._usually_goes_back(None, SimpleNamespace(balances=[]), skips) == expected
 
 
 def make_damage(finding_class, *ranges, **changes):

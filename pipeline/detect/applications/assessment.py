@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from pipeline.detect.applications.counting.accounts import UNDECLARED, Account
 from pipeline.detect.applications.counting.balance import Balance, read_balances
+from pipeline.detect.applications.counting.earlier_aborts import trace_aborts
 from pipeline.detect.applications.counting.imbalance_ranges import ImbalanceRanges
 from pipeline.detect.applications.counting.imbalances import Imbalance, Occasion, find_imbalances
 from pipeline.detect.applications.counting.kept_ledger import recall_ledger
@@ -88,7 +89,8 @@ def assess_applications(facts: Facts) -> list[Assessment]:
     ]
     accounts += [count.account for count in counts if count.may_deviate]
     balances = group_rows(
-        read_balances(facts, accounts, counted_groups), lambda balance: balance.key
+        trace_aborts(facts, read_balances(facts, accounts, counted_groups)),
+        lambda balance: balance.key,
     )
 
     late_output = find_late_output(facts, profiles, counted_groups)

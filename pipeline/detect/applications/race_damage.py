@@ -35,6 +35,7 @@ DAMAGE_CLASSES = (
     delivery.REPEATED,
 )
 _STARTS_NAMED = 10
+_GOES_BACK = "After most other aborts, the group went back to its committed offsets correctly."
 
 
 def name_offset_race(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
@@ -91,6 +92,7 @@ def _add_race(finding: Finding, starts: Sequence[WrongStart]) -> Finding:
     sentences = [
         finding.explanation,
         *map(_describe_start, newest_starts),
+        *([_GOES_BACK] if any(wrong.is_after_abort for wrong in starts) else []),
         "A broker with KAFKA-17507 can serve such an offset. An application that keeps its own positions can leave "
         "the same logs, so this cause is not proven.",
     ]
@@ -126,8 +128,9 @@ def _describe_start(wrong: WrongStart) -> str:
     start = wrong.start
     source = "an aborted transaction" if wrong.is_loss else "an earlier commit"
     began = "may have begun as early as" if wrong.is_lowest else "seems to have begun at"
+    member = "after an abort the member" if wrong.is_after_abort else "the next member"
     return (
-        f"The committed offset of {start.topic}-{start.partition} was {start.logged_offset}, but the next member "
+        f"The committed offset of {start.topic}-{start.partition} was {start.logged_offset}, but {member} "
         f"{began} {wrong.served_offset}, where {source} ended."
     )
 
@@ -135,10 +138,13 @@ def _describe_start(wrong: WrongStart) -> str:
 def _advise_check(wrong: WrongStart) -> Advice:
     defect = get_defect(RACE)
     start = wrong.start
+    logged = 'the broker\'s answer as "Setting offset for partition"'
+    if wrong.is_after_abort:
+        logged = '"Seeking to offset". After a seek to the result of committed(), that is the broker\'s answer'
     return Advice(
         Step(
             f"Find out where the consumer got its position in {start.topic}-{start.partition}. The Java consumer logs "
-            'the broker\'s answer as "Setting offset for partition".'
+            f"{logged}."
         ),
         Case(
             f"The broker answered another offset than {start.logged_offset}: it was wrong. Upgrade the brokers, and "

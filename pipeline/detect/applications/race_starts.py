@@ -10,6 +10,9 @@ The race gives a producer's commit the marker of an earlier transaction. In thes
 Almost every start follows such transactions, and no log says where a member began. So a start counts only if exactly
 these records are missing or repeated, or, for a group without counts, if its first commit went back into them.
 The time between the transactions does not matter, because a busy coordinator can be late by any time.
+
+The usual loop also asks for the committed offsets after each abort, so that is a start too. But an application that
+does not go back skips the same records. So such a start counts only in a group that usually goes back correctly.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from pipeline.detect.applications.counting.balance import DeviatingTxn, Partitio
 from pipeline.detect.applications.counting.imbalances import Occasion
 from pipeline.detect.applications.counting.kept_ledger import recall_ledger
 from pipeline.detect.applications.counting.profiles import GROUPS
+from pipeline.detect.applications.inferred.refutations import is_checked_for_loss
 from pipeline.detect.common.fixed_coordinators import FIX_PROOFS, WITHOUT_FIX, list_fix_proofs
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import GroupKey
@@ -34,7 +38,9 @@ from pipeline.silver.facts import Facts
 RACE = 17507
 """The number of the defect in Kafka's tracker."""
 _MAX_STARTS = 2_000
-"""So many starts of one group reach the driver. They are the newest."""
+"""So many starts of one group reach the driver, and as many after aborts. They are the newest."""
+_MIN_REDONE = 3
+"""A group usually goes back if it did so after this many aborts, and more often than not."""
 _MAX_EARLIER = 20
 """So many commits before a start are looked at."""
 _MAX_DROPPED_BY_COMMIT = 2
@@ -68,7 +74,7 @@ class _Rebalance(NamedTuple):
 
 
 class Start(NamedTuple):
-    """The first commit of a partition that took effect after a restart or a rebalance.
+    """The first commit of a partition that took effect after a restart, a rebalance or an abort.
 
     Attributes:
         logged_offset: The committed offset before it, at which the member should have begun.
@@ -101,6 +107,12 @@ class Start(NamedTuple):
             )
         return is_new and own.leader_epoch == raced.leader_epoch
 
+    def may_have_gone_back(self, raced: Commit) -> bool:
+        """Whether its own producer had just aborted, under the leader that took a commit."""
+        last = self.earlier[0]
+        is_own_abort = last.outcome == "aborted" and last.producer_id == self.commit.producer_id
+        return is_own_abort and self.commit.leader_epoch == raced.leader_epoch
+
 
 class WrongStart(NamedTuple):
     """A start at another offset than the log had.
@@ -119,6 +131,11 @@ class WrongStart(NamedTuple):
     max_records: int
     outputs: Sequence[PartitionOutput] = ()
     is_lowest: bool = False
+
+    @property
+    def is_after_abort(self) -> bool:
+        """Whether only an abort can have made the member ask for its offset."""
+        return not self.start.may_have_fetched(self.raced)
 
     @property
     def is_loss(self) -> bool:
@@ -187,6 +204,7 @@ _STARTS = Query(
         "numbered": """
             SELECT *, row_number() OVER of_partition AS number,
                 lag(if(commit.outcome = 'committed', commit, NULL)) IGNORE NULLS OVER of_partition AS previous,
+                lag(commit.outcome) OVER of_partition = 'aborted' AS follows_abort,
                 min(record_offset) OVER (PARTITION BY copy, group_id, commit.marker_offset) AS txn_record_offset
             FROM (
                 SELECT *, max(change) OVER (PARTITION BY copy, group_id ORDER BY record_offset) AS rebalance
@@ -195,13 +213,16 @@ _STARTS = Query(
             WHERE commit IS NOT NULL
             WINDOW of_partition AS (PARTITION BY copy, group_id, topic, partition ORDER BY record_offset)""",
         "starts": """
-            SELECT *, row_number() OVER (PARTITION BY copy, group_id ORDER BY record_offset DESC) AS age
-            FROM {numbered}
-            WHERE commit.outcome = 'committed' AND commit.marker_offset IS NOT NULL AND commit.first_offset IS NOT NULL
-                AND (rebalance.record_offset > previous.record_offset OR coalesce(
+            SELECT *, row_number() OVER (PARTITION BY copy, group_id, is_restart ORDER BY record_offset DESC) AS age
+            FROM (
+                SELECT *, (rebalance.record_offset > previous.record_offset OR coalesce(
                     commit.owner_member_id <> previous.owner_member_id,
                     commit.producer_id <> previous.producer_id OR commit.producer_epoch <> previous.producer_epoch
-                ))""",
+                )) IS TRUE AS is_restart
+                FROM {numbered}
+            )
+            WHERE commit.outcome = 'committed' AND commit.marker_offset IS NOT NULL AND commit.first_offset IS NOT NULL
+                AND (is_restart OR follows_abort)""",
     },
     needs=("groups", "transaction_input"),
     inputs={**GROUPS, **FIX_PROOFS},
@@ -252,25 +273,69 @@ def find_wrong_starts(facts: Facts, groups: Collection[GroupKey]) -> list[WrongS
     by_group = group_rows(candidates, lambda row: GroupKey(row.start.copy, row.start.group_id))
     counted: list[WrongStart] = []
     lowered: list[WrongStart] = []
+    possible: list[WrongStart] = []
     for assessment in assess_applications(facts):
         of_group = by_group[assessment.profile.key]
+        if not _usually_goes_back(facts, assessment, of_group):
+            of_group = [wrong for wrong in of_group if not wrong.is_after_abort]
+        possible += of_group
         if assessment.balances:
             counted += _match_counts(assessment, of_group)
         else:
             lowered += _match_lower_commits(of_group)
-    by_start = group_rows([*counted, *_match_records(facts, candidates), *lowered], get_place)
+    by_start = group_rows([*counted, *_match_records(facts, possible), *lowered], get_place)
     return [by_start[place][0] for place in sorted(by_start)]
 
 
+def _usually_goes_back(
+    facts: Facts, assessment: Assessment, candidates: Sequence[WrongStart]
+) -> bool:
+    """Whether the counts, or else a comparison, show that the group processes aborted input once more."""
+    if not any(wrong.is_after_abort for wrong in candidates):
+        return False
+    if balances := [balance for balance in assessment.balances if balance.ratio]:
+        return any(
+            _is_usual(
+                balance.redone_count,
+                len({txn.abort.at_ms for txn in balance.transactions if txn.abort}),
+            )
+            for balance in balances
+            if not balance.is_cut
+        )
+    skips = [
+        wrong for wrong in candidates if wrong.is_after_abort and _is_checked_skip(facts, wrong)
+    ]
+    aborts = {wrong.raced.marker_offset for wrong in skips}
+    harmful = {skips[row.number].raced.marker_offset for row in _compare(facts, skips)}
+    return _is_usual(len(aborts - harmful), len(harmful))
+
+
+def _is_usual(redone_count: int, harmful_count: int) -> bool:
+    return redone_count >= _MIN_REDONE and redone_count > harmful_count
+
+
+def _is_checked_skip(facts: Facts, wrong: WrongStart) -> bool:
+    start = wrong.start
+    span = (start.topic, start.partition, start.logged_offset, wrong.served_offset)
+    return wrong.is_loss and is_checked_for_loss(facts, start.group_id, span)
+
+
 def _list_skips(start: Start) -> Iterator[WrongStart]:
-    """Yields a start at each offset that was aborted since the last commit."""
+    """Yields a start at each offset that was aborted since the last commit.
+
+    A member that asks after each abort waits for the late marker. So the race can hit only its first abort.
+    """
     own = start.commit
     unreadable_count = own.committed_offset - start.logged_offset - (own.record_count or 0)
-    for commit in start.earlier:
+    for commit, before in zip(start.earlier, [*start.earlier[1:], None]):
         if commit.outcome == "committed":
             return
         is_passed = start.logged_offset < commit.committed_offset <= own.committed_offset
-        if is_passed and commit.is_exposed and start.may_have_fetched(commit):
+        follows_commit = before is not None and before.outcome == "committed"
+        may_have_asked = start.may_have_fetched(commit) or (
+            follows_commit and start.may_have_gone_back(commit)
+        )
+        if is_passed and commit.is_exposed and may_have_asked:
             distance = commit.committed_offset - start.logged_offset
             yield WrongStart(
                 start,
@@ -289,7 +354,7 @@ def _list_repeats(start: Start) -> Iterator[WrongStart]:
             continue
         if (
             not commit.is_exposed
-            or not start.may_have_fetched(commit)
+            or not (start.may_have_fetched(commit) or start.may_have_gone_back(commit))
             or commit.first_offset is None
         ):
             return
@@ -349,14 +414,20 @@ def _match_lower_commits(candidates: Sequence[WrongStart]) -> Iterator[WrongStar
             yield wrong._replace(is_lowest=True)
 
 
-def _match_records(facts: Facts, candidates: Sequence[WrongStart]) -> Iterator[WrongStart]:
-    """Yields those whose records a comparison has found to be lost or repeated."""
-    pipelines = {entry.key: entry for entry in facts.config.pipelines}
+def _compare(facts: Facts, candidates: Sequence[WrongStart]) -> list[_Compared]:
+    if not facts.config.pipelines:
+        return []
     get_span = attrgetter(
         "start.group_id", "start.topic", "start.partition", "first_offset", "last_offset", "is_loss"
     )
-    spans = [(number, *get_span(row)) for number, row in enumerate(candidates) if pipelines]
-    for comparison in sorted(facts.select(_COMPARED, spans=spans)):
+    spans = [(number, *get_span(row)) for number, row in enumerate(candidates)]
+    return sorted(facts.select(_COMPARED, spans=spans))
+
+
+def _match_records(facts: Facts, candidates: Sequence[WrongStart]) -> Iterator[WrongStart]:
+    """Yields those whose records a comparison has found to be lost or repeated."""
+    pipelines = {entry.key: entry for entry in facts.config.pipelines}
+    for comparison in _compare(facts, candidates):
         wrong = candidates[comparison.number]
         entry = pipelines[wrong.start.group_id, comparison.output]
         may_drop = entry.where or entry.deduplicates or not entry.outputs_per_input.min

@@ -10,7 +10,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pipeline.detect import delivery, get_detector
-from pipeline.detect.applications.classes import OVERTAKEN, REPEATED_REWIND, SKIPPED_DELETED_INPUT
+from pipeline.detect.applications.classes import (
+    OVERTAKEN,
+    REPEATED_REWIND,
+    SKIPPED_AFTER_ABORT,
+    SKIPPED_DELETED_INPUT,
+)
 from pipeline.detect.common.declarations import assume_position
 from pipeline.detect.consumers.classes import SKIPPED
 from pipeline.detect.declared_application import MISSING_OUTPUT
@@ -32,6 +37,10 @@ _ASSUMPTIONS_SINCE = 2
 """The first `RULE_VERSION` whose findings list their assumptions."""
 _MARKER_ASSUMPTIONS_SINCE = 4
 """The first one in which the findings about lost markers do so."""
+_MAY_LACK_RECORDS = (
+    "An earlier release counted these records. It could miss a loss after several aborts in a row, so more records "
+    "may be lost than the ranges name."
+)
 _CHECK_FIRST = (
     "An earlier release called this proven, but it rests on an assumption. Check that assumption before you "
     "follow these steps."
@@ -42,6 +51,10 @@ def reassess(facts: Facts, proof: Proof) -> Proof:
     """Returns a stored proof with the assumptions that are open under the rules and declarations of this run."""
     if proof.input_kind in WITHOUT_FILES:
         proof = _weaken_outcome(proof)
+    if proof.finding.is_of(SKIPPED_AFTER_ABORT) and proof.finding.is_lower_bound is None:
+        proof = proof.with_finding(
+            is_lower_bound=True, advice=Advice(_MAY_LACK_RECORDS, proof.finding.advice)
+        )
     if proof.finding.end_reason or not proof.is_lasting:
         return proof
     if proof.rule_version < _ASSUMPTIONS_SINCE and proof.is_proven:

@@ -145,6 +145,7 @@ def renew(new: Proof, earlier: Proof) -> Proof:
             new = new.with_finding(
                 extent=total,
                 record_count=total,
+                is_lower_bound=True,
                 explanation=f"{new.finding.explanation} Together with what earlier runs have proven, this affects "
                 f"at least {format_count(total, 'record')}.",
             )
@@ -174,6 +175,8 @@ def add_ranges(proof: Proof, earlier: Iterable[AffectedRange]) -> Proof:
             record_count=count,
             extent=total,
         )
+    elif finding.record_count and total > count_offsets(finding.ranges):
+        proof = proof.with_finding(is_lower_bound=True)
     return proof.with_finding(ranges=ranges)
 
 

@@ -81,7 +81,7 @@ class DeviatingTxn(NamedTuple):
     Attributes:
         deviation: The output above the maximum, or as a negative number that below the minimum.
         is_first: It holds a first commit, and its input is counted from the start of the log.
-        abort: The last abort in that time.
+        abort: The last abort in that time. `earlier_aborts.py` may put an earlier one in its place.
         change_record_offset: The group's last record about its members.
         started_count: The partitions that it is the first to commit after a start or a change of owner.
         is_handed_over: The next commit comes from another owner, or after a start.
@@ -137,6 +137,7 @@ class Balance(NamedTuple):
         abort_share: The share of the transactions, or of their input if that is larger, that follow an abort.
         restart_share: The same for those next to a start or a rebalance.
         abort_count: The aborts that a transaction follows.
+        redone_count: The aborts whose input the same member then committed with the right output.
         start_count: The transactions with a `started_count`.
         aborted_input_count: The transactions that moved over aborted records.
         loose_records: What the group's producers wrote in transactions without offsets.
@@ -153,6 +154,7 @@ class Balance(NamedTuple):
     abort_share: float
     restart_share: float
     abort_count: int = 0
+    redone_count: int = 0
     start_count: int = 0
     aborted_input_count: int = 0
     loose_records: int = 0
@@ -191,7 +193,7 @@ _LIST_PRODUCERS = """
 
 _LIST_OTHER_TRANSACTIONS = f"""
     SELECT copy, group_id, producer_id, transaction_key, min(at_ms) AS at_ms, bool_or(is_abort) AS is_abort,
-        max(records) AS records, collect_list(aborted_commit) AS commits
+        max(at_ms) AS last_ms, max(records) AS records, collect_list(aborted_commit) AS commits
     FROM (
         SELECT copy, producer_id, transaction_key, marker_ms AS at_ms, outcome = 'aborted' AS is_abort,
             found_output_records AS records, NULL AS aborted_commit
@@ -207,6 +209,7 @@ _LIST_OTHER_TRANSACTIONS = f"""
     ) JOIN {{producer}} USING (copy, producer_id)
     WHERE at_ms IS NOT NULL GROUP BY copy, group_id, producer_id, transaction_key"""
 """What else the group's producers did: aborts, and transactions without offsets, whose output is called loose."""
+OTHER_TXN_VIEWS = {"producer": _LIST_PRODUCERS, "other_txn": _LIST_OTHER_TRANSACTIONS}
 
 _COLLECT_OUTPUTS = f"""
     SELECT copy, producer_id, transaction_key, collect_list(struct({", ".join(PartitionOutput._fields)})) AS outputs
@@ -301,6 +304,12 @@ _HAS_USUAL_RATIO = f"""ratio > 0 AND (
 )"""
 _IS_EVEN_WHEN_CALM = f"""
     count_if(is_calm AND deviation <> 0) <= least({_MAX_UNEVEN_SHARE} * count_if(is_calm), {_MAX_UNEVEN_COUNT})"""
+_REDOES_ABORT = """ratio > 0 AND deviation = 0 AND NOT (is_first OR is_at_restart) AND exists(
+    inputs, part -> part.records > 0 AND exists(
+        abort.commits, aborted -> aborted.topic = part.topic AND aborted.partition = part.partition
+            AND aborted.committed_offset > part.start_offset
+    )
+)"""
 
 BALANCES = Query(
     Balance,
@@ -316,6 +325,7 @@ BALANCES = Query(
         {_format_share("abort IS NOT NULL")} AS abort_share,
         {_format_share("is_at_restart")} AS restart_share,
         size(collect_set(abort.at_ms)) AS abort_count,
+        size(collect_set(if({_REDOES_ABORT}, abort.at_ms, NULL))) AS redone_count,
         count_if(started_count > 0 AND NOT is_first) AS start_count,
         count_if(aborted_records > 0) AS aborted_input_count,
         coalesce(max(loose_records), 0) AS loose_records,
@@ -329,8 +339,7 @@ BALANCES = Query(
     sources={"group_txn": TRANSACTIONS},
     views={
         **ACCOUNT_VIEWS,
-        "producer": _LIST_PRODUCERS,
-        "other_txn": _LIST_OTHER_TRANSACTIONS,
+        **OTHER_TXN_VIEWS,
         "output": _COLLECT_OUTPUTS,
         "event": _MERGE_EVENTS,
         "with_last_events": _FIND_LAST_EVENTS,

@@ -86,8 +86,12 @@ class ImbalanceRanges:
         ]
         if imbalance.occasion is Occasion.RESTART and not balance.is_declared:
             # They may be records of its own, such as a snapshot of its state.
-            return [part._replace(is_exact=False) for part in parts]
-        return parts
+            parts = [part._replace(is_exact=False) for part in parts]
+        return parts + [
+            part._replace(record_count=None, is_exact=False)
+            for txn in _list_suspects(imbalance)
+            for part in _list_extra(txn, topics, effect)
+        ]
 
     def _list_aborted(self, balance: Balance, commit: PartitionInput) -> list[AffectedRange]:
         rows = self._aborted[PartitionKey(balance.copy, commit.topic, commit.partition)]
@@ -157,23 +161,28 @@ def _list_lost(imbalance: Imbalance) -> list[AffectedRange]:
     ranges = []
     originals = {txn.record_offset: txn for txn in imbalance.balance.transactions}
     for txn in imbalance.transactions:
-        original = originals.pop(txn.record_offset)
+        original = originals[txn.record_offset]
         is_partly_explained = original.deviation != txn.deviation or txn.has_loose_output
         parts = [] if is_partly_explained else _list_unwritten(imbalance, txn)
         if parts:
             ranges += [_cover(part, Effect.LOST, part.records, is_exact=True) for part in parts]
         else:
             ranges += _cover_whole_input(imbalance, txn)
-    if imbalance.occasion is Occasion.ABORT:
-        # The same fault may explain the shortfalls that prove nothing by themselves.
-        ranges += [
-            _cover(commit, Effect.LOST, None, is_exact=False)
-            for txn in originals.values()
-            if txn.abort and txn.is_short and (txn.is_first or txn.has_loose_output)
-            for commit in txn.inputs
-            if commit.records
-        ]
-    return ranges
+    return ranges + [
+        _cover(commit, Effect.LOST, None, is_exact=False)
+        for txn in _list_suspects(imbalance)
+        for commit in txn.inputs
+        if commit.records
+    ]
+
+
+def _list_suspects(imbalance: Imbalance) -> list[DeviatingTxn]:
+    """Returns the uncounted deviations that the same fault may explain.
+
+    An abort harms only the next commits. But a restart also hits the records that were held back at any earlier time.
+    """
+    is_after_abort = imbalance.occasion is Occasion.ABORT
+    return [txn for txn in imbalance.left_out if txn.abort or not is_after_abort]
 
 
 def _cover_whole_input(imbalance: Imbalance, txn: DeviatingTxn) -> Iterator[AffectedRange]:

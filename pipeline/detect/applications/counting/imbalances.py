@@ -18,6 +18,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from pipeline.detect.applications.counting.balance import AbortedCommit, Balance, DeviatingTxn
+from pipeline.detect.applications.counting.profiles import Profile
 from pipeline.detect.applications.counting.transactions import PartitionInput
 from pipeline.model.grouping import group_rows
 
@@ -62,6 +63,8 @@ class Imbalance(NamedTuple):
         output_records: How many are missing or extra.
         is_located: No output came earlier or later than its input, so the transactions show where the records are.
         is_alarming: Neither a filter nor a timer is likely to give these deviations.
+        left_out: Transactions that deviate in the same direction, but that no imbalance counts, because a filter, a
+            timer, a dead letter or an unknown beginning can explain them. The same fault may have hit them.
     """
 
     balance: Balance
@@ -71,6 +74,7 @@ class Imbalance(NamedTuple):
     output_records: int
     is_located: bool
     is_alarming: bool = False
+    left_out: Sequence[DeviatingTxn] = ()
 
     @property
     def input_records(self) -> int:
@@ -151,15 +155,43 @@ def find_imbalances(
     deviates_when_calm = any(kind.occasion is Occasion.NOTHING for kind in by_kind)
     if deviates_when_calm and not balance.is_declared:
         # It has a filter or a timer. So what would be an alarm is mostly a note, and the rest is not reported.
-        return [
+        reported = [
             imbalance._replace(is_alarming=_stands_out_from_filter(imbalance))
             for imbalance in imbalances
             if _is_unlikely_by_chance(imbalance)
         ]
-    return [
-        imbalance._replace(is_alarming=_is_unlikely_by_chance(imbalance))
-        for imbalance in imbalances
-    ]
+    else:
+        reported = [
+            imbalance._replace(is_alarming=_is_unlikely_by_chance(imbalance))
+            for imbalance in imbalances
+        ]
+    return [_add_left_out(imbalance, reported, lasting) for imbalance in reported]
+
+
+def _add_left_out(
+    imbalance: Imbalance, reported: Sequence[Imbalance], lasting: Sequence[DeviatingTxn]
+) -> Imbalance:
+    suspects = list(lasting)
+    if imbalance.is_loss and imbalance.occasion is Occasion.ABORT:
+        suspects += [
+            txn
+            for txn in imbalance.balance.transactions
+            if txn.abort and (txn.is_first or txn.has_loose_output)
+        ]
+    counted = {txn.record_offset for other in reported for txn in other.transactions}
+    left_out = {
+        txn.record_offset: txn
+        for txn in suspects
+        if txn.is_short == imbalance.is_loss and txn.record_offset not in counted
+    }
+    return imbalance._replace(left_out=list(left_out.values()))
+
+
+def leaves_out_transactions(profile: Profile, imbalances: Iterable[Imbalance]) -> bool:
+    """Whether the records of some imbalances are only a lower bound of the damage."""
+    return profile.uncounted_count > 0 or any(
+        imbalance.balance.is_cut or imbalance.left_out for imbalance in imbalances
+    )
 
 
 def find_cancelled_pair(balance: Balance) -> CancelledPair | None:
@@ -327,7 +359,7 @@ def _find_occasion(
         return Occasion.REREAD
     if txn.is_replay and not txn.is_short:
         return Occasion.REPLAY
-    if txn.is_short and _is_retry(txn):
+    if txn.is_short and is_retry(txn):
         return Occasion.NOTHING
     is_own_abort = not txn.has_new_owner or (skips_after_aborts and txn.is_short)
     if txn.abort and is_own_abort:
@@ -347,7 +379,7 @@ def _count_input_at_rebalance(txn: DeviatingTxn) -> int:
     )
 
 
-def _is_retry(txn: DeviatingTxn) -> bool:
+def is_retry(txn: DeviatingTxn) -> bool:
     """Whether the aborted transaction had the same offsets and as much output. Then the abort explains nothing."""
     if txn.abort is None or txn.abort.records != txn.output_records:
         return False

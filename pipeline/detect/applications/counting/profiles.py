@@ -156,7 +156,13 @@ class Profile(NamedTuple):
     def cite(self, record_offset: int | None, what: str) -> Place:
         return Place(OFFSETS_TOPIC, self.offsets_partition, record_offset, what)
 
-    def describe(self, record_count: int | None, **statement: Unpack[Statement]) -> Finding:
+    def describe(
+        self,
+        record_count: int | None,
+        *,
+        is_lower_bound: bool | None = None,
+        **statement: Unpack[Statement],
+    ) -> Finding:
         """Makes a finding about the group as a whole. Its id names no offset, so retention does not change it."""
         return Finding(
             copy=self.copy,
@@ -165,6 +171,7 @@ class Profile(NamedTuple):
             first_timestamp_ms=self.first_ms,
             last_timestamp_ms=self.last_ms,
             record_count=record_count,
+            is_lower_bound=is_lower_bound,
             **statement,
         )
 

@@ -14,7 +14,7 @@ remains gives one finding for each group and class. For example, an undeclared g
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -22,7 +22,11 @@ from pipeline.detect.applications.assessment import Assessment, look_up_ranges
 from pipeline.detect.applications.classes import BESIDE_TRANSACTION
 from pipeline.detect.applications.counting.accounts import UNDECLARED
 from pipeline.detect.applications.counting.imbalance_ranges import ImbalanceRanges
-from pipeline.detect.applications.counting.imbalances import Imbalance, Occasion
+from pipeline.detect.applications.counting.imbalances import (
+    Imbalance,
+    Occasion,
+    leaves_out_transactions,
+)
 from pipeline.detect.applications.counting.occasions import STOP_PLAIN_COMMITS, get_diagnosis
 from pipeline.detect.applications.counting.profiles import Profile, Profiles
 from pipeline.detect.applications.inferred.dead_letters import find_dead_letter_topics
@@ -39,13 +43,15 @@ from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MAJOR, MINOR, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import GroupKey
-from pipeline.model.text import format_count
+from pipeline.model.text import format_bound, format_count
 from pipeline.silver.facts import Facts
 
+_PassedByGroup = Mapping[GroupKey, Sequence[PassedInput]]
 _PLACES_CITED = 5
 _CONFIRM = Step(
     "To confirm it, declare the application in the setting `applications`, or compare the records with `gate.records`."
 )
+_LEFT_OUT = "More records may be affected: other commits could not be counted, or deviate for an unknown reason."
 _COMPARE = Step(
     "Its declaration has not decided this. To confirm it, check whether the records in these ranges have their output."
 )
@@ -88,13 +94,19 @@ def describe_imbalances(facts: Facts, assessments: Sequence[Assessment]) -> Iter
 
     yield from describe_stale_owners(facts, all_stale_owners, ranges)
     profiles = {assessment.profile.key: assessment.profile for assessment in assessments}
-    findings = _describe_by_class(facts, remaining, profiles, ranges)
-    _add_plain_commits(facts, assessments, findings)
+    balanced = [assessment.profile for assessment in assessments if assessment.balances]
+    passed_by_group = find_passed_input(facts, balanced)
+    findings = _describe_by_class(facts, remaining, profiles, ranges, passed_by_group)
+    _add_plain_commits(assessments, passed_by_group, findings)
     yield from findings.values()
 
 
 def _describe_by_class(
-    facts: Facts, imbalances: Sequence[Imbalance], profiles: Profiles, ranges: ImbalanceRanges
+    facts: Facts,
+    imbalances: Sequence[Imbalance],
+    profiles: Profiles,
+    ranges: ImbalanceRanges,
+    passed_by_group: _PassedByGroup,
 ) -> dict[_Subject, Finding]:
     """The first imbalance of a class gives the words. Of two declarations of one group, the last is reported."""
     dead_letter_topics = find_dead_letter_topics(facts, imbalances)
@@ -113,16 +125,18 @@ def _describe_by_class(
                 ranges,
                 dead_letter_topic,
                 is_declared=subject.group.group_id in declared_groups,
+                has_passed_input=subject.label == BESIDE_TRANSACTION.name
+                and bool(passed_by_group[subject.group]),
             )
     return findings
 
 
 def _add_plain_commits(
-    facts: Facts, assessments: Sequence[Assessment], findings: dict[_Subject, Finding]
+    assessments: Sequence[Assessment],
+    passed_by_group: _PassedByGroup,
+    findings: dict[_Subject, Finding],
 ) -> None:
     """A member that also commits outside its transactions is a risk, even if no output is missing yet."""
-    profiles = [assessment.profile for assessment in assessments if assessment.balances]
-    passed_by_group = find_passed_input(facts, profiles)
     for assessment in assessments:
         profile = assessment.profile
         subject = _Subject(profile.key, "beside_transaction")
@@ -162,6 +176,7 @@ def _describe(
     dead_letter_topic: str | None,
     *,
     is_declared: bool,
+    has_passed_input: bool,
 ) -> Finding:
     balance = imbalances[0].balance
     diagnosis = get_diagnosis(imbalances[0])
@@ -172,21 +187,27 @@ def _describe(
     output = format_count(sum(imbalance.output_records for imbalance in imbalances), "record")
     difference = f"{output} {'fewer' if imbalances[0].is_loss else 'more'}"
     doubt = _explain_doubt(imbalances, dead_letter_topic)
-    amount = format_count(count, "record")
-    deed = diagnosis.deed.format(f"at least {amount}" if balance.is_cut else amount)
+    is_lower_bound = has_passed_input or leaves_out_transactions(profile, imbalances)
+    deed = diagnosis.deed.format(format_bound(format_count(count, "record"), is_lower_bound))
+    remarks = filter(None, [diagnosis.sign, _LEFT_OUT if is_lower_bound else "", doubt])
     parts = [part for imbalance in imbalances for part in ranges.list_ranges(imbalance)]
     if len(parts) == 1 and count > 1:
         (part,) = parts
         deed += f", within {part.topic}-{part.partition} offsets {part.first_offset} to {part.last_offset}"
     return profile.describe(
         count,
+        is_lower_bound=is_lower_bound,
         label=diagnosis.label,
         severity=INFO if doubt else MAJOR,
         title=f"Group {profile.group_id} "
-        + (f"wrote {difference} than usual" if doubt else f"seems to have {deed}"),
+        + (
+            f"wrote {format_bound(difference, is_lower_bound)} than usual"
+            if doubt
+            else f"seems to have {deed}"
+        ),
         explanation=f"Group {profile.group_id} usually writes {format_count(balance.ratio, 'record')} for each that it "
         f"reads. In {format_count(len(offsets), 'transaction')} it wrote {difference}, and no other transaction made "
-        f"up for that. {diagnosis.sign} {doubt}".rstrip(),
+        f"up for that. {' '.join(remarks)}",
         advice=Advice(
             doubt and f"{doubt} In that case there is nothing to do.",
             diagnosis.advice,

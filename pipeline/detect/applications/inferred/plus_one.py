@@ -7,11 +7,15 @@ from collections.abc import Iterator, Sequence
 from pipeline.detect.applications import classes
 from pipeline.detect.applications.counting.balance import Balance
 from pipeline.detect.applications.counting.imbalance_ranges import ImbalanceRanges
-from pipeline.detect.applications.counting.imbalances import Imbalance, Occasion
+from pipeline.detect.applications.counting.imbalances import (
+    Imbalance,
+    Occasion,
+    leaves_out_transactions,
+)
 from pipeline.detect.applications.counting.occasions import WITHOUT_PLUS_ONE
 from pipeline.detect.applications.counting.profiles import Profile
 from pipeline.model.finding import MAJOR, MINOR, Finding
-from pipeline.model.text import format_count
+from pipeline.model.text import format_bound, format_count
 
 _MIN_COMMITS = 10
 _MIN_LONG_BATCHES = 5
@@ -47,10 +51,11 @@ def _describe_plus_one(
     profile: Profile, starts: Imbalance | None, ranges: ImbalanceRanges
 ) -> Finding:
     signs = []
+    is_lower_bound = starts is not None and leaves_out_transactions(profile, [starts])
     if starts:
         signs.append(
             f"After starts or rebalances, group {profile.group_id} repeated up to one record of each partition: "
-            f"{format_count(starts.record_count, 'duplicate')} in all."
+            f"{format_bound(format_count(starts.record_count, 'duplicate'), is_lower_bound)} in all."
         )
     if _points_at_batch_ends(profile):
         signs.append(
@@ -60,6 +65,7 @@ def _describe_plus_one(
         signs.append("The committed offset is one record before the end of the input.")
     return profile.describe(
         starts.record_count if starts else None,
+        is_lower_bound=is_lower_bound,
         label=classes.WITHOUT_PLUS_ONE.name,
         severity=MAJOR if starts else MINOR,
         title=f"Group {profile.group_id} seems to commit the offset of its last record without adding one",

@@ -68,6 +68,14 @@ def is_settled(facts: Facts, assessment: Assessment, imbalance: Imbalance) -> bo
     )
 
 
+def is_checked_for_loss(facts: Facts, group_id: str, span: tuple[str, int, int, int]) -> bool:
+    """Whether a pipeline would have found a loss in a topic and partition, from an offset to before another."""
+    return any(
+        entry.outputs_per_input.min and _has_compared(facts, entry, [span])
+        for entry in _list_pipelines(facts, group_id)
+    )
+
+
 def is_output_compared(facts: Facts, surplus: OutputWithoutOffsets) -> bool:
     """Whether a pipeline has decided about the output that an instance committed without offsets."""
     for entry in _list_pipelines(facts, surplus.profile.group_id):

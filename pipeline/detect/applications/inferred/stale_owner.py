@@ -15,7 +15,12 @@ from pipeline.detect.applications.classes import STALE_OWNER
 from pipeline.detect.applications.counting.balance import Balance
 from pipeline.detect.applications.counting.consumed_ranges import ConsumedInput, Period
 from pipeline.detect.applications.counting.imbalance_ranges import ImbalanceRanges
-from pipeline.detect.applications.counting.imbalances import Imbalance, Occasion, sum_deviations
+from pipeline.detect.applications.counting.imbalances import (
+    Imbalance,
+    Occasion,
+    leaves_out_transactions,
+    sum_deviations,
+)
 from pipeline.detect.applications.counting.occasions import FENCE_FORMER_OWNERS
 from pipeline.detect.applications.counting.profiles import GROUPS, Profile, Profiles
 from pipeline.detect.applications.counting.transactions import COUNTED_GROUPS, TRANSACTIONS
@@ -25,7 +30,7 @@ from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span
-from pipeline.model.text import format_count
+from pipeline.model.text import format_bound, format_count
 from pipeline.silver.facts import Facts
 from schemas.gold import Effect
 
@@ -176,7 +181,10 @@ def describe_stale_owners(
         else:
             duplicates = guest.surplus if profile.is_one_to_one else None
             parts = [] if duplicates == 0 else consumed.list_ranges(guest.period, Effect.REPEATED)
-        yield replace(_describe(guest, profile, duplicates), ranges=parts)
+        is_lower_bound = bool(duplicates) and leaves_out_transactions(profile, imbalances)
+        yield replace(
+            _describe(guest, profile, duplicates, is_lower_bound=is_lower_bound), ranges=parts
+        )
 
 
 def _split_imbalances(
@@ -234,17 +242,21 @@ def _rules_out_pool(guest: GuestCommits) -> bool:
     )
 
 
-def _describe(guest: GuestCommits, profile: Profile, duplicates: int | None) -> Finding:
+def _describe(
+    guest: GuestCommits, profile: Profile, duplicates: int | None, *, is_lower_bound: bool
+) -> Finding:
     name = f"{guest.topic}-{guest.partition}"
     producer = guest.transactional_id or f"Producer {guest.producer_id}"
     if duplicates is None:
         harm = "If both instances processed the same records, their output is duplicated."
     elif duplicates:
-        harm = f"The two instances wrote {format_count(duplicates, 'record')} more than the input explains."
+        amount = format_bound(format_count(duplicates, "record"), is_lower_bound)
+        harm = f"The two instances wrote {amount} more than the input explains."
     else:
         harm = "The counts show no duplicate this time."
     finding = profile.describe(
         duplicates,
+        is_lower_bound=is_lower_bound,
         label=STALE_OWNER.name,
         title=f"A former owner of {name} seems to have committed offsets for group {guest.group_id}",
         explanation=f"{producer} committed for member {guest.former_member_id} in "
