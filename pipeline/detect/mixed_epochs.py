@@ -6,6 +6,8 @@ Rule: No marker separates the transactional records of two epochs, or the marker
 them. For example, epoch 4 writes offsets 10 and 11, epoch 5 writes 12, and one COMMIT follows. So a marker was lost, or
 a fenced producer wrote. The older records get the outcome of another transaction, which may not be the intended one.
 The rule needs only the partition's own batches. It leaves out records for which another finding proves more.
+Under transaction version 2, one epoch is one transaction. If the older epoch then has a marker with the same outcome in
+another partition, as after a hang was repaired by a commit, the finding is major and not proven.
 
 Normal: A marker may have the epoch after that of its records. A hole in the log, or a batch or marker that the cleaner
 has emptied, proves nothing. If an earlier run knew the outcome of hanging records, a marker with that outcome is their
@@ -17,10 +19,11 @@ Refuted by: Only a damaged batch header, because the log has no hole between the
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from operator import attrgetter
 
 from pipeline.detect import zombie_write
-from pipeline.detect.common.detector import Detector, FindingClass, Need
+from pipeline.detect.common.detector import Detector, FindingClass, Need, Objection
 from pipeline.detect.common.epoch_records import (
     EpochRecords,
     format_epoch_records,
@@ -31,9 +34,11 @@ from pipeline.detect.common.unbroken_spans import UNBROKEN_SPANS, UnbrokenSpan
 from pipeline.detect.hangs.open_transactions import HANGING
 from pipeline.detect.markers.classes import MISSING, TORN
 from pipeline.detect.markers.remedies import REMEDIES
+from pipeline.detect.markers.sibling_markers import find_agreeing_witnesses
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
-from pipeline.model.finding import CRITICAL, PROVEN, Finding
+from pipeline.model.assumptions import Assumption
+from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, Finding
 from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_offsets
@@ -50,10 +55,11 @@ CODE = "mixed_epochs"
 SHARED_MARKER = FindingClass(
     CODE,
     "shared_marker",
-    (CRITICAL,),
+    (CRITICAL, MAJOR),
     PROVEN,
     "Records of an older epoch have no marker of their own, and get the outcome of a later transaction.",
     replaced_by=[zombie_write.AFTER_FENCE],
+    prevents_pass=Objection.UNCONFIRMED_REPAIR,
 )
 CLASSES = (SHARED_MARKER,)
 IF_COMMITTED = "If it did,"
@@ -89,14 +95,23 @@ def find(facts: Facts) -> Iterator[Finding]:
         if not _is_in_history(facts, txn)
     }
     unbroken = set(facts.select(UNBROKEN_SPANS, spans=sorted(spans.values())))
+    witnesses = find_agreeing_witnesses(facts) if txns else {}
     for txn, parts in by_epoch.items():
         if txn in spans and spans[txn] not in unbroken:
             continue
         unmarked = parts if txn.reason_code == Reason.LATER_EPOCH else parts[:-1]
         start = facts.copied_logs[txn.replica_id].deleted_below
         older = [part for part in unmarked if part.last_offset >= start]
-        if older or not parts:
+        witness = witnesses.get((txn.replica_id, txn.first_offset))
+        if witness and [part.producer_epoch for part in older] == [witness.min_epoch]:
+            yield _describe_excused(txn, older, witness)
+        elif older or not parts:
             yield _describe(txn, older)
+
+
+def is_excused(finding: Finding) -> bool:
+    """Whether a marker in another partition speaks for the outcome that its records have."""
+    return finding.is_of(SHARED_MARKER) and Assumption.PARTITION_WAS_ADDED in finding.assumes
 
 
 def _is_in_history(facts: Facts, txn: PartitionTxn) -> bool:
@@ -140,6 +155,26 @@ def _describe(txn: PartitionTxn, older: Sequence[EpochRecords]) -> Finding:
         ranges=ranges,
         producer_epoch=txn.min_epoch,
         until_ms=txn.marker_ms,
+    )
+
+
+def _describe_excused(
+    txn: PartitionTxn, older: Sequence[EpochRecords], witness: PartitionTxn
+) -> Finding:
+    finding = _describe(txn, older)
+    records = format_epoch_records(older)
+    outcome = "COMMIT" if txn.marker_type == ControlType.COMMIT else "ABORT"
+    evidence = f"Their epoch has its own {outcome} marker at {witness.name}@{witness.marker_offset}"
+    return replace(
+        finding,
+        severity=MAJOR,
+        assumes=[Assumption.PARTITION_WAS_ADDED],
+        title=f"{finding.title}, which seems to be their intended outcome",
+        explanation=f"Producer {txn.producer_id} wrote records of {records}, and they have no marker of their own. "
+        f"The {outcome} marker of a later epoch at offset {txn.marker_offset} has ended them. {evidence}. Under "
+        "transaction version 2, one epoch is one transaction. So it seems that only their marker was lost.",
+        advice=Advice(f"The records probably need no repair. {evidence}.", finding.advice),
+        places=[*finding.places, witness.cite(witness.marker_offset, "marker of the same epoch")],
     )
 
 

@@ -42,6 +42,11 @@ _DOUBTS = {
         DoubtKind.UNPROVEN_FAULT,
         "{topic}-{partition} has a sign of lost or repeated records. See finding {id}",
     ),
+    Objection.UNCONFIRMED_REPAIR: (
+        DoubtKind.UNPROVEN_FAULT,
+        "{topic}-{partition} lacks a marker, but its records seem to have the intended outcome. Confirm that, and "
+        "then suppress finding {id}",
+    ),
 }
 
 
@@ -105,6 +110,8 @@ def _holds(objection: Objection, finding: Finding, declared: Iterable[DeclaredAp
     match objection:
         case Objection.UNHEALTHY_LOG:
             return bool(finding.assumes) and finding.severity in (CRITICAL, MAJOR)
+        case Objection.UNCONFIRMED_REPAIR:
+            return finding.severity == MAJOR
         case Objection.OTHER_COUNT:
             return True  # Only a declaration gives such a finding.
         case Objection.PASSED_RECORDS:

@@ -320,3 +320,9 @@ def test_words_that_several_hangs_share_name_none_of_them(changes, name):
 
 def test_an_unknown_transactional_id_gets_no_name():
     assert "None" not in advise(SIGNS | EXPIRED | {"transactional_id": None})
+
+
+@pytest.mark.parametrize("outcome", [COMMITTED, UNKNOWN])
+def test_each_commit_warns_of_the_trace_that_it_leaves(outcome):
+    assert says(advise(outcome), texts.LATER_AUDIT)
+    assert not says(advise(outcome | EXPIRED), texts.LATER_AUDIT)

@@ -43,7 +43,7 @@ CLEANED = {"history_start_offset": 11}
 
 def find(txn=MIXED, unbroken_until=None, **log):
     results = {
-        PARTITION_TOTALS: [SimpleNamespace(has_mixed_epochs=True)],
+        PARTITION_TOTALS: [SimpleNamespace(has_mixed_epochs=True, may_lack_own_marker=False)],
         _MIXED: [txn],
         _EPOCH_RECORDS: lambda txns: EPOCHS if txns else [],
         UNBROKEN_SPANS: [UnbrokenSpan(1, 10, unbroken_until)],

@@ -4,7 +4,9 @@ from collections import Counter
 
 import pytest
 
+from pipeline.gate.unproven import list_unproven_doubts
 from pipeline.model.assumptions import Assumption
+from pipeline.settings.sections import Gate
 from schemas.codes import TXN_TOPIC
 from tests.support import builders, harness
 from tests.support.builders import ABORT, COMMIT, NOW_MS
@@ -134,3 +136,42 @@ def nights_without_witness(root, ending):
 def test_each_night_carries_the_assumption(nights_without_witness, expected):
     hang = {"epoch_mismatch": [Assumption.OUTCOME_AS_ELSEWHERE]}
     assert nights_without_witness == [hang, hang, expected, expected]
+
+
+REPAIRED = ("d0 C1 d1 d2 C3", "d1 C2")
+EXCUSES = {
+    "the same commit": (REPAIRED, "major"),
+    "another outcome": (("d0 C1 d1 d2 C3", "d1 A2"), "critical"),
+    "no earlier commit under version 2": (("d0 C0 d1 d2 C3", "d1 C2"), "critical"),
+    "a commit that kept the epoch": (("d0 C1 d1 d2 C3", "d1 C1 d1 C2"), "critical"),
+    "an abort that kept the epoch": (("d0 C1 d1 d2 C3", "d1 A1 d1 C2"), "critical"),
+    "a write after its own marker": (("d0 C1 C2 d1 d2 C3", "d1 C2"), "critical"),
+    "a further epoch": (("d0 C1 d1 d2 d3 C4", "d1 C2"), "critical"),
+    "the same abort": (("d0 C1 d1 d2 A3", "d1 A2"), "major"),
+    "an abort that may have fenced an older client": (("d0 C1 d2 d3 A4", "d2 A3"), "critical"),
+}
+
+
+@shared_fixture
+def shared_markers(root, histories):
+    (result,) = follow(read_histories(root, histories), codes=["mixed_epochs"])
+    return result.findings
+
+
+@pytest.mark.parametrize(("histories", "severity"), EXCUSES.values(), ids=list(EXCUSES))
+def test_another_marker_excuses_only_an_epoch_that_is_one_transaction(shared_markers, severity):
+    (finding,) = shared_markers
+    assert finding.severity == severity
+    assert (finding.certainty == "proven") == (severity == "critical")
+    assert bool(list_unproven_doubts([finding], Gate())) == (severity == "major")
+
+
+@shared_fixture
+def runs_around_witness(root):
+    alone = read_histories(root / "alone", REPAIRED[:1])
+    return follow(alone, read_histories(root / "both", REPAIRED), alone, codes=["mixed_epochs"])
+
+
+def test_an_excuse_corrects_a_stored_proof_and_outlasts_its_marker(runs_around_witness):
+    states = [(row.severity, row.status) for run in runs_around_witness for row in run.findings]
+    assert states == [("critical", "new"), ("major", "open"), ("major", "open")]

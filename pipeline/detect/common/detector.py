@@ -89,6 +89,7 @@ class Objection(Enum):
     DELETED_INPUT = auto()
     LONG_PAUSE = auto()
     UNHEALTHY_LOG = auto()
+    UNCONFIRMED_REPAIR = auto()
 
 
 class FindingClass(NamedTuple):

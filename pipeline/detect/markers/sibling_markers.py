@@ -22,6 +22,7 @@ from pipeline.replay.markers.outcome import Basis
 from pipeline.silver.facts import Facts
 from pipeline.silver.totals import (
     HAS_DATA,
+    HAS_MIXED_EPOCHS,
     IS_VERSION_2_COMMIT,
     MAY_LACK_OWN_MARKER,
     PARTITION_TOTALS,
@@ -74,6 +75,23 @@ class _Commit(NamedTuple):
     marker_epoch: int
 
 
+class _EpochMarkers(NamedTuple):
+    """What the markers around one epoch of a producer show.
+
+    Attributes:
+        follows_commit: A commit under version 2 began the epoch, so no other client can have had it.
+        is_shared: A marker ended records of the epoch without raising it.
+        ended_replica_ids: The logs with a marker of the next epoch. They have not lost it.
+    """
+
+    copy: int
+    producer_id: int
+    epoch: int
+    follows_commit: bool
+    is_shared: bool
+    ended_replica_ids: list[int]
+
+
 class _SeenOpen(NamedTuple):
     replica_id: int
     producer_id: int
@@ -93,7 +111,7 @@ _OF_SUSPECT_EPOCHS = Query(
             GROUP BY copy, producer_id, min_epoch
             HAVING count_if(marker_epoch - 1 = min_epoch AND max_epoch = min_epoch) > 0
                 AND count_if(marker_epoch = min_epoch AND marker_type = {ControlType.COMMIT:d}) = 0
-                AND count(DISTINCT coalesce(marker_type, -1)) > 1""",
+                AND (count(DISTINCT coalesce(marker_type, -1)) > 1 OR count_if({HAS_MIXED_EPOCHS}) > 0)""",
     },
     needs=("partition_txn",),
 )
@@ -122,6 +140,19 @@ _COMMITS_OF_EPOCHS = Query(
     needs=("markers",),
     inputs={"markers": "replica_id bigint, producer_id bigint, marker_epoch int"},
 )
+_EPOCH_MARKERS = Query(
+    _EpochMarkers,
+    f"""SELECT copy, producer_id, epoch,
+        count_if(marker_epoch = epoch AND {IS_VERSION_2_COMMIT}) > 0 AS follows_commit,
+        count_if(marker_epoch = epoch AND max_epoch = epoch AND {HAS_DATA}) > 0 AS is_shared,
+        collect_set(if(marker_epoch > epoch, replica_id, NULL)) AS ended_replica_ids
+    FROM {{partition_txn}} JOIN (SELECT *, explode(array(epoch, epoch + 1)) AS marker_epoch FROM {{epochs}})
+        USING (copy, producer_id, marker_epoch)
+    GROUP BY ALL""",
+    needs=("epochs",),
+    inputs={"epochs": "copy int, producer_id bigint, epoch int"},
+    span=Span.NIGHTS,
+)
 _SEEN_OPEN = Query(
     _SeenOpen,
     "SELECT * FROM {partition_txn} WHERE listed_start_ms IS NOT NULL",
@@ -145,6 +176,34 @@ def list_torn_siblings(facts: Facts) -> list[Siblings]:
         if pair.txn.alignment in _WITHOUT_FAULT
         and pair.txn.marker_type not in (None, pair.witness.marker_type)
     ]
+
+
+def find_agreeing_witnesses(facts: Facts) -> dict[tuple[int, int | None], PartitionTxn]:
+    """Finds the records that got from a later marker the outcome which their epoch has in another partition.
+
+    Returns that other transaction by the replica id and the first offset of the records. The result excuses them, so
+    it asks for more signs that their epoch was one transaction than an accusation does.
+    """
+    pairs = [
+        pair
+        for pair in _list_siblings(facts)
+        if pair.is_by_epoch and pair.txn.marker_type == pair.witness.marker_type
+    ]
+    get_epoch = attrgetter("copy", "producer_id", "min_epoch")
+    rows = facts.select(_EPOCH_MARKERS, epochs=sorted({get_epoch(pair.txn) for pair in pairs}))
+    by_epoch = {(row.copy, row.producer_id, row.epoch): row for row in rows}
+    witnesses = {}
+    for txn, witness, *_ in pairs:
+        markers = by_epoch[get_epoch(txn)]
+        # The older protocol also raises the epoch when it aborts a transaction of a fenced producer.
+        is_version_2 = witness.marker_type == ControlType.COMMIT or markers.follows_commit
+        if (
+            is_version_2
+            and not markers.is_shared
+            and txn.replica_id not in markers.ended_replica_ids
+        ):
+            witnesses[txn.replica_id, txn.first_offset] = witness
+    return witnesses
 
 
 def find_committed_hangs(facts: Facts) -> dict[PartitionTxn, Basis]:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from operator import attrgetter
 
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.detect import get_class, get_detector
+from pipeline.detect import get_class, get_detector, mixed_epochs
 from pipeline.detect.applications.classes import OVERTAKEN
 from pipeline.detect.applications.inferred.deleted_input import format_overtaken
 from pipeline.detect.common.detector import Lifetime, Objection, Repair
@@ -126,6 +126,11 @@ def knows_less(new: Proof, earlier: Proof) -> bool:
     if not earlier.is_lasting:
         has_lost_count = bool(earlier.finding.record_count) and not new.finding.record_count
         return is_less_severe and has_lost_count and is_about_group_records(earlier.finding)
+    if new.is_lasting and mixed_epochs.is_excused(new.finding) != mixed_epochs.is_excused(
+        earlier.finding
+    ):
+        # Here the milder finding has more evidence, which retention can take away.
+        return mixed_epochs.is_excused(earlier.finding)
     assumes_more = not new.is_proven and set(new.finding.assumes) > set(earlier.finding.assumes)
     return assumes_more or not new.is_lasting or is_less_severe
 
