@@ -17,7 +17,9 @@ from pipeline.coverage.copied_log import find_deleted_below
 from pipeline.coverage.doubts import read_doubts
 from pipeline.detect import fencing_storm
 from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
+from pipeline.detect.hangs.early_end import EarlyEnd, find_early_end
 from pipeline.detect.hangs.left_behind import SUBTASK_END, LastCommit, LeftBehind, find_left_behind
+from pipeline.detect.hangs.open_transactions import Timing
 from pipeline.gold.affected_ranges import list_possible_losses, load_ranges
 from pipeline.model.delivery import Delivery
 from pipeline.model.finding import INFO, Finding
@@ -106,6 +108,9 @@ class CopyTables:
             (row["topic"], row["partition"]): row for row in replicas if row["is_replayed"]
         }
         self.end_ms: int = max(row["read_until_ms"] or 0 for row in replicas)
+        self._fetch_started_ms = (
+            summary["coverage"].get("fetch_started_ms", 0) if self._has_fetch else 0
+        )
         self.log_dir: str = min(row["log_dir"] for row in replicas)
 
     @cached_property
@@ -332,6 +337,30 @@ class CopyTables:
             lambda _, name: self.find_application(name),
         )
         return {name: txn for (_, name), txn in left_behind.items()}
+
+    @cached_property
+    def early_ends(self) -> dict[int, EarlyEnd]:
+        """The open transactions that can be ended if their producer is gone, by producer id."""
+        timings = {
+            row["producer_id"]: Timing(row["start_ms"], row["txn_timeout_ms"])
+            for row in self.unfinished_transactions.values()
+            if row["outcome"] is None
+        }
+        if not timings:
+            return {}
+        open_txns = self._read_typed(
+            PartitionTxn, silver.PARTITION_TXN, is_open=[True], producer_id=list(timings)
+        )
+        ends = {}
+        for producer_id, txns in group_rows(open_txns, lambda txn: txn.producer_id).items():
+            if end := find_early_end(txns, timings[producer_id], is_redacted=self.is_redacted):
+                ends[producer_id] = end
+        return ends
+
+    def find_open_until(self, partition_txn: Row) -> int:
+        """Returns the last time at which an open transaction is known to have been open."""
+        replica = self.partitions.get((partition_txn["topic"], partition_txn["partition"]), {})
+        return max(replica.get("read_until_ms") or 0, self._fetch_started_ms)
 
     def _read_typed(
         self, row_type: type[RowT], table: Table, **only: Collection[Any]

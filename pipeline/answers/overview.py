@@ -66,7 +66,7 @@ def _describe_waiting(
             not is_proven,
             not is_hanging,
             row["judgement"] not in UNDECIDED,
-            not is_flink(copy, row),
+            not (is_flink(copy, row) or _is_old(copy, row)),
             is_internal,
             row["after_ms"] or copy.end_ms,
         )
@@ -119,6 +119,7 @@ def _classify(
         row["judgement"] in (*HANGING, *UNDECIDED)
         or (name_partition(row), row["first_offset"]) in hanging
         or row["transactional_id"] in slow_ids
+        or _is_old(copy, row)
         for row in blockers
     ):
         return WaitingKind.BLOCKED
@@ -127,6 +128,11 @@ def _classify(
     if any(is_flink(copy, row) or _is_two_phase(copy, row) for row in blockers):
         return WaitingKind.EXTERNAL
     return WaitingKind.ORDINARY
+
+
+def _is_old(copy: CopyTables, blocker: Row) -> bool:
+    end = copy.early_ends.get(blocker["producer_id"])
+    return end is not None and end.is_old(copy.find_open_until(blocker))
 
 
 def _is_two_phase(copy: CopyTables, blocker: Row) -> bool:

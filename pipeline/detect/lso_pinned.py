@@ -23,6 +23,7 @@ from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, FindingClass, Need
 from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS, PartitionTxn
+from pipeline.detect.hangs.early_end import EarlyEnd, select_early_ends
 from pipeline.detect.hangs.left_behind import select_left_behind
 from pipeline.detect.hangs.open_transactions import (
     ENDS_WITH_MARKER,
@@ -113,14 +114,15 @@ class Backlog(NamedTuple):
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each partition, about its oldest open transaction."""
-    open_txns = (
+    open_txns = [
         txn for txn in facts.select(UNUSUAL_TXNS) if txn.is_open and txn.first_offset is not None
-    )
+    ]
     by_replica = group_rows(
         sorted(open_txns, key=attrgetter("first_offset")), attrgetter("replica_id")
     )
     outlooks = list(list_outlooks(facts, [txns[0] for txns in by_replica.values()]))
     left_behind = select_left_behind(facts) if any(outlook.rescue for outlook in outlooks) else {}
+    early_ends = select_early_ends(facts, open_txns)
     # DeleteRecords or retention may have passed the beginning of the transaction.
     stable_offsets = {
         replica_id: max(txns[0].open_offset, facts.copied_logs[replica_id].copied_from)
@@ -135,6 +137,9 @@ def find(facts: Facts) -> Iterator[Finding]:
             overtaken := left_behind.get((txn.copy, txn.transactional_id or ""))
         ):
             waiting = overtaken.advise()
+        early_end = early_ends.get((txn.copy, txn.producer_id))
+        if early_end and early_end.is_old(_find_open_until(facts, outlook)):
+            waiting = Advice(_UNTIL, *early_end.list_steps())
         lso = stable_offsets[txn.replica_id]
         younger_count = len(by_replica[txn.replica_id]) - 1
         yield _describe_pin(
@@ -144,6 +149,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             backlogs[txn.replica_id],
             younger_count=younger_count + omitted[PartitionKey(txn.copy, txn.topic, txn.partition)],
             waiting=waiting,
+            early_end=early_end,
         )
 
 
@@ -207,6 +213,16 @@ def _explain_backlog(txn: PartitionTxn, backlog: Backlog) -> str:
     return f"read_committed consumers cannot read {at_least}{format_count(backlog.record_count, 'record')}{size}."
 
 
+def _find_open_until(facts: Facts, outlook: Outlook) -> int:
+    """Returns the last time at which a transaction is known to have been open."""
+    replica = facts.replica_by_id[outlook.txn.replica_id]
+    until_ms = replica.read_until_ms or 0
+    log = facts.coverage.partitions[replica.copy, replica.topic, replica.partition]
+    if outlook.seen or (log.is_current and not (replica.may_end_early or replica.is_one_instant)):
+        return max(until_ms, facts.config.copy_started_ms or 0)
+    return until_ms
+
+
 def _describe_pin(
     facts: Facts,
     outlook: Outlook,
@@ -215,21 +231,21 @@ def _describe_pin(
     *,
     younger_count: int,
     waiting: Advice,
+    early_end: EarlyEnd | None,
 ) -> Finding:
     txn = outlook.txn
     replica = facts.replica_by_id[txn.replica_id]
     severity, assumes = rate_open_transaction(txn.judgement, txn.reason_code)
     since_ms = txn.after_ms if txn.first_append_ms is None else txn.first_append_ms
-    until_ms = replica.read_until_ms or 0
-    log = facts.coverage.partitions[replica.copy, replica.topic, replica.partition]
-    if log.is_current and not (replica.may_end_early or replica.is_one_instant):
-        until_ms = max(until_ms, facts.config.copy_started_ms or 0)
+    until_ms = _find_open_until(facts, outlook)
     title, holder = introduce_pin(txn, lso, replica.log_end_offset)
     sentences = [f"{holder}. {_explain_backlog(txn, backlog)}"]
     if since_ms is not None and until_ms > since_ms:
         sentences.append(
             f"The transaction has been open for at least {format_span(until_ms - since_ms)}."
         )
+    if early_end and outlook.seen:
+        sentences.append(early_end.describe_silence(outlook.seen.last_timestamp_ms, until_ms))
     sentences.append(outlook.deadline)
     if younger_count:
         words = plural(younger_count, "younger transaction is", "younger transactions are")
@@ -248,7 +264,7 @@ def _describe_pin(
         severity=severity,
         assumes=assumes,
         title=title,
-        explanation=" ".join(sentences),
+        explanation=" ".join(filter(None, sentences)),
         advice=waiting if severity == INFO else Advice(END_IT),
         places=[txn.cite(txn.first_offset, "first batch of the open transaction")],
         ranges=[

@@ -40,6 +40,7 @@ class FetchCoverage(TypedDict, total=False):
 
     fetched: list[str]
     fetch_warnings: list[str]
+    fetch_started_ms: int
     fetched_ms: int
     fetch_limits: list[str]
     unread_settings: list[str]

@@ -160,11 +160,11 @@ def test_the_advice_without_a_proven_hang(seen, sentences):
 
 @pytest.mark.parametrize(
     ("seen", "claim"),
-    [(SEEN_ACTIVE, blocked.STILL_RUNNING), (SEEN_HIDDEN, blocked.NONE_KNOWN_TO_HANG)],
+    [(SEEN_ACTIVE, blocked.STILL_OPEN), (SEEN_HIDDEN, blocked.NONE_KNOWN_TO_HANG)],
 )
 def test_a_pass_claims_less_if_an_owner_is_hidden(seen, claim):
     assert select_said(
-        print_screen(ask(seen)), [blocked.STILL_RUNNING, blocked.NONE_KNOWN_TO_HANG]
+        print_screen(ask(seen)), [blocked.STILL_OPEN, blocked.NONE_KNOWN_TO_HANG]
     ) == [claim]
 
 

@@ -178,6 +178,24 @@ def test_the_overview_says_whether_a_wait_is_ordinary(
     assert overview["waiting_kind"] == kind
 
 
+@pytest.mark.parametrize(("age_ms", "kind"), [(60_000, "ordinary"), (60_001, "blocked")])
+def test_a_long_wait_before_the_fetch_is_not_ordinary(tmp_path, age_ms, kind):
+    start_ms = stored_output.START_MS
+    timing = {"start_ms": start_ms, "txn_timeout_ms": 900_000}
+    output = _write(
+        tmp_path,
+        {
+            "partition_txn": OPEN,
+            "transaction": ONGOING | timing,
+            "replica": {"read_until_ms": start_ms},
+        },
+    )
+    about = summary()
+    about["coverage"] = about["coverage"] | {"fetched": [], "fetch_started_ms": start_ms + age_ms}
+    overview = build_overview(RunTables(output, RUN_ID), about, [], lambda row: True)
+    assert overview["waiting_kind"] == kind
+
+
 def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypatch):
     rows = stored_output.tables()
     timeout = rows["coordinator"][3] | {"cause": "timeout", "outcome": 0}

@@ -195,3 +195,12 @@ def test_a_group_is_told_of_the_aborted_records_that_it_has_passed(
     _, result = _ask(tmp_path, rows, "billing")
     assert ("aborted_input" in list_codes(result)) == bool(counts)
     assert not counts or list_numbers(result, "Isolation") == counts
+
+
+@pytest.mark.parametrize(("outcome", "has_steps"), [(None, True), (1, False)])
+def test_only_an_undecided_transaction_can_be_ended_early(tmp_path, outcome, has_steps):
+    rows = build_rows()
+    rows["partition_history"][0] |= OPEN
+    rows["coordinator"][3] |= ONGOING | {"txn_timeout_ms": 900_000, "outcome": outcome}
+    _, result = _ask(tmp_path, rows, "billing")
+    assert ("end_early" in list_codes(result)) == has_steps

@@ -9,13 +9,19 @@ from functools import cached_property
 
 from rich.console import Console
 
-from pipeline.answers.live.hang_text import HangRow, print_hang_table, print_remedies
+from pipeline.answers.live.hang_text import (
+    HangRow,
+    print_early_end,
+    print_hang_table,
+    print_remedies,
+)
 from pipeline.cluster.visit.pending_commits import PendingCommits
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.fetches.visits import list_unanswered
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
 from pipeline.detect.hangs.advice import Hang
+from pipeline.detect.hangs.early_end import EarlyEnd, find_early_end, get_ongoing_timing
 from pipeline.detect.hangs.open_transactions import (
     HANGING,
     Outlook,
@@ -53,7 +59,10 @@ HIDDEN_OWNER = (
 UNDECIDED = "Do not abort it. It is not known whether it hangs, because {reason}."
 PROBABLY_HANGS = "It probably hangs, because {reason}."
 AGE_UNKNOWN = ", age unknown"
-STILL_RUNNING = "It is still running. "
+STILL_OPEN = "Consumers wait for it while it is open."
+_WHILE_IT_RUNS = (
+    "Do not abort it by hand. If its producer is running, it can still commit. {deadline}"
+)
 NONE_KNOWN_TO_HANG = "no transaction is known to hang"
 AUDIT_FOR_OUTCOME = "Run a full audit. It may prove whether the records were committed:"
 AUDIT_FOR_HANG = "Run a full audit. It may tell whether a transaction hangs:"
@@ -156,10 +165,11 @@ class Blocked:
             print_line(target, "For each group that cannot read its offset:", "bold")
             for step in lay_out_advice(unstable[0]):
                 print_step(target, step, "  ")
+        self._print_early_ends(target)
         if verdict is Verdict.PASSED and not legal:
             print_line(target, _NOTHING_HANGS, prefix=f"{COMMAND:9} ")
             print_whole(target, f"{'':9} {self.launcher} explain consumer stuck")
-        if verdict is Verdict.PASSED:
+        if verdict is Verdict.PASSED and not self._early_ends:
             scope = " --scope topics" if self.config.is_topic_scope else ""
             print_line(target, _CHECK_RECORDS, prefix=f"{COMMAND:9} ")
             print_whole(target, f"{'':9} {self.launcher} {self.own_options}{scope} --conf FILE")
@@ -186,8 +196,35 @@ class Blocked:
         return f"{text}, but {RECORDS_NOT_CHECKED}" if self.verdict is Verdict.PASSED else text
 
     def _describe_open(self, txn: OpenTransaction) -> str:
-        state = STILL_RUNNING if txn.owner else ""
-        return f"{self._introduce(txn)}. {state}{_advise_waiting(self._outlooks[txn])}"
+        state = f"{STILL_OPEN} " if txn.owner else ""
+        return f"{self._introduce(txn)}. {state}{self._explain_wait(txn)}"
+
+    def _explain_wait(self, txn: OpenTransaction) -> str:
+        outlook = self._outlooks[txn]
+        if (end := self._early_ends.get(txn.producer_id)) is None:
+            return _advise_waiting(outlook)
+        silence = end.describe_silence(txn.last_timestamp_ms, self.config.now_ms or 0)
+        return f"{silence} {_WHILE_IT_RUNS.format(deadline=outlook.deadline)}".lstrip()
+
+    @cached_property
+    def _early_ends(self) -> dict[int, EarlyEnd]:
+        """The ordinary transactions for which consumers have waited long, by producer id."""
+        ends = {}
+        for producer_id, seen in group_rows(self._outlooks, lambda txn: txn.producer_id).items():
+            txns = [self._outlooks[txn].txn for txn in seen]
+            timing = get_ongoing_timing(seen[0])
+            end = find_early_end(txns, timing, is_redacted=self.config.redact)
+            if end and end.is_old(self.config.now_ms):
+                ends[producer_id] = end
+        return ends
+
+    def _print_early_ends(self, target: Console) -> None:
+        ends = sorted(self._early_ends.values(), key=lambda end: end.start_ms)
+        if ends:
+            print_early_end(target, ends[0], self.address)
+        if others := [f"{end.transactional_id} (start time {end.start_ms})" for end in ends[1:]]:
+            names = ", ".join(shorten(others, MAX_SHOWN, _REST))
+            print_labelled(target, [("Note", f"The same steps apply to {names}.")])
 
     def _count_faults(self) -> str:
         counts = []
@@ -275,6 +312,8 @@ class Blocked:
         if txn.hidden_since_ms is not None and self.config.now_ms is not None:
             age_ms = self.config.now_ms - txn.hidden_since_ms
             text += f", open for at least {format_span(age_ms)}" if age_ms > 0 else AGE_UNKNOWN
+        elif (end := self._early_ends.get(txn.producer_id)) and self.config.now_ms is not None:
+            text += f", open for {format_span(self.config.now_ms - end.start_ms)}"
         return text
 
     def _list_doubts(self) -> list[Doubt]:
@@ -335,14 +374,15 @@ class Blocked:
     def _list_findings(self) -> list[Finding]:
         oldest = {(txn.topic, txn.partition): txn for txn in reversed(self._outlooks)}
         completed = self._list_unstable()
-        for txn, outlook in self._outlooks.items():
+        for txn in self._outlooks:
             for code, finding in self._describe(txn, txn is oldest[txn.topic, txn.partition]):
                 finding = findings.complete_finding(code, finding, txn.broker)
-                advice = (
-                    finding.advice.fill_address(*self.address) if self.address else finding.advice
-                )
+                advice = finding.advice
                 if finding.severity == INFO:
-                    advice = Advice(_advise_waiting(outlook))
+                    end = self._early_ends.get(txn.producer_id)
+                    advice = Advice(self._explain_wait(txn), *(end.list_steps() if end else ()))
+                if self.address:
+                    advice = advice.fill_address(*self.address)
                 completed.append(
                     replace(finding, advice=advice, refuted_by=_REFUTED_BY, status="new")
                 )

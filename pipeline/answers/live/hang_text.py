@@ -10,6 +10,7 @@ from typing import NamedTuple
 from rich.console import Console
 
 from pipeline.detect.hangs.advice import Hang
+from pipeline.detect.hangs.early_end import EarlyEnd
 from pipeline.model.advice import Step, are_plain, fill_command, number_steps
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count, sanitise
@@ -83,6 +84,25 @@ def print_remedies(
         target.print()
 
 
+def print_early_end(target: Console, end: EarlyEnd, address: tuple[str, str | None] | None) -> None:
+    target.print()
+    print_line(target, "If the consumers cannot wait for the deadline:", "bold")
+    for step in number_steps(end.list_steps()):
+        print_step(target, step._replace(command=None), "  ")
+        if step.command:
+            command = fill_command(step.command, *address) if address else step.command
+            indent = "  " + " " * len(step.mark)
+            _print_command(target, command, indent, is_plain=are_plain(end.transactional_id))
+    target.print()
+
+
+def _print_command(target: Console, command: str, indent: str, *, is_plain: bool) -> None:
+    if is_plain:
+        print_step(target, Step("", command), indent)
+    else:  # A shell or a reader could misread a name, so this is not offered as a line to copy.
+        print_line(target, CHECK_QUOTING.format(command=command), prefix=indent)
+
+
 def _name_place(hang: Hang) -> str:
     return f"{hang.outlook.txn.name}@{hang.outlook.txn.first_offset}"
 
@@ -130,9 +150,6 @@ def _print_steps(
         scope = "" if is_clear else _name_scope(places[words], list(map(_name_place, hangs)))
         print_step(target, Step(scope + step.text, number=step.number), "  ")
         for command, is_plain in commands[words].items():
-            if is_plain:
-                print_step(target, Step("", command), indent)
-            else:  # A shell or a reader could misread a name, so this is not offered as a line to copy.
-                print_line(target, CHECK_QUOTING.format(command=command), prefix=indent)
+            _print_command(target, command, indent, is_plain=is_plain)
         if step.cases:
             print_line(target, " ".join(step.cases), prefix=indent)

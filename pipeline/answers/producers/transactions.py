@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pipeline.answers.answer import Cause, Part, decide, weigh
+from pipeline.answers.answer import Cause, Fact, Part, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect import hanging_transaction
+from pipeline.detect.hangs.early_end import EarlyEnd
 from pipeline.detect.hangs.left_behind import LEFT_BEHIND
 from pipeline.detect.hangs.open_transactions import HANGING
 from pipeline.model.advice import ANY_CLUSTER, Step
@@ -18,6 +19,7 @@ from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
 from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.reasons import SENTENCES, Reason
 from pipeline.report.words import Row, format_utc, name_partition
+from schemas import bronze
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
 
 _UNDECIDED_CAUSES: tuple[Cause[bool], ...] = (
@@ -107,6 +109,8 @@ def advise_on_open(copy: CopyTables, open_rows: Sequence[Row]) -> Iterator[Part]
         kinds = tuple(part.kind for part in parts if isinstance(part, Step))
         if kinds not in advised:
             advised.add(kinds)
+            if end := copy.early_ends.get(row["producer_id"]):
+                yield from _describe_silence(copy, row, end)
             yield from parts
 
 
@@ -121,6 +125,12 @@ def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
                 "checkpoint. Check that the job runs and completes its checkpoints."
             )
             return [Step(text, kind="restore_job")]
+        if end := copy.early_ends.get(row["producer_id"]):
+            text = f"Do not abort {subject} by hand, because its producer can still commit it if it is running."
+            return [
+                Step(text, kind="wait"),
+                *(step._replace(kind="end_early") for step in end.list_steps()),
+            ]
         text = (
             f"Do not abort {subject} by hand, because its producer can still commit it. Check that the producer "
             "is running."
@@ -135,6 +145,16 @@ def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
     replica = copy.partitions[row["topic"], row["partition"]]
     is_broken = replica["is_damaged"] or row["reason_code"] == Reason.BROKEN_LOG
     return [weigh(f"{subject} has no marker", _UNDECIDED_CAUSES, is_broken), advise_blocked()]
+
+
+def _describe_silence(copy: CopyTables, row: Row, end: EarlyEnd) -> Iterator[Fact]:
+    batches = copy.read(
+        bronze.BATCH, replica_id=[row["replica_id"]], last_offset=[row["last_offset"]]
+    )
+    timestamp_ms = next(batches, {}).get("max_timestamp_ms") or 0
+    until_ms = copy.find_open_until(row)
+    if end.is_old(until_ms) and (text := end.describe_silence(timestamp_ms, until_ms)):
+        yield Fact("Producer", f"{name_partition(row)}: {text}")
 
 
 def advise_blocked() -> Step:

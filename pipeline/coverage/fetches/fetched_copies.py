@@ -54,6 +54,9 @@ def summarise_fetch(plan: Plan) -> FetchCoverage:
     return {
         "fetched": list(describe_fetch(notes)),
         "fetch_warnings": list(describe_fetch(notes, with_routine=False)),
+        "fetch_started_ms": min(
+            disk.manifest.started_ms for disk in plan.log_dirs if disk.manifest
+        ),
         "fetched_ms": max(ends_ms),
         "fetch_limits": list_limits(notes, (disk.visit for disk in plan.log_dirs if disk.visit)),
         "unread_settings": sorted(

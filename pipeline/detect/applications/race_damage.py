@@ -91,8 +91,8 @@ def _add_race(finding: Finding, starts: Sequence[WrongStart]) -> Finding:
     newest = starts[-1]
     sentences = [
         finding.explanation,
-        *map(_describe_start, newest_starts),
         *([_GOES_BACK] if any(wrong.is_after_abort for wrong in starts) else []),
+        *map(_describe_start, newest_starts),
         "A broker with KAFKA-17507 can serve such an offset. An application that keeps its own positions can leave "
         "the same logs, so this cause is not proven.",
     ]

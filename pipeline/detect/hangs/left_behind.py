@@ -17,8 +17,8 @@ from pipeline.detect.common.rows import (
     PartitionTxn,
 )
 from pipeline.detect.hangs.advice_texts import DUMP_IS_NO_REASON
-from pipeline.model.advice import Advice, Step, make_command
-from pipeline.model.escaping import quote_words
+from pipeline.detect.hangs.early_end import HOW_TO_FENCE, format_describe, format_terminate
+from pipeline.model.advice import Advice, Step
 from pipeline.model.query import Query, Span
 from pipeline.replay.application import FLINK_SINK_ID, IdentifiedApplication
 from pipeline.replay.markers.labels import TxnJudgement
@@ -29,7 +29,6 @@ from schemas.codes import TWO_PHASE_TIMEOUT_MS
 
 _MIN_AGE_MS = 30_000
 """Producers that only have similar ids overtake each other all the time, but not by so much."""
-_TOOL = "kafka-transactions.sh"
 LEFT_BEHIND = (
     "Transactional ids with the same prefix and subtask have committed later transactions. If this is a "
     "Flink job, the job has moved on and left this transaction behind, and a restore will not commit it."
@@ -47,20 +46,16 @@ class LeftBehind(NamedTuple):
         """Returns how to end it early."""
         if self.is_from_text:
             return [Step(f"{DUMP_IS_NO_REASON} To get the steps, audit the running cluster.")]
-        name = quote_words(self.transactional_id)
         return [
             Step(
                 "You can end the transaction before its deadline. This aborts its records permanently, as the "
                 "deadline would, so they are lost unless the job wrote them again. First make sure that the id "
                 f"belongs to a Flink job, and that the transaction is still Ongoing with start time {self.start_ms}:",
-                make_command(_TOOL, "describe", f"--transactional-id={name}").command,
+                format_describe(self.transactional_id),
             ),
             Step(
-                "Only if both are true, fence the id. Call initTransactions with this id in any producer, or use "
-                "the tools of Kafka 4.1 or later:",
-                make_command(
-                    _TOOL, "forceTerminateTransaction", f"--transactionalId={name}"
-                ).command,
+                f"Only if both are true, fence the id. {HOW_TO_FENCE}",
+                format_terminate(self.transactional_id),
             ),
         ]
 

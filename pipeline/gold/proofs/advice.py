@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pipeline.detect import hanging_transaction
+from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.detector import Repair
 from pipeline.gold.proofs.proof import Proof
 from pipeline.model.advice import Advice, Step
@@ -49,6 +49,8 @@ def recall_advice(proof: Proof) -> Advice:
             offsets = f"{finding.first_offset}..{proof.outcome.last_offset}"
             return Advice(fact.format(offsets=offsets), NEXT_MARKER, AUDIT_AGAIN)
         return Advice(ABORT_NOT_CHECKED, AUDIT_AGAIN)
+    if finding.code == lso_pinned.CODE and finding.advice.commands:
+        return Advice() if finding.end_reason else Advice(ABORT_NOT_CHECKED, AUDIT_AGAIN)
     if isinstance(proof.lifetime, Repair) and not finding.end_reason:
         return Advice(
             "This run could not check whether the fault was repaired.",
