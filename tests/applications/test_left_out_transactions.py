@@ -88,7 +88,7 @@ REPLAY = write(50, 4, is_replay=True)
 def test_what_a_count_leaves_out_is_in_its_ranges(transactions, is_lower_bound, expected):
     (imbalance,) = list_imbalances(*transactions)
     ranges = imbalance_ranges.ImbalanceRanges(
-        make_facts(give_results({})), [imbalance]
+        replace(make_facts(give_results({})), night=None), [imbalance]
     ).list_ranges(imbalance)
     assert [(row.first_offset, row.last_offset, row.is_exact) for row in ranges] == expected
     assert (

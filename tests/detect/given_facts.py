@@ -84,7 +84,9 @@ def make_facts(select, logs=(), *, log_dirs=(), segments=(), kafka_version=None,
         coverage=Coverage({}, {}, coordinators, Tolerances()),
         newest={},
         select=select,
-        night=SimpleNamespace(logs={log.replica.replica_id: log.night for log in logs}),
+        night=SimpleNamespace(
+            previous_run_id=None, logs={log.replica.replica_id: log.night for log in logs}
+        ),
         logs=list(logs),
         **fields,
     )

@@ -241,7 +241,7 @@ class Hang:
         yield from self._save()
         if self._txn.can_commit:
             yield Step(f"Do not abort. {self._explain_wrong_abort()}", stage=Stage.COST)
-            yield self._finish_commit(texts.FINISH_COMMIT)
+            yield self._finish_commit(f"{texts.FINISH_COMMIT} {texts.LATER_AUDIT}")
             return
         yield Step(self._fill(texts.ABORT_AND_RESTORE), stage=Stage.COST)
         yield from self._check_and_abort(texts.ABORT_IF_ALLOWED)
@@ -274,7 +274,7 @@ class Hang:
         wrong_commit = (
             texts.COMMIT_MAY_SKIP_INPUT if self.is_offsets else texts.COMMIT_MAY_SHOW_TOO_MUCH
         )
-        costs = f"{self._explain_wrong_abort()} {wrong_commit}"
+        costs = f"{self._explain_wrong_abort()} {wrong_commit} {texts.LATER_AUDIT}"
         if basis.points_to_commit:
             yield Step(f"Do not abort. {costs}", stage=Stage.COST)
             yield self._finish_commit(self._fill(texts.COMMIT_UNLESS_REFUTED))
@@ -372,7 +372,6 @@ class Hang:
                 "If it will not, make sure that it is stopped. Then start a producer with the same "
                 f"transactional.id, and commit {by_hand}.",
                 *([] if self.outlook.are_records_deleted else [texts.KEEP_SAVED_FILE]),
-                texts.LATER_AUDIT,
             ),
             stage=Stage.COMMIT,
         )

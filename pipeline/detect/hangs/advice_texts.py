@@ -100,10 +100,7 @@ COMMIT_IF_CHOSEN = "If you choose to commit, this is your last step."
 WITH_OFFSETS = "offsets of the same group"
 WITH_RECORD = "a record for that partition"
 KEEP_SAVED_FILE = "If an ABORT marker comes first, you need the saved file."
-LATER_AUDIT = (
-    "After the commit, an audit may still report mixed_epochs or a missing marker here, because the log keeps that "
-    "trace. If the commit was right, suppress that finding."
-)
+LATER_AUDIT = "An audit may then show mixed_epochs or marker_audit."
 ABORT_IF_ALLOWED = "If the check allows it, abort the transaction"
 ABORT_IF_CHOSEN = "If you choose to abort and the check allows it, abort the transaction"
 RESEND_SAVED_RECORDS = (

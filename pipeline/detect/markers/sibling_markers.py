@@ -81,7 +81,7 @@ class _EpochMarkers(NamedTuple):
     Attributes:
         follows_commit: A commit under version 2 began the epoch, so no other client can have had it.
         is_shared: A marker ended records of the epoch without raising it.
-        ended_replica_ids: The logs with a marker of the next epoch. They have not lost it.
+        ended_partitions: Those with a marker of the next epoch. They have not lost it.
     """
 
     copy: int
@@ -89,7 +89,7 @@ class _EpochMarkers(NamedTuple):
     epoch: int
     follows_commit: bool
     is_shared: bool
-    ended_replica_ids: list[int]
+    ended_partitions: list[str]
 
 
 class _SeenOpen(NamedTuple):
@@ -145,7 +145,7 @@ _EPOCH_MARKERS = Query(
     f"""SELECT copy, producer_id, epoch,
         count_if(marker_epoch = epoch AND {IS_VERSION_2_COMMIT}) > 0 AS follows_commit,
         count_if(marker_epoch = epoch AND max_epoch = epoch AND {HAS_DATA}) > 0 AS is_shared,
-        collect_set(if(marker_epoch > epoch, replica_id, NULL)) AS ended_replica_ids
+        collect_set(if(marker_epoch > epoch, concat(topic, '-', partition), NULL)) AS ended_partitions
     FROM {{partition_txn}} JOIN (SELECT *, explode(array(epoch, epoch + 1)) AS marker_epoch FROM {{epochs}})
         USING (copy, producer_id, marker_epoch)
     GROUP BY ALL""",
@@ -197,11 +197,7 @@ def find_agreeing_witnesses(facts: Facts) -> dict[tuple[int, int | None], Partit
         markers = by_epoch[get_epoch(txn)]
         # The older protocol also raises the epoch when it aborts a transaction of a fenced producer.
         is_version_2 = witness.marker_type == ControlType.COMMIT or markers.follows_commit
-        if (
-            is_version_2
-            and not markers.is_shared
-            and txn.replica_id not in markers.ended_replica_ids
-        ):
+        if is_version_2 and not markers.is_shared and txn.name not in markers.ended_partitions:
             witnesses[txn.replica_id, txn.first_offset] = witness
     return witnesses
 

@@ -6,6 +6,7 @@ from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.detector import Repair
 from pipeline.gold.proofs.proof import Proof
 from pipeline.model.advice import Advice, Step
+from pipeline.model.finding import INFO
 from pipeline.replay.markers.outcome import Basis
 from schemas.gold import END_REASONS, EndReason
 
@@ -49,7 +50,7 @@ def recall_advice(proof: Proof) -> Advice:
             offsets = f"{finding.first_offset}..{proof.outcome.last_offset}"
             return Advice(fact.format(offsets=offsets), NEXT_MARKER, AUDIT_AGAIN)
         return Advice(ABORT_NOT_CHECKED, AUDIT_AGAIN)
-    if finding.code == lso_pinned.CODE and finding.advice.commands:
+    if finding.code == lso_pinned.CODE and finding.severity == INFO and finding.advice.commands:
         return Advice() if finding.end_reason else Advice(ABORT_NOT_CHECKED, AUDIT_AGAIN)
     if isinstance(proof.lifetime, Repair) and not finding.end_reason:
         return Advice(
