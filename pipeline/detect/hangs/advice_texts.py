@@ -66,8 +66,7 @@ COMMIT_MAY_SKIP_INPUT = (
     "input."
 )
 COMMIT_MAY_SHOW_TOO_MUCH = (
-    "If you commit, consumers see all these records, including any that the "
-    "application never committed."
+    "If you commit, consumers see all these records, even ones that were never committed."
 )
 ABORT_MAY_REPEAT_INPUT = (
     "If you abort, the offsets are discarded. If the application had committed them, the group then processes "
@@ -100,7 +99,7 @@ COMMIT_IF_CHOSEN = "If you choose to commit, this is your last step."
 WITH_OFFSETS = "offsets of the same group"
 WITH_RECORD = "a record for that partition"
 KEEP_SAVED_FILE = "If an ABORT marker comes first, you need the saved file."
-LATER_AUDIT = "An audit may then show mixed_epochs or marker_audit."
+LATER_AUDIT = "Audits may then show mixed_epochs or marker_audit."
 ABORT_IF_ALLOWED = "If the check allows it, abort the transaction"
 ABORT_IF_CHOSEN = "If you choose to abort and the check allows it, abort the transaction"
 RESEND_SAVED_RECORDS = (
