@@ -51,7 +51,7 @@ from pipeline.report.timeline.build import Timeline, build_timelines
 from pipeline.report.words import join_some
 from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary, select_judged
 from pipeline.settings.patterns import suggest
-from pipeline.storage import commits, store, unfinished
+from pipeline.storage import commits, store, threads, unfinished
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.stored import read_completed_runs
 from schemas import bronze, gold
@@ -320,12 +320,18 @@ def _list_runs(output: str) -> list[StoredRun]:
 
     Copying an output changes the times of its files, so `gold.run` orders the runs of one root.
     """
-    runs = [
-        (file.modified_ns, StoredRun(root, folder.name))
+    folders = [
+        (root, folder.name)
         for root in (output, *self_check.list_roots(output))
         for folder in store.list_folder(store.join(root, "runs"))
         if folder.is_folder
-        for file in store.list_folder(store.join(root, "runs", folder.name))
+    ]
+    addresses = [store.join(root, "runs", name) for root, name in folders]
+    listings = threads.map_requests(store.list_folder, addresses, output)
+    runs = [
+        (file.modified_ns, StoredRun(*folder))
+        for folder, files in zip(folders, listings, strict=True)
+        for file in files
         if file.name == "findings.jsonl"
     ]
     by_time = [run for _, run in sorted(runs, reverse=True)]

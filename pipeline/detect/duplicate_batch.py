@@ -77,7 +77,7 @@ _UNCOMMITTED_BATCHES = Query(
     _UncommittedBatch,
     f"""SELECT /*+ BROADCAST(batch) */ replica_id, `offset`, is_open
     FROM {{partition_txn}} JOIN {{batches}} AS batch USING (replica_id, producer_id)
-    WHERE (is_open OR marker_type = {CONTROL_ABORT:d})
+    WHERE :batches AND (is_open OR marker_type = {CONTROL_ABORT:d})
         AND `offset` BETWEEN first_offset AND coalesce(marker_offset, `offset`)""",
     needs=("batches",),
     inputs={"batches": "replica_id bigint, producer_id bigint, offset bigint"},

@@ -116,7 +116,7 @@ _EXPIRIES = Query(
     """
     WITH entry AS (
         SELECT replica_id, end_offset, producer_id FROM {sidecar} LEFT SEMI JOIN {gaps} USING (replica_id)
-        WHERE entry_kind = 'producer_snapshot'
+        WHERE :gaps AND entry_kind = 'producer_snapshot'
     ), spanned AS (
         SELECT * FROM {gaps} JOIN (SELECT DISTINCT replica_id, end_offset FROM entry) USING (replica_id)
         WHERE previous_offset < end_offset AND end_offset <= `offset`

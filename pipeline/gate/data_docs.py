@@ -25,7 +25,7 @@ from pipeline.gate.checkpoint import create_context
 from pipeline.gate.result import Checked
 from pipeline.model.errors import AuditError
 from pipeline.model.text import sanitise
-from pipeline.storage import store
+from pipeline.storage import store, threads
 
 _FOLDER = "data_docs"
 _AS_TEXT = str.maketrans({sign: f"&#{ord(sign)};" for sign in "&<>\"'`$[]{}*\\"})
@@ -65,8 +65,11 @@ def write_data_docs(checks: Sequence[Checked], run_folder: str, run_id: str, as_
         folder = store.join(run_folder, _FOLDER)
         if store.exists(folder):
             store.remove_folder(folder)
-        for file in filter(Path.is_file, Path(site).rglob("*")):
+
+        def upload(file: Path) -> None:
             store.write_bytes(store.join(folder, *file.relative_to(site).parts), file.read_bytes())
+
+        threads.map_requests(upload, filter(Path.is_file, Path(site).rglob("*")), folder)
     return f"{_FOLDER}/index.html"
 
 

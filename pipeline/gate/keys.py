@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from pipeline.gate.profile import ENTRIES, TABLES, map_shares, to_numbers
 from pipeline.model.query import Query, Select
+from pipeline.storage import data_files
 from pipeline.storage.commits import DataFile
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.search import Search
@@ -83,7 +84,7 @@ def _check_share(table: Table, files: list[DataFile]) -> _Share:
     search = Search(table, _list_hashed_columns(table))
     ranges: dict[Log, list[Range]] = defaultdict(list)
     hashes = bytearray()
-    for file in files:
+    for file in data_files.read_ahead(files):
         in_file: dict[Log, list[Range]] = defaultdict(list)
         for piece in search.read([file]):
             hashes += _hash_rows(piece).data

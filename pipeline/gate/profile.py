@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 
 import schemas
 from pipeline.ingest.entry import RowOrigin, parse_details
-from pipeline.storage import parquet, workers
+from pipeline.storage import data_files, parquet, threads, workers
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from pipeline.storage.workers import Result
@@ -103,8 +103,11 @@ def map_shares(
     ]
     decoded = [table for table, _ in shares if not table.why_key_unchecked]
     has_large_table = len(decoded) > len(set(decoded))
-    run = workers.run_tasks if has_large_table else map
-    results = run(lambda share: function(*share), shares)
+    results: Iterable[Result]
+    if has_large_table and workers.is_distributed(shares):
+        results = workers.run_tasks(lambda share: function(*share), shares)
+    else:
+        results = threads.map_requests(lambda share: function(*share), shares, tables.output)
     return zip((table for table, _ in shares), results, strict=True)
 
 
@@ -113,7 +116,10 @@ def build_profile(tables: RunTables) -> TablesProfile:
     totals = {table: TableCounts() for table in TABLES}
     for table, counts in map_shares(_count_share, TABLES, tables):
         totals[table].add(counts)
-    stored_types = {table: _read_types(table, tables.scan(table).files) for table in TABLES}
+    types = threads.map_requests(
+        lambda table: _read_types(table, tables.scan(table).files), TABLES, tables.output
+    )
+    stored_types = dict(zip(TABLES, types, strict=True))
     columns = ("replica_id", "topic", "is_replayed")
     replicas = tables.read(silver.REPLICA, columns)
     replica_by_id = {row["replica_id"]: row for row in replicas.to_pylist()}
@@ -141,7 +147,7 @@ def _read_types(table: Table, files: Sequence[DataFile]) -> dict[str, str]:
     if files:
         types = {column.name: types[column.name] for column in table.columns if column.nullable}
         types |= dict.fromkeys(files[0].partition, pa.string())
-        with parquet.open_file(files[0].address) as file:
+        with data_files.open_file(files[0]) as file:
             types |= {member.name: member.type for member in file.schema_arrow}
     return {name: format_type(types[name]) for name in table.names if name in types}
 
@@ -207,8 +213,8 @@ def _find_columns_to_check(table: Table, files: list[DataFile]) -> tuple[set[str
     required -= set(_IN_FOLDER_NAMES)
     with_nulls: set[str] = set()
     with_other_values: set[str] = set()
-    for file in files:
-        with parquet.open_file(file.address) as source:
+    for file in data_files.read_ahead(files):
+        with data_files.open_file(file) as source:
             footer = source.metadata
         for group in map(footer.row_group, range(footer.num_row_groups)):
             chunks = map(group.column, range(group.num_columns))

@@ -9,6 +9,23 @@ from pipeline.silver.times import HOUR_MS
 from pipeline.tables.queries import chain_views
 from schemas.codes import GROUP_RECORDS
 
+COMMIT_COLUMNS = (
+    "copy",
+    "topic",
+    "partition",
+    "group_id",
+    "outcome",
+    "committed_offset",
+    "record_offset",
+)
+GROUP_RECORD_COLUMNS = (
+    "replica_id",
+    "base_offset",
+    "max_timestamp_ms",
+    "record_type",
+    "group_id",
+    "generation_or_epoch",
+)
 _METRICS = {
     "generation": f"""
         SELECT replica_id, group_id, max_timestamp_ms, generation_or_epoch AS number,

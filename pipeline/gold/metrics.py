@@ -8,7 +8,7 @@ from __future__ import annotations
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.gold.group_metrics import compute_group_metrics
+from pipeline.gold.group_metrics import COMMIT_COLUMNS, GROUP_RECORD_COLUMNS, compute_group_metrics
 from pipeline.gold.transaction_figures import measure_ids
 from pipeline.replay.application import identify_application
 from pipeline.silver.run import Run
@@ -31,6 +31,22 @@ _REPLICA_COLUMNS = (
     "is_replayed",
     "log_end_offset",
     "read_until_ms",
+)
+_TRANSACTION_COLUMNS = (
+    "copy",
+    "coordinator_partition",
+    "transactional_id",
+    "producer_epoch",
+    "prepare_epoch",
+    "outcome",
+    "cause",
+    "start_ms",
+    "ongoing_ms",
+    "prepare_ms",
+    "prepare_leader_epoch",
+    "complete_ms",
+    "complete_leader_epoch",
+    "is_ended",
 )
 _APPLICATION = f"coalesce(label, '{OTHER}') AS application"
 
@@ -97,7 +113,7 @@ def write_metrics(run: Run) -> None:
     """Replaces the run's rows of `gold.metric`."""
     replicas = run.read(silver.REPLICA, _REPLICA_COLUMNS)
     rows = compute_metrics(
-        run.read(silver.TRANSACTION),
+        run.read(silver.TRANSACTION, _TRANSACTION_COLUMNS),
         run.read(
             silver.TRANSACTION_PARTITION, ("copy", "transactional_id", "prepare_ms", "marker_ms")
         ),
@@ -107,8 +123,8 @@ def write_metrics(run: Run) -> None:
     )
     sources = silver.COMMITTED_OFFSET, bronze.GROUP_METADATA
     if any(run.tables.scan(table).files for table in sources):
-        commits = run.read(sources[0])
-        group_records = run.read(sources[1])
+        commits = run.read(sources[0], COMMIT_COLUMNS)
+        group_records = run.read(sources[1], GROUP_RECORD_COLUMNS)
         rows = rows.unionByName(compute_group_metrics(replicas, commits, group_records))
     if run.config.pipelines:
         copy = min((log.copy for log in run.replicas), default=0)

@@ -46,7 +46,7 @@ _SPANS = Query(
     FROM (
         SELECT /*+ BROADCAST(shown) */ *, marker_offset div width AS stretch,
             coalesce(coalesce({LENGTH}, -1) - marker_offset % width / width, -first_offset) AS weight
-        FROM {{partition_txn}} JOIN {{shown}} AS shown USING (replica_id) WHERE {HAS_DATA}
+        FROM {{partition_txn}} JOIN {{shown}} AS shown USING (replica_id) WHERE :shown AND {HAS_DATA}
     ) GROUP BY line, stretch
     """,
     needs=("shown",),

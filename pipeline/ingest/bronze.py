@@ -15,7 +15,8 @@ from pipeline.ingest.segment_stats import Row, find_disjointed, merge_parts, res
 from pipeline.inputs.inventory import Plan, Skipped
 from pipeline.inputs.text_flaws import FlawedLines, describe_flaws, merge_flaws
 from pipeline.model import row_limit
-from pipeline.storage.parquet import KIND, open_file
+from pipeline.storage import data_files
+from pipeline.storage.parquet import KIND
 from pipeline.tables import stored
 from schemas import bronze
 
@@ -96,8 +97,8 @@ def limit_places(rows: Iterable[Row]) -> list[Unreadable]:
 
 def read_details(output: str, run_id: str, kind: str) -> Iterator[Row]:
     """Reads the rows of a small kind that belong to replicas, from the files that were just written."""
-    for file in stored.list_files(bronze.ENTRY, output, run_id):
-        if file.partition[KIND] == kind:
-            with open_file(file.address) as source:
-                for rows in map(parse_details, source.iter_batches()):
-                    yield from (row for row in rows if row["replica_id"] != WHOLE_LOG_DIR)
+    files = stored.list_files(bronze.ENTRY, output, run_id)
+    for file in data_files.read_ahead(file for file in files if file.partition[KIND] == kind):
+        with data_files.open_file(file) as source:
+            for rows in map(parse_details, source.iter_batches(use_threads=False)):
+                yield from (row for row in rows if row["replica_id"] != WHOLE_LOG_DIR)

@@ -135,6 +135,7 @@ def list_tasks(
         lambda pair: _split_task(part_bytes, *pair),
         [(log, shared[_get_place(log), log.size]) for log in large],
         lambda pair: estimate_cost(pair[0].path, pair[0].size // part_bytes),
+        lambda pair: pair[0].path,
     ):
         tasks += parts
     return sorted(tasks, key=lambda task: (task.name, task.path, task.start))

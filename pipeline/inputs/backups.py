@@ -89,7 +89,7 @@ def _find_copied(
         if key in keys
     ]
     paths = sorted(path for _, _, path in suspects + originals) if originals else []
-    batches = dict(zip(paths, map_files(_identify_first_batch, paths, _estimate_scan_cost)))
+    batches = dict(zip(paths, map_files(_identify_first_batch, paths, _estimate_scan_cost, str)))
     names = defaultdict(set)
     for folder, key, path in originals:
         names[key, batches[path]].add(_format_name(folder))

@@ -33,7 +33,8 @@ def skip_stale_partitions(
     folders = [folder for group in groups for folder in group]
     epochs = {path: max(entries)[0] if entries else -1 for path, entries in leader_epochs.items()}
     logs = {folder.path: log for folder in folders if (log := folder.find_newest_log())}
-    ends = dict(zip(logs, map_files(_read_log_end, logs.values(), _estimate_log_cost)))
+    offsets = map_files(_read_log_end, logs.values(), _estimate_log_cost, lambda log: log[1].path)
+    ends = dict(zip(logs, offsets))
     why = "of which another log directory of the same broker has a newer state"
     for group in groups:
         group.sort(key=lambda folder: (epochs[folder.path], ends.get(folder.path, -1), folder.path))

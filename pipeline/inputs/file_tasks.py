@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
-from pipeline.storage import workers
-from pipeline.storage.files import REMOTE, get_kind
+from pipeline.storage import threads, workers
+from pipeline.storage.files import REMOTE, get_kind, is_forward_only
 from pipeline.storage.workers import Result
 
 Item = TypeVar("Item")
@@ -22,9 +22,23 @@ def estimate_cost(path: str, read_count: int = 1) -> int:
 
 
 def map_files(
-    read: Callable[[Item], Result], items: Iterable[Item], get_cost: Callable[[Item], int]
+    read: Callable[[Item], Result],
+    items: Iterable[Item],
+    get_cost: Callable[[Item], int],
+    get_path: Callable[[Item], str] | None = None,
 ) -> Iterator[Result]:
-    """Yields `read(item)` for each item in order. During an audit, Spark tasks do the work if there is much of it."""
+    """Yields `read(item)` for each item in order. During an audit, Spark tasks do the work if there is much of it.
+
+    With `get_path`, each process reads remote files side by side.
+    """
+
+    def read_share(share: list[Item]) -> list[Result]:
+        paths = list(map(get_path, share)) if get_path else []
+        # The files of a compressed archive share one stream.
+        if REMOTE in map(get_kind, paths) and not any(map(is_forward_only, paths)):
+            return list(threads.map_in_threads(read, share))
+        return list(map(read, share))
+
     shares: list[list[Item]] = []
     cost = 0
     for item in items:
@@ -35,5 +49,5 @@ def map_files(
         cost += get_cost(item)
     if len(shares) == 1 and cost >= SHARE_COST:
         shares.append([])  # A single share would be done by the driver.
-    for results in workers.run_tasks(lambda share: list(map(read, share)), shares):
+    for results in workers.run_tasks(read_share, shares):
         yield from results

@@ -43,7 +43,9 @@ def select_broker_times(topic: str, headers: BatchArrays) -> Array:
 def read_newest_ms(segments: Iterable[tuple[str, str]]) -> int | None:
     """Returns the newest broker time near the ends of some segments, each named by its topic and path."""
     chosen = sorted(segments, key=lambda log: (log[0] not in INTERNAL_TOPICS, log[1]))[:_MAX_FILES]
-    times = map_files(_read_tail_time, chosen, lambda log: estimate_cost(log[1], 10))
+    times = map_files(
+        _read_tail_time, chosen, lambda log: estimate_cost(log[1], 10), lambda log: log[1]
+    )
     return max((ms for ms in times if ms is not None), default=None)
 
 

@@ -60,9 +60,15 @@ def read_metadata(
     Files that are absent or still empty are left out. So are files that cannot be read, which are added to `unread`.
     """
     wanted = ({name: files[name] for name in names if name in files} for files in directories)
-    for contents, failures in map_files(_read_directory, wanted, _estimate_directory_cost):
+    for contents, failures in map_files(
+        _read_directory, wanted, _estimate_directory_cost, _get_any_path
+    ):
         unread.extend(failures)
         yield contents
+
+
+def _get_any_path(files: Files) -> str:
+    return next((file.path for file in files.values()), "")
 
 
 def _estimate_directory_cost(files: Files) -> int:

@@ -133,7 +133,8 @@ class _Reader:
 
     def _decode(self, files: Sequence[SourceFile]) -> None:
         new = sorted(set(files) - self._stretches.keys(), key=attrgetter("path"))
-        self._stretches |= zip(new, map_files(_read_file, new, _estimate_cost), strict=True)
+        parts = map_files(_read_file, new, _estimate_cost, attrgetter("path"))
+        self._stretches |= zip(new, parts, strict=True)
 
 
 def _select_segments(files: Iterable[SourceFile]) -> list[SourceFile]:

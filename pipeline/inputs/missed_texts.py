@@ -19,7 +19,7 @@ _COMPRESSED = re.compile(rb"\x1f\x8b|\x28\xb5\x2f\xfd|\xfd7zXZ|BZh[1-9]1AY|\x04\
 
 def find_missed_texts(files: Sequence[ListedFile]) -> Iterator[Flaw | None]:
     """Yields for each file why it may be a part of the dump, or None if it is not."""
-    return map_files(_try_search, files, estimate_text_cost)
+    return map_files(_try_search, files, estimate_text_cost, lambda file: file.path)
 
 
 def _try_search(file: ListedFile) -> Flaw | None:

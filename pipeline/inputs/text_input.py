@@ -75,7 +75,7 @@ class Sections(NamedTuple):
 
 def read_texts(files: Sequence[ListedFile]) -> Iterator[Sections | Flaw | None]:
     """Yields for each file what `read_sections` returns, or why the file could not be read."""
-    return map_files(_try_read_sections, files, estimate_text_cost)
+    return map_files(_try_read_sections, files, estimate_text_cost, lambda file: file.path)
 
 
 def estimate_text_cost(file: ListedFile) -> int:

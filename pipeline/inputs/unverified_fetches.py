@@ -77,7 +77,10 @@ def _find_unlisted_topics(
     ]
     topics: set[str] = set()
     for result in map_files(
-        _read_topics, segments, lambda segment: segment[1].size * SHARE_COST // _SHARE_BYTES
+        _read_topics,
+        segments,
+        lambda segment: segment[1].size * SHARE_COST // _SHARE_BYTES,
+        lambda segment: segment[1].path,
     ):
         if isinstance(result, Skipped):
             scanner.unread.append(result)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -13,6 +14,7 @@ from pipeline.model.row_limit import RowCount, RowLimit
 
 RowT = TypeVar("RowT", bound=tuple[Any, ...])
 Argument = Iterable[tuple[Any, ...]] | float
+PARAMETER = re.compile(r"(?<![\w:']):(\w+)")
 
 
 class Span(Enum):
@@ -54,6 +56,7 @@ class Query(Generic[RowT]):
         row_type: A `NamedTuple`. Its fields name the columns to fetch; a struct is a `NamedTuple` too.
         sql: `{name}` is this run's part of a table, an input or a view. `:name` is a number, or for an input
             a condition that holds for all its `replica_id`s, by which Spark skips most of a large table.
+            A query with such a condition may get no rows of replicas that its inputs do not name, in any table.
             Names from the logs belong in inputs, never in this text.
         needs: Tables and inputs without whose rows there is no result, so that Spark need not be asked.
         inputs: The columns, in DDL, of each small table that the caller passes as tuples.
@@ -87,6 +90,11 @@ class Query(Generic[RowT]):
         """The text of all parts, in which to search for names."""
         sql = "\n".join([*self.views.values(), self.sql])
         return sql.replace("{labelled}", f"({self.labelled.sql})") if self.labelled else sql
+
+    @property
+    def is_by_replica(self) -> bool:
+        """Whether it has the condition of an input, and so needs only the replicas that its inputs name."""
+        return not self.inputs.keys().isdisjoint(PARAMETER.findall(self.full_sql))
 
     @property
     def table_names(self) -> set[str]:

@@ -14,6 +14,7 @@ from pipeline.run.verdict import rejudge
 from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
+from pipeline.tables.stored import read_runs_ahead
 from schemas import gold
 
 Row = dict[str, Any]
@@ -78,6 +79,8 @@ def _describe_run(row: Row) -> Row:
 
 def _read_last_ranges(tables: RunTables, series: Sequence[Row]) -> Iterator[Row]:
     """Yields the ranges of each finding from the last run that has the finding."""
+    read_runs_ahead(gold.FINDING, tables.output)
+    read_runs_ahead(gold.AFFECTED_RANGE, tables.output)
     later_ids: set[str] = set()
     for run in reversed(series):
         of_run = tables.open_other(run["run_id"])
@@ -89,6 +92,7 @@ def _read_last_ranges(tables: RunTables, series: Sequence[Row]) -> Iterator[Row]
 
 def _follow_findings(tables: RunTables, series: Sequence[Row]) -> list[Row]:
     """Returns the last state of each finding. Only one run reports its end, and that run may be unpublished."""
+    read_runs_ahead(gold.FINDING, tables.output)
     rows: dict[str, Row] = {}
     for run in series:
         run_id = run["run_id"]

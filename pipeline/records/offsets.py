@@ -34,7 +34,7 @@ from pipeline.records.request import Need, Request
 from pipeline.silver.run import Run
 from pipeline.spark.unions import unite
 from pipeline.tables.kept_rows import keep_rows
-from pipeline.tables.spark_reader import format_replica_filter, make_local_frame
+from pipeline.tables.spark_reader import make_local_frame
 from schemas import bronze, silver
 from schemas.codes import ControlType
 
@@ -180,9 +180,8 @@ def count_copies(run: Run, requests: Mapping[int, Request]) -> DataFrame:
 
 def read_batches(run: Run, replica_ids: set[int]) -> tuple[DataFrame, DataFrame]:
     """Returns the batches and the transactions of some logs."""
-    replicas = format_replica_filter(replica_ids)
-    batches = run.read(bronze.BATCH, _BATCH_COLUMNS, Span.NIGHTS).where(replicas)
-    transactions = run.read(silver.PARTITION_TXN, _TXN_COLUMNS, Span.NIGHTS).where(replicas)
+    batches = run.read_replicas(bronze.BATCH, replica_ids, _BATCH_COLUMNS, Span.NIGHTS)
+    transactions = run.read_replicas(silver.PARTITION_TXN, replica_ids, _TXN_COLUMNS, Span.NIGHTS)
     return batches, transactions
 
 

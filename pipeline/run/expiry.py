@@ -13,7 +13,7 @@ from pipeline.model.errors import OutputConflict
 from pipeline.run.latest import withdraw_latest
 from pipeline.run.steps import handover
 from pipeline.settings.config import Config
-from pipeline.storage import commits, store
+from pipeline.storage import commits, store, threads
 from pipeline.storage.parquet import RUN
 from pipeline.tables import stored
 from pipeline.tables.history import has_progress
@@ -63,19 +63,28 @@ def expire_runs(
     retained = list_retained_runs(output, completed[-1], keep_runs) if completed else []
     expired = {*completed, *unjudged} - set(retained)
     kept = {*completed, *set().union(*runs_by_table.values())} - expired
-    for run_id in set(handover.list_runs(output)) - kept:
-        store.remove_folder(store.join(output, handover.FOLDER, run_id))
+    _remove_folders(store.join(output, handover.FOLDER), set(handover.list_runs(output)) - kept)
     if not expired:
         return expired
     commits.remove_runs(stored.locate(gold.RUN, output), expired)
-    for entry in store.list_folder(store.join(output, "runs")):
-        if entry.is_folder and entry.name in expired:
-            store.remove_folder(store.join(output, "runs", entry.name))
-    for folder in runs_by_table:
+    reports = store.join(output, "runs")
+    _remove_folders(
+        reports, expired & {entry.name for entry in store.list_folder(reports) if entry.is_folder}
+    )
+
+    def clean_table(folder: str) -> str | None:
         commits.remove_runs(folder, expired)
-        if warning := commits.vacuum(folder):
-            warn(warning)
+        return commits.vacuum(folder)
+
+    for warning in filter(None, threads.map_requests(clean_table, runs_by_table, output)):
+        warn(warning)
     return expired
+
+
+def _remove_folders(parent: str, names: Collection[str]) -> None:
+    threads.map_requests(
+        store.remove_folder, [store.join(parent, name) for name in sorted(names)], parent
+    )
 
 
 def remove_results(output: str, run_id: str) -> None:
@@ -84,36 +93,43 @@ def remove_results(output: str, run_id: str) -> None:
         commits.remove_runs(stored.locate(gold.RUN, output), [run_id])
         withdraw_latest(output, run_id)
         store.remove_folder(store.join(output, "runs", run_id))
-    for folder in _list_runs_by_table(output, ("gold", "silver")):
-        if folder != store.join(
-            output, gold.PROOF.layer, gold.PROOF.name
-        ):  # They belong to the output.
-            commits.remove_runs(folder, [run_id])
+    proofs = stored.locate(gold.PROOF, output)  # They belong to the output.
+    folders = [
+        folder for folder in _list_runs_by_table(output, ("gold", "silver")) if folder != proofs
+    ]
+    threads.map_requests(lambda folder: commits.remove_runs(folder, [run_id]), folders, output)
 
 
 def _list_runs_by_table(
     output: str, layers: Collection[str] = ("bronze", "silver", "gold")
 ) -> dict[str, set[str]]:
     """Lists the tables that the output holds, which includes those that only earlier versions wrote."""
-    runs_by_table = {}
-    for layer in layers:
-        for entry in store.list_folder(store.join(output, layer)):
-            folder = store.join(output, layer, entry.name)
-            try:
-                files = commits.list_files(folder) if entry.is_folder else None
-            except OutputConflict:
-                continue  # A table of another layout is the user's own.
-            if files is not None:
-                runs_by_table[folder] = {file.partition[RUN] for file in files}
-    return runs_by_table
+    folders = [
+        store.join(output, layer, entry.name)
+        for layer in layers
+        for entry in store.list_folder(store.join(output, layer))
+        if entry.is_folder
+    ]
+    runs = threads.map_requests(_list_runs, folders, output)
+    return {folder: own for folder, own in zip(folders, runs, strict=True) if own is not None}
+
+
+def _list_runs(folder: str) -> set[str] | None:
+    try:
+        files = commits.list_files(folder)
+    except OutputConflict:
+        return None  # A table of another layout is the user's own.
+    return None if files is None else {file.partition[RUN] for file in files}
 
 
 def _sort_by_summary_time(output: str, runs: Collection[str]) -> list[str]:
     """Returns those of the runs that wrote their summary, oldest first."""
+    folders = {run_id: store.join(output, "runs", run_id) for run_id in sorted(runs)}
+    listings = threads.map_requests(store.list_folder, folders.values(), output)
     times_ns = {
         run_id: entry.modified_ns
-        for run_id in sorted(runs)
-        for entry in store.list_folder(store.join(output, "runs", run_id))
+        for run_id, entries in zip(folders, listings, strict=True)
+        for entry in entries
         if entry.name == "summary.json"
     }
     return sorted(times_ns, key=times_ns.__getitem__)

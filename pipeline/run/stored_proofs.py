@@ -21,7 +21,7 @@ from pipeline.model.summary import ProofFacts, parse_summary
 from pipeline.model.text import format_count
 from pipeline.run.recovered_proofs import recover_proofs
 from pipeline.run.steps.handover import Origin
-from pipeline.storage import commits, parquet
+from pipeline.storage import commits, data_files
 from pipeline.storage.unfinished import list_runs as list_unfinished
 from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
@@ -109,7 +109,7 @@ class StoredProofs:
     def _read(self, run_id: str) -> _Rows | None:
         """Returns None if a file is missing or damaged."""
         files = stored.list_files(gold.PROOF, self._output, run_id)
-        if not all(parquet.is_readable(file.address) for file in files):
+        if not data_files.are_readable(files):
             return None
         rows = stored.read_small_table(gold.PROOF, self._output, run_id)
         return _Rows(rows[0]["sequence"] if rows else 0, list(map(Proof.from_row, rows)))
@@ -146,7 +146,7 @@ def list_wrongly_served(output: str, runs: Sequence[dict[str, Any]]) -> list[Log
     run_id = runs[-1]["run_id"]
     for table in (gold.FINDING, gold.PROOF):
         files = stored.list_files(table, output, run_id)
-        if not all(parquet.is_readable(file.address) for file in files):
+        if not data_files.are_readable(files):
             return []  # `StoredProofs` reports the loss.
     tables = RunTables(output, run_id).allow_lost()
     wanted = {"code": [visibility.DETECTOR.code], "status": [*gold.CURRENT, "not_seen"]}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
@@ -19,11 +19,13 @@ from pipeline.replay.log_coverage import Coverage
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
+from pipeline.storage import threads
 from pipeline.storage.parquet import Function
 from pipeline.tables import stored, writer
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.scan import Scan
-from pipeline.tables.spark_reader import MapPieces, plan_scan_tasks, to_frame
+from pipeline.tables.search import Search
+from pipeline.tables.spark_reader import MapPieces, format_replica_filter, plan_scan_tasks, to_frame
 from schemas.table import Table
 
 
@@ -74,6 +76,17 @@ class Run(NamedTuple):
         """Returns the rows of a table, with all its columns or with some."""
         return to_frame(self.spark, self.tables.scan(table, span, columns))
 
+    def read_replicas(
+        self,
+        table: Table,
+        replica_ids: Collection[int],
+        columns: Sequence[str] = (),
+        span: Span = Span.RUN,
+    ) -> DataFrame:
+        """Like `read`, but opens only the files of some replicas. If they are many, rows of others may remain."""
+        scan = self.tables.plan(Search(table, columns), span, replica_ids)
+        return to_frame(self.spark, scan, replica_ids).where(format_replica_filter(replica_ids))
+
     def read_previous(self, table: Table, span: Span = Span.PREVIOUS) -> DataFrame | None:
         """Returns the rows of the previous night, or None if there are none."""
         scan = self.tables.scan(table, span) if self.night else None
@@ -90,6 +103,10 @@ class Run(NamedTuple):
     def write_rows(self, rows: Sequence[Sequence[Any]], table: Table) -> None:
         """Does the same without a Spark job, for a few rows that the driver holds."""
         stored.replace_rows(rows, table, self.output, self.run_id)
+
+    def write_empty(self, *tables: Table) -> None:
+        """Leaves some tables without rows of this run."""
+        threads.map_requests(lambda table: self.write_rows([], table), tables, self.output)
 
     def write_scans(self, function: MapPieces, *scans: Scan, table: Table) -> None:
         """Writes what `map_scans` would return. No row passes through the JVM."""

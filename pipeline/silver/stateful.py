@@ -101,18 +101,14 @@ def read_logs(run: Run, sources: Iterable[Search], replica_ids: Collection[int])
         if wanted and may_hold(wanted, *file.replica_bounds)
     ]
     if data_files := [source.file for source in files]:
-        numbers, find = plan_file_tasks(
-            run.spark,
-            data_files,
-            lambda own: find_places(wanted, ((at, data_files[at]) for at in own)),
-        )
+        numbers, find = plan_file_tasks(run.spark, data_files, partial(find_places, wanted))
         places = numbers.mapInArrow(find, PLACES)
     costs = Counter(dict.fromkeys(replica_ids, _BATCHES_PER_REPLICA))
     for segment in run.ingested.segments:
         if segment.replica_id in costs:
             costs[segment.replica_id] += segment.batch_count - segment.earlier_batch_count
     shares = divide_replicas(costs, count_tasks(run, costs.total()))
-    return Logs(places, partial(LogReader, files, run.ingested.keep_from), shares)
+    return Logs(places, LogReader(files, run.ingested.keep_from).copy, shares)
 
 
 def select_columns(table: Table, columns: Iterable[str], where: Any = None) -> Search:

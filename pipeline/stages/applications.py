@@ -39,8 +39,7 @@ def write_ledger(run: Run, begin_stage: Callable[[str], None]) -> None:
     """Needs `silver.committed_offset` and the tables of the producers. Without any commit, it starts no Spark job."""
     addresses = list(run.select(COMMITTED_PARTITIONS))
     if not addresses:
-        for table in applications.TABLES:
-            run.write_rows([], table)
+        run.write_empty(*applications.TABLES)
         return
     begin_stage(STAGE)
     logs = describe_logs(run.to_facts())
@@ -95,8 +94,8 @@ def _write_transactions(run: Run, *, has_transactions: bool) -> None:
         run.write_rows([], TRANSACTION_LEDGER)
         return
     ledger = ledger_transactions.derive_transaction_ledger(
-        transaction_input=run.read(TRANSACTION_INPUT),
-        transaction_output=run.read(TRANSACTION_OUTPUT),
+        transaction_input=run.read(TRANSACTION_INPUT, ledger_transactions.INPUT_COLUMNS),
+        transaction_output=run.read(TRANSACTION_OUTPUT, ledger_transactions.OUTPUT_COLUMNS),
     )
     run.write(ledger, TRANSACTION_LEDGER)
 
@@ -104,9 +103,9 @@ def _write_transactions(run: Run, *, has_transactions: bool) -> None:
 def _write_group_topics(run: Run) -> None:
     topics = ledger_topics.derive_group_topic(
         transaction_input=ledger_topics.drop_carried_counts(
-            run.read(TRANSACTION_INPUT, span=Span.COUNTS)
+            run.read(TRANSACTION_INPUT, ledger_topics.INPUT_COLUMNS, Span.COUNTS)
         ),
-        transaction_output=run.read(TRANSACTION_OUTPUT, span=Span.COUNTS),
+        transaction_output=run.read(TRANSACTION_OUTPUT, ledger_topics.OUTPUT_COLUMNS, Span.COUNTS),
         replica=run.read(silver.REPLICA),
     )
     run.write(topics, GROUP_TOPIC)

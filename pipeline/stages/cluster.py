@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from pipeline.silver.cluster_tables import list_rows
 from pipeline.silver.run import Run
+from pipeline.storage import threads
 from schemas import cluster
 
 
 def write_cluster_tables(run: Run) -> None:
     """Writes the `cluster_*` tables and `producer_id_block`."""
-    for table in cluster.TABLES:
-        run.write_rows(list_rows(run.plan, table), table)
+    threads.map_requests(
+        lambda table: run.write_rows(list_rows(run.plan, table), table), cluster.TABLES, run.output
+    )

@@ -64,8 +64,7 @@ def check_deliveries(run: Run, begin_stage: Callable[[str], None] = lambda _: No
     """Needs the ledger. Without a pipeline, it starts no Spark job."""
     entries = run.config.pipelines
     if not entries:
-        for table in (*TABLES, GROUP_POSITION):
-            run.write_rows([], table)
+        run.write_empty(*TABLES, GROUP_POSITION)
         return
     begin_stage(STAGE)
     if run.config.stage == "detect" and any(entry.needs_payloads for entry in entries):

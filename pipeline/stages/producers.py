@@ -26,12 +26,9 @@ from pipeline.silver.producers.partitions import (
 from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
-from pipeline.tables.search import Search
 from pipeline.tables.spark_reader import (
-    format_replica_filter,
     make_local_frame,
     map_scans,
-    to_frame,
 )
 from schemas import bronze, silver
 from schemas.nights import PRODUCER_STATE
@@ -50,12 +47,13 @@ def replay_partitions(run: Run) -> None:
     """Brings the batches, the owners of the producers and the expected markers of each partition together."""
     partitions = Partitions(run.to_facts())
     replicas = make_local_frame(run.spark, partitions.list_replicas(), REPLICAS)
-    is_replayed = format_replica_filter(partitions.keys)
     restored = make_local_frame(run.spark, partitions.list_restored_producers(), PRODUCERS)
     if (state := run.read_previous(PRODUCER_STATE)) is not None:
         restored = restored.union(state.selectExpr("replica_id", "explode(producer_ids)"))
     owners = find_owners(
-        batch=run.read(bronze.BATCH_SUMMARY, ("replica_id", "producer_id")).where(is_replayed),
+        batch=run.read_replicas(
+            bronze.BATCH_SUMMARY, partitions.keys, ("replica_id", "producer_id")
+        ),
         restored=restored,
         owner=run.read(silver.OWNER),
         replicas=replicas,
@@ -93,10 +91,9 @@ def _find_sequence_events(run: Run) -> None:
     parts = [] if (carried := carry_sequence_events(run)) is None else [carried]
     if counts := sequence_events.count_irregular_txns(run.to_facts()):
         overlaps = list(run.ingested.keep_from.items())
-        batch = to_frame(run.spark, run.tables.plan(Search(bronze.BATCH), Span.NIGHTS, counts))
         events = sequence_events.derive_sequence_event(
-            batch=batch.where(format_replica_filter(counts)),
-            partition_txn=run.read(silver.PARTITION_TXN),
+            batch=run.read_replicas(bronze.BATCH, counts, span=Span.NIGHTS),
+            partition_txn=run.read_replicas(silver.PARTITION_TXN, counts),
             replica=limit_to_kept_rows(run, run.read(silver.REPLICA)),
             overlaps=make_local_frame(run.spark, overlaps, sequence_events.OVERLAPS),
             join_hint="broadcast" if sum(counts.values()) <= _MAX_BROADCAST_ROWS else "merge",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pipeline.silver.replica_comparison import PAIRS, derive_replica_comparison, find_unequal
 from pipeline.silver.run import Run
-from pipeline.tables.spark_reader import format_replica_filter, make_local_frame
+from pipeline.tables.spark_reader import make_local_frame
 from schemas import bronze, silver
 
 
@@ -13,13 +13,13 @@ def compare_replicas(run: Run) -> None:
     if not (pairs := find_unequal(run.replicas, run.ingested.segments, run.select, run.night)):
         run.write_rows([], silver.REPLICA_COMPARISON)
         return
-    is_paired = format_replica_filter(
-        {replica_id for pair in pairs for replica_id in (pair.replica_id, pair.replayed_id)}
-    )
+    paired_ids = {
+        replica_id for pair in pairs for replica_id in (pair.replica_id, pair.replayed_id)
+    }
     compared = derive_replica_comparison(
-        batch=run.read(bronze.BATCH).where(is_paired),
-        txn_state=run.read(bronze.TXN_STATE).where(is_paired),
-        offset_commit=run.read(bronze.OFFSET_COMMIT).where(is_paired),
+        batch=run.read_replicas(bronze.BATCH, paired_ids),
+        txn_state=run.read_replicas(bronze.TXN_STATE, paired_ids),
+        offset_commit=run.read_replicas(bronze.OFFSET_COMMIT, paired_ids),
         pairs=make_local_frame(run.spark, pairs, PAIRS),
     )
     run.write(compared, silver.REPLICA_COMPARISON)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any
 
@@ -18,11 +18,13 @@ from schemas.table import Table
 
 def check_streams_state(run: Run) -> None:
     """Writes `silver.changelog` and `silver.state_store`. This needs the tables of the producers and the offsets."""
-    for table, rows in list_rows(run, partial(run.read, silver.PARTITION_TXN)).items():
+    for table, rows in list_rows(run, partial(run.read_replicas, silver.PARTITION_TXN)).items():
         run.write_rows(rows, table)
 
 
-def list_rows(run: Run, read_txns: Callable[[], DataFrame]) -> dict[Table, Sequence[Sequence[Any]]]:
+def list_rows(
+    run: Run, read_txns: Callable[[Collection[int]], DataFrame]
+) -> dict[Table, Sequence[Sequence[Any]]]:
     """Returns one row for each changelog partition and each store. Without any, Spark is not asked."""
     facts = run.to_facts()
     finder = Changelogs(facts)

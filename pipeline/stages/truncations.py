@@ -52,14 +52,14 @@ def _read_losses(
     def read_earlier(table: Table) -> DataFrame:
         run_ids = sorted({part.run_id for part in parts})
         scan = run.tables.scan_runs(table, run_ids, [RUN, *table.names])
-        is_wanted = format_replica_filter({part.replica_id for part in parts})
-        return to_frame(run.spark, scan).where(is_wanted)
+        replica_ids = {part.replica_id for part in parts}
+        return to_frame(run.spark, scan, replica_ids).where(format_replica_filter(replica_ids))
 
     logs = [
         (number, row.present.replica.replica_id, row.offset, row.earlier.high_watermark)
         for number, row in enumerate(divergences)
     ]
-    is_truncated = format_replica_filter({row.present.replica.replica_id for row in divergences})
+    truncated_ids = {row.present.replica.replica_id for row in divergences}
     ranges = lost_records.derive_lost_ranges(
         entries=lost_records.unite_entries(
             batch=read_earlier(bronze.BATCH),
@@ -68,7 +68,7 @@ def _read_losses(
             group_metadata=read_earlier(bronze.GROUP_METADATA),
         ),
         parts=make_local_frame(run.spark, parts, lost_records.PARTS),
-        present_batch=run.read(bronze.BATCH, span=Span.NIGHTS).where(is_truncated),
+        present_batch=run.read_replicas(bronze.BATCH, truncated_ids, span=Span.NIGHTS),
         logs=make_local_frame(run.spark, logs, lost_records.TRUNCATED_LOGS),
     )
     losses = defaultdict(list)

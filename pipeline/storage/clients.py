@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from deltalake._internal import DeltaFileSystemHandler
     from pyarrow import fs
 
-ATTEMPTS = 5
-"""How often a request is sent before the run gives up."""
+ATTEMPTS = 9
+"""How often a request is sent again before the run gives up. The pauses of both libraries add up to about 13 s."""
 TIMEOUT_S = 30
 NO_HDFS_CLIENT = (
     "the client for HDFS could not start. Set JAVA_HOME, set HADOOP_HOME or ARROW_LIBHDFS_DIR so that libhdfs.so "
@@ -66,7 +66,11 @@ def make_delta_options(address: Address) -> dict[str, str]:
     """Returns the options that make `deltalake` talk to the same store as Arrow."""
     if address.store in (Store.LOCAL, Store.HDFS):
         return {}
-    options = {"max_retries": str(ATTEMPTS)}
+    options = {
+        "max_retries": str(ATTEMPTS),
+        "backoff_config.init_backoff": "1s",
+        "backoff_config.max_backoff": "2s",
+    }
     if address.store is Store.AZURE:
         options |= azure.read_account(address).make_delta_options()
     elif address.store is Store.S3:

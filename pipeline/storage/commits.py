@@ -6,13 +6,16 @@ newest version, whoever made it: users may run `OPTIMIZE`, `DELETE` and `VACUUM`
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import tempfile
 import threading
 import time
+import uuid
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote
@@ -32,12 +35,13 @@ from deltalake.transaction import AddAction, create_table_with_add_actions
 
 from pipeline.model.address import parse_address
 from pipeline.model.earlier_formats import INDEXED_COLUMNS, lacks_statistics
-from pipeline.model.errors import OutputConflict
+from pipeline.model.errors import OutputConflict, StorageError
 from pipeline.model.text import sanitise
-from pipeline.storage import clients, delta_environment, retention, store
+from pipeline.storage import cache, clients, delta_environment, retention, store, threads
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.failures import describe_failure
+from pipeline.storage.failures import describe_failure, postpone_damage
 from pipeline.storage.parquet import KIND, RUN, File, with_run
+from pipeline.storage.workers import Result
 from schemas.table import Table
 
 LOG = "_delta_log"
@@ -45,7 +49,11 @@ NO_RETRY = CommitProperties(max_commit_retries=0)
 _ALL_STATISTICS = {INDEXED_COLUMNS: "-1"}
 _PROPERTIES = {**_ALL_STATISTICS, "delta.checkpointInterval": "10"}
 _NO_CLEANUP = PostCommitHookProperties(create_checkpoint=False, cleanup_expired_logs=False)
-_LISTED = ("path", "partition", "num_records")
+_LISTED = ("path", "partition", "num_records", "size_bytes")
+_MAX_OPEN_FILES = 2_000
+"""A table with more files is not kept open, because `deltalake` holds the statistics of each."""
+_REPEAT_FOR_S = 8
+_PAUSE_S = 1
 _MISREAD_IN_PATHS = re.compile(r"%[0-9A-Fa-f]{2}|[\\\x00-\x1f\x7f]")
 
 COMMIT_HOOK: Callable[[str], None] | None = None
@@ -62,6 +70,9 @@ class DataFile(NamedTuple):
         live_rows: For each row, whether it still counts; None if the file has no deletion vector.
         row_count: Its rows according to the log; 0 if the log does not say.
         replica_bounds: Its lowest and its highest `replica_id`; None where the log does not say.
+        size_bytes: Its size according to the log.
+        command_id: Names the block of `remember_listings` that listed it, or else the listing. Kept bytes count only
+            for the same id, so a later command in the same processes notices that a file was removed or damaged.
     """
 
     address: str
@@ -69,50 +80,117 @@ class DataFile(NamedTuple):
     live_rows: pa.BooleanArray | None
     row_count: int
     replica_bounds: tuple[int | None, ...] = (None, None)
+    size_bytes: int = 0
+    command_id: str = ""
 
     @property
     def live_count(self) -> int:
         return self.row_count - (0 if self.live_rows is None else int(self.live_rows.false_count))
 
 
+@dataclass
+class _KnownTable:
+    """What a command has learnt of a table. None stands for what it has not asked yet."""
+
+    lock: threading.RLock
+    exists: bool | None = None
+    files: list[DataFile] | None = None
+    delta: DeltaTable | None = None
+
+    def forget(self) -> None:
+        self.exists = self.files = self.delta = None
+
+
 _lock = threading.RLock()
-_listings: dict[str, list[DataFile] | None] | None = None
-_contents: dict[tuple[str, ...], list[pa.Table]] = {}
+"""Local tables share this lock. Each remote table has its own, so that their requests overlap."""
+_command_id: str | None = None
+_known: dict[str, _KnownTable] = {}
 
 
 @contextmanager
 def remember_listings() -> Iterator[None]:
-    """Inside the block a table's log is read once, and again only after a commit of this process."""
-    global _listings
-    if _listings is not None:  # An outer block already does that.
+    """Inside the block a table's log is read once, and again only for a commit of this process."""
+    global _command_id
+    if _command_id is not None:  # An outer block already does that.
         yield
         return
-    _listings = {}
+    _command_id = uuid.uuid4().hex
     try:
         yield
     finally:
-        _listings = None
-        _contents.clear()
+        _command_id = None
+        _known.clear()
+        cache.clear()
+
+
+@contextmanager
+def _hold_table(folder: str) -> Iterator[_KnownTable]:
+    known = _KnownTable(threading.RLock() if store.is_remote(folder) else _lock)
+    if _command_id is not None:
+        known = _known.setdefault(folder, known)
+    with known.lock:
+        try:
+            yield known
+        except BaseException:
+            known.forget()  # A commit that failed may have arrived.
+            raise
 
 
 def remember_content(
     files: Sequence[DataFile], read: Callable[[Sequence[DataFile]], Iterable[pa.Table]]
 ) -> Iterable[pa.Table]:
-    """Inside `remember_listings`, the same files are read only once.
-
-    Their rows stay in memory, and every caller must ask for the same columns.
-    """
-    if _listings is None or not files:
+    """Inside `remember_listings`, `cache` keeps the rows of these files. Every caller must ask for the same columns."""
+    if _command_id is None or not files:
         return read(files)
-    if (key := tuple(file.address for file in files)) not in _contents:
-        _contents[key] = list(read(files))
-    return _contents[key]
+    return cache.read_once(
+        (_command_id, *(file.address for file in files)),
+        lambda: list(read(files)),
+        lambda pieces: sum(piece.get_total_buffer_size() for piece in pieces),
+    )
+
+
+def has_commit(folder: str) -> bool:
+    """Asks the store whether a table was ever committed. A killed first write leaves a log folder without a commit."""
+    entries = store.list_folder(store.join(folder, LOG))
+    return any(entry.name.endswith((".json", ".parquet")) for entry in entries)
 
 
 def is_table(folder: str) -> bool:
-    """Whether a table was ever committed. A killed first write leaves a log folder without a commit."""
-    entries = store.list_folder(store.join(folder, LOG))
-    return any(entry.name.endswith((".json", ".parquet")) for entry in entries)
+    """Like `has_commit`, but `remember_listings` keeps the answer."""
+    with _hold_table(folder) as known:
+        if known.exists is None:
+            known.exists = has_commit(folder)
+        return known.exists
+
+
+def repeat_after_break(change: Callable[[], Result]) -> Result:
+    """Repeats a change for some seconds while the store fails. It must do no harm if it has already taken effect.
+
+    `deltalake` repeats other requests itself, but not a commit whose connection was reset.
+    """
+    deadline = time.monotonic() + _REPEAT_FOR_S
+    for _ in range(clients.ATTEMPTS - 1):
+        try:
+            return change()
+        except StorageError as error:
+            if not error.is_transient or time.monotonic() > deadline:
+                raise
+        time.sleep(_PAUSE_S)
+    return change()
+
+
+@contextmanager
+def _open_newest(folder: str, known: _KnownTable, *, will_commit: bool) -> Iterator[DeltaTable]:
+    """Like `open_table`, but of a table that is still open it reads only the new commits."""
+    if known.delta is not None:
+        with reach_table(folder):
+            known.delta.update_incremental()
+            yield known.delta
+        return
+    with open_table(folder, will_commit=will_commit) as delta:
+        if store.is_remote(folder) and len(delta.file_uris()) <= _MAX_OPEN_FILES:
+            known.delta = delta
+        yield delta
 
 
 @contextmanager
@@ -125,9 +203,10 @@ def open_table(folder: str, *, will_commit: bool = False) -> Iterator[DeltaTable
 def create_empty(folder: str, properties: dict[str, str]) -> None:
     """Makes a table of which only the log is used. Raises `StorageError` if it exists."""
     with reach_table(folder) as address:
-        DeltaTable.create(
+        create_table_with_add_actions(
             address,
             Schema([Field("unused", PrimitiveType("string"))]),
+            [],
             configuration=properties,
             storage_options=_choose_options(folder, will_commit=True),
             commit_properties=NO_RETRY,
@@ -198,22 +277,46 @@ def list_files(folder: str) -> list[DataFile] | None:
         StorageError: The log cannot be read.
         OutputConflict: The table's layout was changed.
     """
-    with _lock:
-        listings = {} if _listings is None else _listings
-        if folder not in listings:
-            listings[folder] = _read_files(folder) if is_table(folder) else None
-        return listings[folder]
+    with _hold_table(folder) as known:
+        if known.files is not None or known.exists is False:
+            return known.files
+        # A remote table is opened without asking first, which saves a request.
+        if store.is_remote(folder) or is_table(folder):
+            try:
+                with _open_newest(folder, known, will_commit=False) as delta:
+                    known.files = _read_files(delta, folder)
+                known.exists = True
+            except StorageError as error:
+                if error.is_transient or is_table(folder):
+                    raise
+        return known.files
 
 
-def _read_files(folder: str) -> list[DataFile]:
-    with open_table(folder) as delta:
-        _check_layout(delta, folder)
-        live_rows = {}
-        if _has_deletion_vectors(delta):
-            vectors = pa.table(delta.deletion_vectors())
-            for uri, mask in zip(vectors["filepath"], vectors["selection_vector"], strict=True):
-                live_rows[os.path.basename(uri.as_py())] = mask.values
-        actions = pa.table(delta.get_add_actions())
+def read_logs_ahead(folders: Sequence[str]) -> None:
+    """Inside `remember_listings`, lists remote tables side by side, for a caller that is going to need them."""
+    unread = [folder for folder in folders if store.is_remote(folder) and folder not in _known]
+    if _command_id is None or not unread:
+        return
+    present = store.list_addresses({store.parent(folder) for folder in unread})
+
+    def read_log(folder: str) -> None:
+        if folder not in present:
+            _known.setdefault(folder, _KnownTable(threading.RLock(), exists=False))
+        with postpone_damage():
+            list_files(folder)
+
+    threads.map_requests(read_log, unread, unread[0])
+
+
+def _read_files(delta: DeltaTable, folder: str) -> list[DataFile]:
+    _check_layout(delta, folder)
+    live_rows = {}
+    if _has_deletion_vectors(delta):
+        vectors = pa.table(delta.deletion_vectors())
+        for uri, mask in zip(vectors["filepath"], vectors["selection_vector"], strict=True):
+            live_rows[os.path.basename(uri.as_py())] = mask.values
+    actions = pa.table(delta.get_add_actions())
+    command_id = _command_id or uuid.uuid4().hex
     return [
         DataFile(
             store.join(folder, unquote(action["path"])),
@@ -221,6 +324,8 @@ def _read_files(folder: str) -> list[DataFile]:
             live_rows.get(os.path.basename(action["path"])),
             action.get("num_records") or 0,
             tuple(bounds),
+            size_bytes=action["size_bytes"],
+            command_id=command_id,
         )
         for action, *bounds in zip(
             actions.select([name for name in _LISTED if name in actions.column_names]).to_pylist(),
@@ -270,6 +375,10 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
         StorageError: The commit failed.
         OutputConflict: A column of the table has another type than the declaration.
     """
+    repeat_after_break(lambda: _try_commit(table, folder, run_id, files))
+
+
+def _try_commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> None:
     schema = _declare_schema(with_run(table.add_code_names()))
     partition_by = [RUN, KIND] if table.parts else [RUN]
     actions = [
@@ -283,19 +392,24 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
         )
         for file in files
     ]
-    with _lock:
-        _begin_change(folder)
-        if is_table(folder):
-            with open_table(folder, will_commit=True) as delta:
-                _check_layout(delta, folder)
+    added = [_describe_added(folder, action) for action in actions]
+    with _hold_table(folder) as known:
+        store.check_guards()
+        earlier: list[DataFile] = []
+        if known.exists is not False and has_commit(folder):
+            with _open_newest(folder, known, will_commit=True) as delta:
+                earlier = _read_files(delta, folder)
                 grown = _grow_schema(delta.schema(), schema, folder)
                 if lacks_statistics(delta.metadata().configuration):
                     cleanup = _secure_retention(delta)
                     delta.alter.set_table_properties(
                         _ALL_STATISTICS, post_commithook_properties=cleanup
                     )
-                _overwrite(delta, grown, [run_id], actions)
+                has_arrived = added and added[0].address in (file.address for file in earlier)
+                if not has_arrived:
+                    _overwrite(delta, grown, [run_id], actions)
         else:
+            known.forget()
             with reach_table(folder) as address:
                 create_table_with_add_actions(
                     address,
@@ -306,7 +420,25 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
                     configuration=_PROPERTIES,
                     storage_options=_choose_options(folder, will_commit=True),
                 )
+        known.exists = True
+        known.files = added + [file for file in earlier if file.partition[RUN] != run_id]
         call_hook("after", table)
+
+
+def _describe_added(folder: str, action: AddAction) -> DataFile:
+    """Returns what the log will say of a file, so that it need not be read again after the commit."""
+    statistics = json.loads(action.stats)
+    return DataFile(
+        address=store.join(folder, action.path),
+        partition={name: str(value) for name, value in action.partition_values.items()},
+        live_rows=None,
+        row_count=statistics["numRecords"],
+        replica_bounds=tuple(
+            statistics.get(side, {}).get("replica_id") for side in ("minValues", "maxValues")
+        ),
+        size_bytes=action.size,
+        command_id=_command_id or "",
+    )
 
 
 def _declare_schema(table: Table) -> Schema:
@@ -321,17 +453,16 @@ def _declare_schema(table: Table) -> Schema:
 
 def remove_runs(folder: str, runs: Collection[str]) -> None:
     """Removes the rows of some runs in one commit, if the table has any."""
-    with _lock:
+    repeat_after_break(lambda: _try_removal(folder, runs))
+
+
+def _try_removal(folder: str, runs: Collection[str]) -> None:
+    with _hold_table(folder) as known:
         if any(file.partition[RUN] in runs for file in list_files(folder) or ()):
-            _begin_change(folder)
-            with open_table(folder, will_commit=True) as delta:
+            store.check_guards()
+            known.files = None
+            with _open_newest(folder, known, will_commit=True) as delta:
                 _overwrite(delta, delta.schema(), sorted(runs), [])
-
-
-def _begin_change(folder: str) -> None:
-    store.check_guards()
-    if _listings is not None:
-        _listings.pop(folder, None)
 
 
 def _secure_retention(delta: DeltaTable) -> PostCommitHookProperties | None:
@@ -392,8 +523,12 @@ def vacuum(folder: str) -> str | None:
 
     If the retention cannot be read, it removes nothing and returns a warning.
     """
+    return repeat_after_break(lambda: _try_vacuum(folder))
+
+
+def _try_vacuum(folder: str) -> str | None:
     store.check_guards()
-    with open_table(folder, will_commit=True) as delta:
+    with _hold_table(folder) as known, _open_newest(folder, known, will_commit=True) as delta:
         if unreadable := retention.list_unreadable(delta.metadata().configuration):
             values = " and ".join(f"{name} = {text!r}" for name, text in unreadable.items())
             return sanitise(
@@ -411,7 +546,7 @@ def vacuum(folder: str) -> str | None:
 
 
 def call_hook(moment: str, table: Table) -> None:
-    """Calls `COMMIT_HOOK`, never while a commit is under way."""
+    """Calls `COMMIT_HOOK`, never while a commit to a local table is under way."""
     if COMMIT_HOOK is not None:
         with _lock:
             COMMIT_HOOK(f"{moment} {table.layer}.{table.name}")

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from enum import Enum
 
 from pipeline.model.address import Store, parse_address
 from pipeline.model.credentials import redact_message
-from pipeline.model.errors import StorageError
+from pipeline.model.errors import OutputConflict, StorageError
 from pipeline.model.text import sanitise
 
 
@@ -80,6 +82,16 @@ _SIGNS = {
 def find_cause(text: str) -> FailureCause | None:
     """Recognises an error of a storage library by its text."""
     return next((cause for cause, sign in _SIGNS.items() if re.search(sign, text)), None)
+
+
+@contextmanager
+def postpone_damage() -> Iterator[None]:
+    """For reading ahead. What is damaged raises its error again when it is needed, and otherwise does no harm."""
+    try:
+        yield
+    except (OutputConflict, StorageError) as error:
+        if isinstance(error, StorageError) and error.is_transient:
+            raise
 
 
 def describe_failure(address: str, error: Exception) -> StorageError:

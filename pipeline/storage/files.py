@@ -50,6 +50,7 @@ _STEP_BYTES = 4 * MIB
 _PASSING_ERRORS = (errno.EIO, errno.EAGAIN, errno.ESTALE, errno.ETIMEDOUT, errno.EBUSY)
 _LOCAL_PAUSES_S = (0.05, 0.2)
 _REMOTE_PAUSES_S = (0.5, 2.0, 5.0)
+_REPEAT_FOR_S = 8
 _Result = TypeVar("_Result")
 
 
@@ -295,8 +296,9 @@ def _retry_locally(read: Callable[[], _Result]) -> _Result:
 
 
 def _request(send: Callable[[], _Result], address: str, key: str) -> _Result:
-    """Retries for longer than the client does, and drops Arrow's text, which may hold a secret or a private path."""
+    """Retries where the client gave up early, and drops Arrow's text, which may hold a secret or a private path."""
     pauses_s = list(_REMOTE_PAUSES_S)
+    deadline = time.monotonic() + _REPEAT_FOR_S
     while True:
         try:
             return send()
@@ -304,7 +306,7 @@ def _request(send: Callable[[], _Result], address: str, key: str) -> _Result:
             raise OSError(errno.ENOENT, os.strerror(errno.ENOENT)) from None
         except (ArrowException, OSError) as error:
             cause = find_cause(str(error))
-        if not pauses_s or cause is FailureCause.TIMED_OUT:
+        if not pauses_s or cause is FailureCause.TIMED_OUT or time.monotonic() > deadline:
             message = (
                 cause.explain(address) if cause else "the request to the remote storage failed"
             )

@@ -43,7 +43,7 @@ class Lease(NamedTuple):
 def find_holder(output: str) -> str | None:
     """Describes who holds an output now; None if nobody does."""
     folder = store.join(output, FOLDER)
-    if not commits.is_table(folder):
+    if not commits.has_commit(folder):
         return None
     with commits.open_table(folder) as table:
         lease = _read(table)
@@ -71,8 +71,8 @@ def hold(output: str, holder: str, wait_s: float) -> Iterator[None]:
     """
     trial.try_files(output)
     keeper = _Keeper(output, holder)
-    if not commits.is_table(keeper.folder):
-        trial.try_commits(output)
+    if not commits.has_commit(keeper.folder):
+        commits.repeat_after_break(lambda: trial.try_commits(output))
         try_lease(output)
         _create(keeper.folder)
     deadline = time.monotonic() + wait_s
@@ -126,18 +126,22 @@ class _Keeper:
 
     def extend(self, duration_s: float, *, may_take_over: bool = False) -> bool:
         """Makes the lease last this long from now, or releases it for 0. Returns False if it is another's."""
+        return commits.repeat_after_break(lambda: self._try_extension(duration_s, may_take_over))
+
+    def _try_extension(self, duration_s: float, may_take_over: bool) -> bool:
         with self._turn, commits.open_table(self.folder) as table:
             current = _read(table)
             now_s = time.time()
             wanted = self._lease._replace(expires_s=now_s + duration_s if duration_s else 0.0)
             if current.token == wanted.token or (may_take_over and current.expires_s <= now_s):
-                # The table says who won: a commit whose answer was lost also fails when it is sent again.
-                with suppress(CommitFailedError):
+                try:
                     description = json.dumps(wanted._asdict())
                     table.alter.set_table_description(
                         description, commit_properties=commits.NO_RETRY
                     )
-                table.update_incremental()
+                except CommitFailedError:
+                    # The table says who won: a commit whose answer was lost also fails when it is sent again.
+                    table.update_incremental()
                 current = _read(table)
             is_held = current.token == wanted.token
             self._lease = current if is_held else wanted._replace(expires_s=0.0)
@@ -165,7 +169,7 @@ def _read(table: DeltaTable) -> Lease:
 def _create(folder: str) -> None:
     """Makes the table of the lease, unless another run has made it or does so now."""
     try:
-        commits.create_empty(folder, _PROPERTIES)
+        commits.repeat_after_break(lambda: commits.create_empty(folder, _PROPERTIES))
     except StorageError:
-        if not commits.is_table(folder):
+        if not commits.has_commit(folder):
             raise

@@ -17,15 +17,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 from inspect import signature
+from itertools import chain
 from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from pipeline.model.errors import StorageError
 from pipeline.model.replica_ids import is_further
-from pipeline.model.text import sanitise
-from pipeline.storage import store
+from pipeline.storage import store, threads
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.derived_columns import derive_columns
 from schemas import bronze
@@ -41,8 +40,6 @@ GROUP_BATCHES = 2048
 """Arrow batches of a row group: each takes some 20 KB, even with a single row."""
 FILE_ROWS = 1 << 22
 """Rows of a file, to within a row group."""
-_CHECKED_ROWS = 256
-"""`is_readable` holds so many rows at once. One row of a saved state can be large."""
 _MAX_BOUND_LENGTH = 256
 """Longer texts are shortened in the statistics, which every reader of the table loads."""
 _LAST_CHARACTER = chr(sys.maxunicode)
@@ -78,40 +75,6 @@ def with_run(table: Table) -> Table:
         "same keys."
     )
     return table._replace(columns=(*columns, Column(RUN, "string", doc)))
-
-
-@contextmanager
-def open_file(address: str, footer: pq.FileMetaData | None = None) -> Iterator[pq.ParquetFile]:
-    """Opens a Parquet file of an output, wherever it is stored. Damage that the block meets is a `StorageError`."""
-    try:
-        with (
-            store.reach(address) as (system, path),
-            pq.ParquetFile(
-                path,
-                metadata=footer,
-                filesystem=system,
-                pre_buffer=store.is_remote(address),
-                page_checksum_verification=True,
-            ) as file,
-        ):
-            yield file
-    except (pa.ArrowInvalid, OSError) as error:
-        cause = "it is missing" if isinstance(error, FileNotFoundError) else str(error)[:200]
-        raise StorageError(
-            sanitise(
-                f"{address} cannot be read ({cause}). Restore the file, or run the audit again"
-            )
-        ) from error
-
-
-def is_readable(address: str) -> bool:
-    """Whether a file exists, can be decoded, and matches the checksums of its pages."""
-    try:
-        with open_file(address) as file:
-            row_count = sum(batch.num_rows for batch in file.iter_batches(_CHECKED_ROWS))
-            return bool(row_count == file.metadata.num_rows)
-    except StorageError:
-        return False
 
 
 def write_in_task(
@@ -156,7 +119,8 @@ def write(rows: Iterable[TableRows], folders: Mapping[str, str], partition: str)
             if key not in open_parts:
                 open_parts[key] = _Part(table, folders[table.name], partition, kind)
             open_parts[key].add(batch)
-        return [file for part in open_parts.values() for file in part.end()]
+        address = next(iter(folders.values()))
+        return list(chain(*threads.map_requests(_Part.end, open_parts.values(), address)))
     finally:
         for part in open_parts.values():
             part.abandon()
@@ -188,6 +152,7 @@ class _Part:
         self.done: list[File] = []
         self.path = ""
         self.rows = 0
+        self.sink: pa.NativeFile = None
         self.file: pq.ParquetWriter | None = None
         if not store.is_remote(folder):
             os.makedirs(os.path.join(self.folder, below), exist_ok=True)
@@ -229,10 +194,10 @@ class _Part:
         if self.file is None:
             self.path = os.path.join(self.below, f"part-{uuid.uuid4()}.parquet")
             file = os.path.join(self.folder, self.path)
+            self.sink = self.system.open_output_stream(file, compression=None)
             self.file = pq.ParquetWriter(
-                file,
+                self.sink,
                 rows.schema,
-                self.system,
                 store_schema=False,  # So readers get plain strings in place of dictionaries.
                 metadata_collector=self.footers,
                 write_page_checksum=True,
@@ -250,7 +215,8 @@ class _Part:
         if self.file is None:
             return
         self.file.close()
-        size = self.system.get_file_info(os.path.join(self.folder, self.path)).size
+        size = self.sink.tell()
+        self.sink.close()
         null_counts = {**self.null_counts, **dict.fromkeys(self.absent_names, self.rows)}
         statistics = _format_statistics(self.footers.pop(), null_counts)
         self.done.append(File(self.path, self.kind, size, statistics))

@@ -18,7 +18,7 @@ import io
 import os
 import posixpath
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from pipeline.model.address import Address, Store, parse_address
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise
-from pipeline.storage import azure, clients
+from pipeline.storage import azure, clients, threads
 from pipeline.storage.failures import describe_failure
 
 if TYPE_CHECKING:
@@ -163,6 +163,16 @@ def list_folder(folder: str) -> list[ListedFile]:
     )
 
 
+def list_addresses(folders: Collection[str]) -> set[str]:
+    """Returns the addresses of all entries in some folders of one store."""
+    listings = threads.map_requests(list_folder, folders, min(folders)) if folders else []
+    return {
+        join(folder, entry.name)
+        for folder, entries in zip(folders, listings, strict=True)
+        for entry in entries
+    }
+
+
 def _list_entries(folder: str) -> list[fs.FileInfo]:
     from pyarrow import fs
 
@@ -213,7 +223,7 @@ def write_files(folder: str | Path, files: Mapping[str, Iterable[str]]) -> None:
     """Writes text files in UTF-8, each whole or not at all.
 
     All of them are prepared before the first replaces its earlier version. So a disk that fills up leaves the earlier
-    files, which fit together.
+    files, which fit together. The last one appears after all others.
 
     Args:
         folder: It is made if it does not exist.
@@ -232,8 +242,10 @@ def _write_all(folder: str, files: Mapping[str, Iterable[bytes]]) -> None:
         _write_locally(Path(normalise(folder)), files)
         return
     contents = {join(folder, name): b"".join(pieces) for name, pieces in files.items()}
-    for address, content in contents.items():
-        _upload(address, content)
+    uploads = list(contents.items())
+    threads.map_requests(lambda upload: _upload(*upload), uploads[:-1], folder)
+    if uploads:
+        _upload(*uploads[-1])
 
 
 def _upload(address: str, content: bytes) -> None:

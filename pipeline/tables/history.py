@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 import schemas
 from pipeline.model.summary import Summary, parse_summary
-from pipeline.storage import commits
+from pipeline.storage import commits, threads
 from pipeline.storage.parquet import RUN
 from pipeline.tables import stored
 from schemas import applications, get_physical_table, nights
@@ -84,8 +84,9 @@ def count_rows(output: str) -> defaultdict[str, dict[str, int]]:
         if table.history is not OneRun.INDEPENDENT and not isinstance(table.history, DerivedFrom)
     }
     counts: defaultdict[str, dict[str, int]] = defaultdict(lambda: dict.fromkeys(names, 0))
-    for name, folder in names.items():
-        for file in commits.list_files(folder) or ():
+    listings = threads.map_requests(commits.list_files, names.values(), output)
+    for name, files in zip(names, listings, strict=True):
+        for file in files or ():
             counts[file.partition[RUN]][name] += file.live_count
     return counts
 
@@ -123,6 +124,8 @@ class History:
         self.chains: list[list[Reading]] = []
         self._oldest_chains: dict[TopicPartition, list[Reading]] = {}
         named_ids = self._add_night(run_id, self.progress)
+        if named_ids:
+            stored.read_runs_ahead(nights.PROGRESS, output)
         counts = count_rows(output) if named_ids else {}
         for run in reversed(stored.read_completed_runs(output) if named_ids else []):
             if (earlier_id := run["run_id"]) in named_ids and earlier_id != run_id:

@@ -8,6 +8,7 @@ order, which a user's `OPTIMIZE` may change; only the speed does.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from typing import NamedTuple
 
 import numpy as np
@@ -16,9 +17,10 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from pipeline.replay.columns import group_row_numbers
-from pipeline.storage import parquet
+from pipeline.storage import data_files
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
+from pipeline.tables.packed_files import PackedFiles
 from pipeline.tables.scan import Scan
 from pipeline.tables.search import Search, may_hold
 
@@ -49,8 +51,9 @@ def find_places(
 
     With `from_offset`, it leaves out the row groups of `bronze.batch` whose batches all end before that offset.
     """
-    for number, file in files:
-        with parquet.open_file(file.address) as source:
+    by_number = dict(files)
+    for number, file in zip(by_number, data_files.read_ahead(by_number.values()), strict=True):
+        with data_files.open_file(file) as source:
             places = [
                 (replica_id, first_offset, number, group)
                 for group in range(source.num_row_groups)
@@ -108,10 +111,17 @@ class LogReader:
     """
 
     def __init__(self, files: Sequence[BronzeFile], keep_from: Mapping[int, int]) -> None:
-        self._files = files
+        self._files = PackedFiles([source.file for source in files])
+        self._searches = [source.search for source in files]
         self._keep_from = keep_from
         self._footers: dict[int, pq.FileMetaData] = {}
         self._last_read: dict[Search, tuple[tuple[int, int], dict[int, pa.Table]]] = {}
+
+    def copy(self) -> LogReader:
+        """Returns a reader of the same files that has read nothing yet."""
+        reader = copy(self)
+        reader._last_read = {}
+        return reader
 
     def read(self, replica_id: int, places: pa.Table) -> Iterator[pa.Table]:
         """Yields the rows of a replica in the order of their offsets. A column that a table lacks is null."""
@@ -125,9 +135,10 @@ class LogReader:
 
     def _read_row_group(self, number: int, group: int) -> dict[int, pa.Table]:
         """Returns the rows by replica. Small replicas share a row group, so the last one of each table is kept."""
-        file, search = self._files[number]
+        file = self._files[number]
+        search = self._searches[number]
         if search not in self._last_read or self._last_read[search][0] != (number, group):
-            with parquet.open_file(file.address, self._footers.get(number)) as source:
+            with data_files.open_file(file, self._footers.get(number)) as source:
                 self._footers = {number: source.metadata}
                 pieces = list(search.read_row_group(file, source, group))
             by_replica = _split_by_replica(pa.concat_tables(pieces)) if pieces else {}

@@ -6,10 +6,9 @@ Their rows would be read as none, which looks like nothing open or written. So `
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
 
-import schemas
 from pipeline.model.earlier_formats import SHARED_FOLDERS
 from pipeline.model.summary import parse_summary
 from pipeline.storage import commits, store
@@ -20,11 +19,11 @@ from schemas import gold
 from schemas.table import DerivedFrom, OneRun, Table
 
 
-def find_lost_tables(output: str, run_id: str) -> dict[Table, str]:
-    """Returns each table that a completed run has lost, with its folder, such as `bronze/entry`."""
+def make_loss_finder(output: str, run_id: str) -> Callable[[Table], str | None]:
+    """Returns a function that names the folder, such as `bronze/entry`, if a completed run has lost a table."""
     runs = {run["run_id"]: run["summary"] for run in stored.read_completed_runs(output)}
     if run_id not in runs:
-        return {}
+        return lambda _: None
     summary = parse_summary(runs[run_id])
     release = tuple(map(int, summary["version"].split(".")[:2]))
     coverage = summary["coverage"]
@@ -52,13 +51,14 @@ def find_lost_tables(output: str, run_id: str) -> dict[Table, str]:
             # Without the progress, the rows of one night would pass for the whole history.
             yield from (stored.name_folder(source), "silver/progress")
 
-    return {
-        table: folder
-        for table in schemas.TABLES
-        if table.since <= release and table is not gold.FIGURE  # Figures are computed again.
-        if table.history is not OneRun.ONLY_NIGHTS or "night" in summary
-        if (folder := next(filter(is_lost, list_needed(table)), None))
-    }
+    def find_lost_folder(table: Table) -> str | None:
+        if table.since > release or table is gold.FIGURE:  # Figures are computed again.
+            return None
+        if table.history is OneRun.ONLY_NIGHTS and "night" not in summary:
+            return None
+        return next(filter(is_lost, list_needed(table)), None)
+
+    return find_lost_folder
 
 
 def read_written_counts(output: str, run_id: str) -> dict[str, int]:

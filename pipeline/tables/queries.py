@@ -16,7 +16,7 @@ from pyspark.sql.types import ArrayType, DataType, StructType
 
 import schemas
 from pipeline.model import row_limit
-from pipeline.model.query import Argument, Cuts, Query, RowT, build_row
+from pipeline.model.query import PARAMETER, Argument, Cuts, Query, RowT, build_row
 from pipeline.model.row_limit import RowCount, RowLimit
 from pipeline.spark_compat import collect_arrow, make_nullable, prepare_for_joins
 from pipeline.storage import store
@@ -126,19 +126,24 @@ class RunQueries:
 
     def _open_view(self, table: Table, query: Query[Any], arguments: Arguments) -> str:
         columns = table.names
+        replica_ids = _list_replica_ids(query, arguments)
+        needed_ids = None
         if store.is_remote(self._tables.output):
-            # Python tasks read an object store, and Spark cannot tell them which columns it needs.
+            # Python tasks read an object store, and Spark cannot tell them which columns and rows it needs.
             words = {*re.findall(r"\w+", query.full_sql), *query.columns}
             columns = tuple(name for name in columns if name in words) or columns[:1]
-        replica_ids = _list_replica_ids(query, arguments)
+            if query.is_by_replica and "replica_id" in table.names:
+                needed_ids = frozenset(replica_ids or ())
         scan = self._tables.plan(Search(table, columns), query.span, replica_ids)
 
         def register() -> str:
-            return self._views.enter_context(register_view(to_frame(self._spark, scan)))
+            return self._views.enter_context(register_view(to_frame(self._spark, scan, needed_ids)))
 
         is_one_run = [part.run_id for part in scan.parts] == [self._tables.run_id]
         return (
-            self._memo.compute_once((table.name, columns), register) if is_one_run else register()
+            self._memo.compute_once((table.name, columns, needed_ids), register)
+            if is_one_run
+            else register()
         )
 
 
@@ -200,9 +205,9 @@ def _plan_query(
 
     def bind(sql: str) -> str:
         # Spark's own parameters stay unbound in a session with Delta's parser.
-        return re.sub(
-            r"(?<![\w:']):(\w+)", lambda name: _format_argument(query, name[1], arguments), sql
-        ).format(**views, **inputs)
+        return PARAMETER.sub(lambda name: _format_argument(query, name[1], arguments), sql).format(
+            **views, **inputs
+        )
 
     with name_subject(_name_query(query)), ExitStack() as stack:
         inputs = {

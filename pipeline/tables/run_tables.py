@@ -14,12 +14,14 @@ from typing import Any, TypeVar, cast
 import pyarrow as pa
 import pyarrow.compute as pc
 
+import schemas
 from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.query import Span
+from pipeline.storage import threads
 from pipeline.storage.parquet import RUN
 from pipeline.tables import stored
 from pipeline.tables.history import History, TopicPartition, list_excluding_flags, read_progress
-from pipeline.tables.lost_tables import find_lost_tables, read_written_counts
+from pipeline.tables.lost_tables import make_loss_finder, read_written_counts
 from pipeline.tables.run_ranges import Division
 from pipeline.tables.scan import Part, Repeats, Scan
 from pipeline.tables.search import Only, Search
@@ -62,14 +64,25 @@ class RunTables:
         """The tables that the output no longer holds, each with the folder that is missing."""
         if self._is_being_written:
             return {}
-        return self._memo.compute_once("lost", lambda: find_lost_tables(self.output, self.run_id))
+        return self._memo.compute_once("lost", self._find_lost_tables)
+
+    def _find_lost_tables(self) -> dict[Table, str]:
+        folders = threads.map_requests(self._find_lost_folder, schemas.TABLES, self.output)
+        return {
+            table: folder for table, folder in zip(schemas.TABLES, folders, strict=True) if folder
+        }
+
+    def _find_lost_folder(self, table: Table) -> str | None:
+        find = self._memo.compute_once("finder", lambda: make_loss_finder(self.output, self.run_id))
+        return find(table) if table in schemas.TABLES else None
 
     def find_loss(self, table: Table) -> str | None:
         """Looks a table up in `lost`, and also notices if it was created or restored without the rows of this run."""
-        if self._is_being_written or table in self.lost:
-            return self.lost.get(table)
-        if stored.list_files(table, self.output, self.run_id):
+        if self._is_being_written:
             return None
+        files = stored.list_files(table, self.output, self.run_id)
+        if (folder := self._find_lost_folder(table)) or files:
+            return folder
         counts = self._memo.compute_once(
             "counts", lambda: read_written_counts(self.output, self.run_id)
         )

@@ -12,7 +12,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.storage import workers
+from pipeline.storage import data_files, workers
 from pipeline.storage.arrow_arrays import to_longs
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import RUN
@@ -167,11 +167,22 @@ class Scan(NamedTuple):
         for part in self.parts if all(self.search.only.values()) else ():
             if nights is None or part.run_id in nights:
                 reader = _PartReader(self.search, part, self.repeats)
-                yield from (Source(file, reader.read) for file in part.files if reader.needs(file))
+                read = reader.read  # One object, so that it is pickled once.
+                yield from (Source(file, read) for file in part.files if reader.needs(file))
 
 
 def read_sources(sources: Iterable[Source]) -> Iterator[pa.Table]:
-    return (piece for file, read in sources for piece in read([file]))
+    listed = list(sources)
+    files = data_files.read_ahead(source.file for source in listed)
+    for file, source in zip(files, listed, strict=True):
+        yield from source.read([file])
+
+
+def are_sound(files: Sequence[DataFile]) -> bool:
+    """Does what `data_files.are_readable` does. During an audit, tasks check many or large files."""
+    costs = [file.row_count + _ROWS_WORTH_A_FILE for file in files]
+    shares = workers.balance(files, costs, sum(costs) // SHARE_ROWS + 1)
+    return all(list(workers.run_tasks(data_files.are_readable, shares)))
 
 
 class _PartReader:

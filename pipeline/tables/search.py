@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from pipeline.storage import parquet
+from pipeline.storage import data_files, parquet
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from schemas import get_physical_table
@@ -67,8 +67,8 @@ class Search:
     def read(self, files: Iterable[DataFile]) -> Iterator[pa.Table]:
         """Yields the rows in pieces, none of them empty."""
         can_probe = 0 < 2 * len(self._tested) <= len(self._needed)
-        for file in files:
-            with parquet.open_file(file.address) as source:
+        for file in data_files.read_ahead(files):
+            with data_files.open_file(file) as source:
                 # While nothing matches, only the tested columns of a row group are decoded.
                 is_probing = can_probe and source.num_row_groups > 1
                 for group in self._list_row_groups(source):
@@ -82,11 +82,18 @@ class Search:
     def _list_row_groups(self, source: pq.ParquetFile) -> Iterator[int]:
         """Leaves out the row groups whose statistics show that they have none of the wanted values."""
         paths = [source.schema.column(index).path for index in range(len(source.schema))]
-        columns = {paths.index(name): self._bounds[name] for name in self._bounds if name in paths}
+        indexes = [paths.index(name) for name in self._bounds if name in paths]
         for number in range(source.num_row_groups):
             group = source.metadata.row_group(number)
-            if all(_may_overlap(group.column(index), *columns[index]) for index in columns):
+            if all(self._may_match_chunk(group.column(index)) for index in indexes):
                 yield number
+
+    def _may_match_chunk(self, chunk: pq.ColumnChunkMetaData) -> bool:
+        name = chunk.path_in_schema
+        statistics = chunk.statistics
+        if name == "replica_id" and statistics is not None and isinstance(statistics.min, int):
+            return may_hold(self._replica_ids, statistics.min, statistics.max)
+        return _may_overlap(chunk, *self._bounds[name])
 
     def read_row_group(
         self, file: DataFile, source: pq.ParquetFile, group: int

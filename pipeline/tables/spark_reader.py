@@ -21,7 +21,8 @@ from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN, Function
 from pipeline.tables import run_ranges, stored
-from pipeline.tables.scan import Part, Scan, read_sources
+from pipeline.tables.packed_files import PackedFiles
+from pipeline.tables.scan import Part, Scan, Source, read_sources
 from pipeline.tables.search import Search
 from schemas import get_physical_table
 from schemas.table import IS_PROVISIONAL
@@ -34,18 +35,28 @@ _MAX_LISTED = 500
 _ROWS_PER_TASK = 500_000
 _FEW_ROWS = 20_000
 """A smaller table is read as one partition, which Spark aggregates and sorts without a shuffle."""
+_MAX_SENT_ROWS = 2_000
+_MAX_SENT_BYTES = 512 << 10
+"""The driver reads remote files within both limits once, and sends their rows to Spark with the query."""
 
 
 def plan_file_tasks(
-    spark: SparkSession, files: Sequence[DataFile], function: Callable[[Iterator[int]], Batches]
+    spark: SparkSession,
+    files: Sequence[DataFile],
+    function: Callable[[Iterator[tuple[int, DataFile]]], Batches],
 ) -> tuple[DataFrame, Function]:
-    """Returns the input and the function for `mapInArrow`. The given function gets the numbers of a task's files."""
+    """Returns the input and the function for `mapInArrow`. The given function gets a task's files and their numbers."""
+    packed = PackedFiles(files)
 
     def run_task(batches: Batches) -> Batches:
-        yield from function(number for batch in batches for number in batch.column(0).to_pylist())
+        numbers = (number for batch in batches for number in batch.column(0).to_pylist())
+        yield from function((number, packed[number]) for number in numbers)
 
-    task_count = min(len(files), sum(file.row_count for file in files) // _ROWS_PER_TASK + 1)
-    return spark.range(0, len(files), 1, max(task_count, 1)), run_task
+    return spark.range(0, len(files), 1, _count_tasks(files)), run_task
+
+
+def _count_tasks(files: Sequence[DataFile]) -> int:
+    return max(min(len(files), sum(file.row_count for file in files) // _ROWS_PER_TASK + 1), 1)
 
 
 def plan_scan_tasks(
@@ -53,10 +64,13 @@ def plan_scan_tasks(
 ) -> tuple[DataFrame, Function]:
     """Like `plan_file_tasks`, but the function gets the pieces of a task's files."""
     sources = [source for scan in scans for source in scan.list_sources()]
+    readers = [source.read for source in sources]
     return plan_file_tasks(
         spark,
         [source.file for source in sources],
-        lambda numbers: function(read_sources(sources[number] for number in numbers)),
+        lambda files: function(
+            read_sources(Source(file, readers[number]) for number, file in files)
+        ),
     )
 
 
@@ -66,18 +80,21 @@ def map_scans(spark: SparkSession, function: MapPieces, *scans: Scan, ddl: str) 
     return numbers.mapInArrow(run_task, ddl)
 
 
-def to_frame(spark: SparkSession, scan: Scan) -> DataFrame:
+def to_frame(
+    spark: SparkSession, scan: Scan, replica_ids: Collection[int] | None = None
+) -> DataFrame:
     """Returns the rows of `scan.pieces`. It is faster to filter the result than to give the scan a condition.
 
     Spark's own Parquet reader takes local files. Python tasks read the rest, so the session needs neither Delta's nor
-    an object store's JARs.
+    an object store's JARs. Spark cannot tell these tasks what a query needs. So give the scan only the needed columns,
+    and name the needed replicas. The result may still have rows of other replicas.
     """
     columns = scan.search.columns
     repeats = scan.repeats
     if scan.search.is_filtered:
         return _read_in_tasks(spark, scan)
     if repeats is None:
-        return _read_parts(spark, scan, scan.parts or [Part("", ())], columns)
+        return _read_parts(spark, scan, scan.parts or [Part("", ())], columns, replica_ids)
     key = list(repeats.key)
     names = [*columns, *repeats.identity, *repeats.updated]
     marked = [part for part in scan.parts if part.repeat_mark]
@@ -98,7 +115,11 @@ def to_frame(spark: SparkSession, scan: Scan) -> DataFrame:
 
 
 def _read_parts(
-    spark: SparkSession, scan: Scan, parts: Sequence[Part], columns: Sequence[str]
+    spark: SparkSession,
+    scan: Scan,
+    parts: Sequence[Part],
+    columns: Sequence[str],
+    replica_ids: Collection[int] | None = None,
 ) -> DataFrame:
     """Reads the nights that have the same rules together, so that the query does not grow with their number."""
     frames = []
@@ -109,10 +130,12 @@ def _read_parts(
         mark = dict([rules.repeat_mark] if rules.repeat_mark else [])
         placing = [RUN, *rules.windows.list_columns(scan.search.table)] if rules.windows else []
         names = list(dict.fromkeys([*columns, *keys, *rules.excluding_flags, *mark, *placing]))
-        files = [file for part in nights for file in part.files]
-        rows = _read_files(
-            spark, Scan(scan.output, Search(scan.search.table, names), [Part("", files)])
+        only = (
+            None if replica_ids is None else {"replica_id": _list_stored_ids(nights, replica_ids)}
         )
+        search = Search(scan.search.table, names, only)
+        files = [file for part in nights for file in part.files if search.may_match(file)]
+        rows = _read_files(spark, Scan(scan.output, search, [Part("", files)]))
         if rules.windows:
             rows = _keep_windows(rows, nights, rules.windows).select(*names)
         for flag in rules.excluding_flags:
@@ -127,6 +150,15 @@ def _read_parts(
             rows = _keep_logs(rows, nights, keys)
         frames.append(_select(rows, columns) if keys or names != columns else rows)
     return reduce(lambda older, newer: older.union(newer), frames)
+
+
+def _list_stored_ids(nights: Sequence[Part], replica_ids: Collection[int]) -> set[int]:
+    """Returns the ids that some replicas had in nights with the same rules."""
+    if "replica_id" not in nights[0].log_columns:
+        return set(replica_ids)
+    return {
+        part.logs[new_id].replica_id for part in nights for new_id in part.logs.keys() & replica_ids
+    }
 
 
 def _extract_rules(part: Part) -> Part:
@@ -232,6 +264,12 @@ def _read_files(spark: SparkSession, scan: Scan) -> DataFrame:
             if {RUN, KIND}.isdisjoint(search.columns):
                 return rows.drop(RUN, KIND)
             return _select(rows, search.columns)
+    is_small = (
+        sum(file.row_count or _FEW_ROWS for file in files) <= _MAX_SENT_ROWS
+        and sum(file.size_bytes for file in files) <= _MAX_SENT_BYTES
+    )
+    if is_small:
+        return create_frame(spark, scan.read().combine_chunks(), _format_ddl(search)).coalesce(1)
     return _read_in_tasks(spark, scan)
 
 
@@ -239,7 +277,14 @@ def _read_in_tasks(spark: SparkSession, scan: Scan) -> DataFrame:
     def split(pieces: Iterator[pa.Table]) -> Batches:
         return (batch for piece in pieces for batch in piece.to_batches())
 
-    return map_scans(spark, split, scan, ddl=_format_ddl(scan.search))
+    # Spark estimates the size of the result from that of the input, and broadcasts what it takes for small. So the
+    # input is a range as long as the table, of which a filter leaves one number for each file.
+    files = [source.file for source in scan.list_sources()]
+    step = sum(file.row_count for file in files) // max(len(files), 1) + 1
+    rows = spark.range(0, len(files) * step, 1, _count_tasks(files))
+    numbers = rows.where(f"id % {step:d} = {step - 1:d}").selectExpr(f"id DIV {step:d} AS id")
+    _, run_task = plan_scan_tasks(spark, split, scan)
+    return numbers.mapInArrow(run_task, _format_ddl(scan.search))
 
 
 def _format_ddl(search: Search) -> str:

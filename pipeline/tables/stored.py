@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import repeat
 from typing import Any
 
 from pipeline.model.earlier_formats import SHARED_FOLDERS
-from pipeline.storage import commits, parquet, store
+from pipeline.storage import commits, data_files, parquet, store
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN
@@ -29,6 +29,19 @@ def list_folders(table: Table, output: str) -> list[str]:
     """Returns the folders that may hold a table's rows: today's, and that of an earlier output format."""
     shared = SHARED_FOLDERS.get(table.name)
     return [locate(table, output), *([store.join(output, shared)] if shared else [])]
+
+
+def read_logs_ahead(tables: Iterable[Table], output: str) -> None:
+    """See `commits.read_logs_ahead`."""
+    commits.read_logs_ahead(
+        sorted({folder for table in tables for folder in list_folders(table, output)})
+    )
+
+
+def read_runs_ahead(table: Table, output: str) -> None:
+    """Fetches the files of a small remote table side by side, for a caller that reads it run by run."""
+    if store.is_remote(output):
+        data_files.fetch_early(list_files(table, output))
 
 
 def exists(table: Table, output: str) -> bool:

@@ -14,7 +14,7 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 
 from pipeline.spark_compat import collect_arrow
-from pipeline.storage import commits, parquet
+from pipeline.storage import commits, parquet, threads
 from pipeline.storage.parquet import RUN, File, Function, TableRows
 from pipeline.tables import stored
 from pipeline.tables.job_names import name_subject
@@ -55,8 +55,11 @@ def replace_all(rows: TaskRows, written: Sequence[Table], output: str, run_id: s
         )
         with name_subject(f"writing {', '.join(table.full_name for table in written)}"):
             files = [File(**row) for row in collect_arrow(reports).to_pylist()]
-    for table in written:
+
+    def commit(table: Table) -> None:
         if table is not written[0]:
             commits.call_hook("before", table)
         own = [file for file in files if file.kind in (table.name, *dict(table.parts))]
         stored.commit_files(own, table, output, run_id)
+
+    threads.map_requests(commit, written, output)

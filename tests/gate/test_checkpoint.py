@@ -220,7 +220,8 @@ def test_counts_are_the_same_with_one_task_for_each_row(tmp_path, monkeypatch):
     monkeypatch.setattr(parquet, "write", write_single_rows)
     monkeypatch.setattr("pipeline.tables.scan.SHARE_ROWS", 1)
     divided = stored_output.write(tmp_path / "divided", tables, stored_output.summary())
-    with mock.patch.object(workers, "run_tasks", wraps=workers.run_tasks) as run_tasks:
+    run_tasks = mock.Mock(wraps=map)
+    with workers.use_engine(mock.Mock(map=run_tasks)):
         assert (
             build_profile(RunTables(divided, RUN_ID)).tables
             == build_profile(RunTables(whole, RUN_ID)).tables

@@ -7,6 +7,7 @@ import os
 import select
 import socket
 import socketserver
+import struct
 import subprocess
 import threading
 import time
@@ -111,25 +112,44 @@ def _is_listening(port: int) -> bool:
 
 
 @contextmanager
-def start_proxy(endpoint: str, should_break: Callable[[bytes], bool]) -> Iterator[str]:
-    """Yields the URL of a proxy. It delivers every request, but hangs up on those that `should_break` selects."""
+def start_proxy(
+    endpoint: str, should_break: Callable[[bytes], bool], *, resets: bool = False
+) -> Iterator[str]:
+    """Yields the URL of a proxy. It delivers every request, but hangs up on those that `should_break` selects.
+
+    If that function raises `ConnectionError`, the request is not delivered. With `resets`, it hangs up by a TCP reset.
+    """
+
+    class Proxy(socketserver.ThreadingTCPServer):
+        request_queue_size = 256  # A connection that finds the queue full waits for a second.
 
     class Relay(socketserver.BaseRequestHandler):
         def handle(self) -> None:
+            with suppress(ConnectionError):
+                if not self.relay():
+                    return
+            if resets:
+                self.request.setsockopt(
+                    socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
+                )
+                self.request.close()
+
+        def relay(self) -> bool:
+            """Returns whether the connection is to be broken."""
             address, is_broken = (HOST, int(endpoint.rpartition(":")[2])), False
-            with socket.create_connection(address) as server, suppress(ConnectionError):
+            with socket.create_connection(address) as server:
                 while True:
                     source = select.select([self.request, server], [], [])[0][0]
                     data = source.recv(1 << 16)
                     if not data or (is_broken and source is server):
-                        return
+                        return is_broken
                     if source is server:
                         self.request.sendall(data)
                     else:
                         is_broken = is_broken or should_break(data)
                         server.sendall(data)
 
-    with socketserver.ThreadingTCPServer((HOST, 0), Relay) as proxy:
+    with Proxy((HOST, 0), Relay) as proxy:
         proxy.daemon_threads = True
         threading.Thread(target=proxy.serve_forever, args=(0.05,), daemon=True).start()
         try:

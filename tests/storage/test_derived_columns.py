@@ -4,6 +4,7 @@ import json
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from pipeline.ingest.entry import RowOrigin, build_detail_batch
@@ -24,7 +25,7 @@ from schemas import bronze
 def test_an_oversized_value(kind, name, values, expected, tmp_path):
     batch = build_detail_batch(RowOrigin(1, 1), kind, [{name: value} for value in values])
     (file,) = parquet.write([(bronze.ENTRY, batch)], {bronze.ENTRY.name: str(tmp_path)}, "run_id=a")
-    with parquet.open_file(str(tmp_path / file.path)) as source:
+    with pq.ParquetFile(tmp_path / file.path) as source:
         columns = source.read().to_pydict()
     assert columns[name] == expected
     assert [json.loads(text)[name] for text in columns["detail"]] == values

@@ -14,7 +14,7 @@ from jobs import lock
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError
 from pipeline.model.installation import ROOT
-from pipeline.storage import commits, trial
+from pipeline.storage import clients, commits, trial
 from pipeline.storage.failures import FailureCause
 from pipeline.tables import stored
 from schemas import cluster
@@ -45,6 +45,7 @@ def test_unrelated_variables_do_not_reach_the_store(monkeypatch):
 
 
 def test_a_refused_certificate_is_named(tmp_path, monkeypatch):
+    monkeypatch.setattr(clients, "ATTEMPTS", 1)
     write_stores(tmp_path, "store")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "store-trust.pem", tmp_path / "store.key")

@@ -18,7 +18,6 @@ from pipeline.model.query import Span
 from pipeline.run.steps import handover
 from pipeline.run.verdict import rejudge
 from pipeline.tables.history import History
-from pipeline.tables.lost_tables import find_lost_tables
 from pipeline.tables.run_tables import RunTables
 from schemas import gold
 from tests.spark.audits import run_audit
@@ -42,7 +41,7 @@ def index_losses(findings):
 def test_it_opens_whole(root, name):
     output = str(root / name)
     statuses = read_statuses(output, "tuesday")
-    assert find_lost_tables(output, "tuesday") == {}
+    assert RunTables(output, "tuesday").lost == {}
     tables = RunTables(output, "tuesday")
     filled = {
         table.name for table in schemas.TABLES if len(tables.scan(table, Span.HISTORY).read())

@@ -21,6 +21,7 @@ from pipeline.stages.truncations import find_truncations
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.tables import queries
 from pipeline.tables.run_tables import RunTables
+from tests.support.counts import IS_LARGE
 from tests.support.scratch_output import ScratchOutput
 from tests.support.shared_frames import share_jobs
 from tests.support.shared_spark import Asker, get_spark
@@ -114,6 +115,12 @@ class Tables(Asker):
         if key not in self._answers:
             values = {name: value for name, value in arguments.items() if name not in query.inputs}
             tables = {name: self.read_span(name, query.span) for name in sorted(query.table_names)}
+            # A query gets only these rows from an object store. Views that differ by query are slower.
+            if IS_LARGE and query.is_by_replica:
+                ids = pa.array(list(queries._list_replica_ids(query, arguments)), pa.int64())
+                for name, rows in tables.items():
+                    if "replica_id" in rows.column_names:
+                        tables[name] = rows.filter(pc.is_in(rows["replica_id"], ids))
             for name, source in query.sources.items():
                 tables[name] = self._fetch(source, {key: arguments[key] for key in source.inputs})
             self._answers[key] = self.ask(

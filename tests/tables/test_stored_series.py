@@ -20,7 +20,6 @@ from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import with_run
 from pipeline.tables import stored
 from pipeline.tables.history import History, read_progress
-from pipeline.tables.lost_tables import find_lost_tables
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.spark_reader import to_frame
 from schemas import bronze, get_physical_table, gold, nights, silver
@@ -187,7 +186,7 @@ def test_a_night_is_not_replayed_without_the_state_before_it(series):
 
 @pytest.mark.parametrize("release", [*RELEASES, SERIES])
 def test_a_released_output_has_lost_nothing(release, tmp_path):
-    assert find_lost_tables(unpack(tmp_path, release), NEWEST) == {}
+    assert RunTables(unpack(tmp_path, release), NEWEST).lost == {}
 
 
 @for_each(schemas.TABLES)
@@ -236,7 +235,7 @@ def test_one_more_table_costs_no_night(series, monkeypatch):
     added = silver.PARTITION_TXN._replace(name="added", since=(1, 3))
     monkeypatch.setattr(schemas, "TABLES", (*schemas.TABLES, added))
     assert History(series, NEWEST).list_nights() == RUNS[::-1]
-    assert find_lost_tables(series, NEWEST) == {}
+    assert RunTables(series, NEWEST).lost == {}
 
 
 def test_a_lost_ledger_is_not_a_transaction_without_output(series, remove, capsys):

@@ -14,7 +14,7 @@ from pipeline.inputs.fetch_notes import FetchNotes
 from pipeline.inputs.manifest import read_manifest
 from pipeline.inputs.metadata import HIGH_WATERMARKS, LOG_STARTS, META_PROPERTIES
 from pipeline.model.errors import UsageError
-from pipeline.storage import store
+from pipeline.storage import store, threads
 from pipeline.wire.errors import WireError
 from pipeline.wire.log_dir import parse_name
 from pipeline.wire.sidecars.visit_file import VISIT_FILE, Visit
@@ -71,15 +71,18 @@ class CopyFolder:
             cluster_id=cluster_id,
             fetch={},
         )
-        for broker in sorted(self.brokers):
-            store.write_bytes(self._locate(broker, MANIFEST), manifest)
+        addresses = [self._locate(broker, MANIFEST) for broker in sorted(self.brokers)]
+        threads.map_requests(
+            lambda address: store.write_bytes(address, manifest), addresses, self.root
+        )
 
     def remove_deleted(self, partition_counts: Mapping[str, int]) -> None:
         """Removes the partitions that these topics no longer have. Other topics stay for a later fetch."""
+        folders = []
         for key in list(self._holders):
             if key.topic in partition_counts and key.partition >= partition_counts[key.topic]:
-                for broker in self._holders.pop(key):
-                    store.remove_folder(self._locate(broker, str(key)))
+                folders += [self._locate(broker, str(key)) for broker in self._holders.pop(key)]
+        threads.map_requests(store.remove_folder, folders, self.root)
 
     def follow_leaders(self, tasks: Sequence[LogTask]) -> None:
         """Moves each partition to the broker that it is now fetched from, so that a new leader costs no traffic."""

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from pipeline.coverage.files.clean_stops import find_stop_offsets
 from pipeline.coverage.files.segments import Unreadable
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import LogDir, Plan, SourceFile
 from pipeline.replay.log_coverage import NEVER
 from pipeline.settings.config import Config
@@ -104,18 +105,32 @@ def read_open_at_stop(plan: Plan, replicas: Iterable[ReplicaFacts]) -> dict[int,
     """
     ends = {replica.replica_id: replica.log_end_offset for replica in replicas}
     stop_offsets = find_stop_offsets(plan)
-    first_offsets = {}
-    for file in plan.files:
-        end = ends.get(file.replica_id) if file.kind == "snapshot" else None
-        if end is None or not end < file.base_offset == stop_offsets.get(file.replica_id):
-            continue
-        try:
-            entries = producer_snapshot.read(read_bounded(file.path))
-        except (WireError, OSError):
-            continue  # The ingest reports this file. It proves nothing.
-        first_offsets[file.replica_id] = frozenset(
-            entry.current_txn_first_offset
-            for entry in entries
-            if 0 <= entry.current_txn_first_offset <= entry.last_offset < end
-        )
-    return first_offsets
+    snapshots = [
+        file
+        for file in plan.files
+        if file.kind == "snapshot" and file.replica_id in ends
+        if ends[file.replica_id] < file.base_offset == stop_offsets.get(file.replica_id)
+    ]
+    results = map_files(
+        lambda pair: _read_first_offsets(*pair),
+        [(file.path, ends[file.replica_id]) for file in snapshots],
+        lambda pair: estimate_cost(pair[0]),
+        lambda pair: pair[0],
+    )
+    return {
+        file.replica_id: offsets
+        for file, offsets in zip(snapshots, results, strict=True)
+        if offsets is not None
+    }
+
+
+def _read_first_offsets(snapshot_path: str, end_offset: int) -> frozenset[int] | None:
+    try:
+        entries = producer_snapshot.read(read_bounded(snapshot_path))
+    except (WireError, OSError):
+        return None  # The ingest reports this file. It proves nothing.
+    return frozenset(
+        entry.current_txn_first_offset
+        for entry in entries
+        if 0 <= entry.current_txn_first_offset <= entry.last_offset < end_offset
+    )

@@ -7,6 +7,7 @@ from itertools import pairwise
 
 from pipeline.coverage.files.clean_stops import find_stop_offsets, get_end_offset
 from pipeline.coverage.files.segments import Segment
+from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import Plan, SourceFile
 from pipeline.inputs.log_ends import read_last_offset
 
@@ -25,21 +26,24 @@ def read_segments(plan: Plan) -> list[Segment]:
         elif file.kind == "index":
             indexes[file.replica_id, file.base_offset] = file.path
     stop_offsets = find_stop_offsets(plan)
-    segments = []
-    for replica_id, files in logs.items():
+
+    def read(file: SourceFile) -> Segment:
+        index = indexes.get((file.replica_id, file.base_offset))
+        return _build_row(file, read_last_offset(file.path, file.base_offset, index))
+
+    def read_log(files: list[SourceFile]) -> list[Segment]:
         files.sort(key=lambda file: file.base_offset)
-
-        def read(file: SourceFile) -> Segment:
-            index = indexes.get((file.replica_id, file.base_offset))
-            return _build_row(file, read_last_offset(file.path, file.base_offset, index))
-
         newest = read(files[-1])
-        if get_end_offset(newest) == stop_offsets.get(replica_id, get_end_offset(newest)):
+        if get_end_offset(newest) == stop_offsets.get(newest.replica_id, get_end_offset(newest)):
             before = [_build_row(file, after.base_offset - 1) for file, after in pairwise(files)]
         else:
             before = [read(file) for file in files[:-1]]
-        segments += [*before, newest]
-    return segments
+        return [*before, newest]
+
+    by_log = map_files(
+        read_log, logs.values(), lambda log: estimate_cost(log[0].path), lambda log: log[0].path
+    )
+    return [segment for segments in by_log for segment in segments]
 
 
 def _build_row(file: SourceFile, last_offset: int | None) -> Segment:

@@ -11,7 +11,8 @@ from pipeline.delivery.due.logs import PipelineLogs
 from pipeline.delivery.due.progress import Reached
 from pipeline.model.keys import Partition
 from pipeline.silver.run import Run
-from pipeline.storage import parquet
+from pipeline.storage import data_files
+from pipeline.tables.stored import read_runs_ahead
 from schemas.positions import GROUP_POSITION
 
 
@@ -44,9 +45,10 @@ def read_history(run: Run, logs: PipelineLogs, group: str) -> dict[Partition, li
         history[Partition(row.topic, row.partition)].append(
             Reached(row.asked_ms, row.committed_offset)
         )
+    read_runs_ahead(GROUP_POSITION, run.output)
     for stored in run.earlier_runs:
         tables = run.tables.open_other(stored["run_id"])
-        if not all(parquet.is_readable(file.address) for file in tables.scan(GROUP_POSITION).files):
+        if not data_files.are_readable(tables.scan(GROUP_POSITION).files):
             continue  # As after that run has expired, the later answers decide.
         for values in tables.read(GROUP_POSITION, only={"group_id": [group]}).to_pylist():
             row = AskedPosition(**values)

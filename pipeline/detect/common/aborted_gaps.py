@@ -64,7 +64,7 @@ _SURROUNDINGS = Query(
                         AND alignment <> '{MarkerAlignment.RESENT}',
                     marker_offset, NULL
                 )) OVER earlier AS empty_commit_offset
-            FROM {{partition_txn}} LEFT SEMI JOIN {{gaps}} USING (replica_id, producer_id)
+            FROM {{partition_txn}} LEFT SEMI JOIN {{gaps}} USING (replica_id, producer_id) WHERE :gaps
             WINDOW earlier AS (
                 PARTITION BY replica_id, producer_id ORDER BY coalesce(marker_offset, last_offset)
                 ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING

@@ -33,7 +33,7 @@ _SPANS = Query(
     f"""SELECT replica_id, producer_id, min(first_offset) AS first_offset,
         count_if(marker_type = {ControlType.COMMIT:d} AND marker_epoch > max_epoch) > 0 AS has_epoch_per_txn
     FROM {{partition_txn}} LEFT SEMI JOIN {{producers}} USING (replica_id, producer_id)
-    WHERE first_offset IS NOT NULL GROUP BY replica_id, producer_id""",
+    WHERE :producers AND first_offset IS NOT NULL GROUP BY replica_id, producer_id""",
     needs=("producers", "partition_txn"),
     inputs={"producers": "replica_id bigint, producer_id bigint"},
     span=Span.NIGHTS,

@@ -103,7 +103,7 @@ _COVERED = Query(
         SELECT /*+ BROADCAST(entry) */ entry.*, txn.marker_offset AS commit_offset,
             CASE WHEN is_transactional AND marker_type = {CONTROL_COMMIT:d} AND listed_offset <= txn.marker_offset
                 AND first_offset <= entry.marker_offset THEN first_offset END AS hidden_offset
-        FROM {{partition_txn}} AS txn JOIN {{entries}} AS entry USING (replica_id, producer_id)
+        FROM {{partition_txn}} AS txn JOIN {{entries}} AS entry USING (replica_id, producer_id) WHERE :entries
     ) GROUP BY ALL""",
     needs=("entries",),
     inputs={

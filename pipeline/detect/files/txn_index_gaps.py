@@ -47,7 +47,7 @@ _LAST_ABORTS = Query(
     f"""SELECT /*+ BROADCAST(part) */ replica_id, part.base_offset, part.last_offset,
         max(marker_offset) AS marker_offset
     FROM {{partition_txn}} JOIN {{ranges}} AS part USING (replica_id)
-    WHERE marker_type = {CONTROL_ABORT:d} AND is_transactional AND first_offset IS NOT NULL
+    WHERE :ranges AND marker_type = {CONTROL_ABORT:d} AND is_transactional AND first_offset IS NOT NULL
         AND marker_offset BETWEEN part.base_offset AND part.last_offset
     GROUP BY ALL""",
     needs=("ranges", "partition_txn"),

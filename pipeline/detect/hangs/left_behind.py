@@ -80,7 +80,7 @@ _LAST_COMMITS = Query(
     f"""SELECT replica_id, regexp_replace(transactional_id, '{SUBTASK_END}', '') AS subtask,
         max(first_offset) AS first_offset, max(marker_ms) AS marker_ms
     FROM {{partition_txn}} LEFT SEMI JOIN {{logs}} USING (replica_id)
-    WHERE marker_type = {CONTROL_COMMIT:d} AND is_transactional GROUP BY ALL""",
+    WHERE :logs AND marker_type = {CONTROL_COMMIT:d} AND is_transactional GROUP BY ALL""",
     needs=("logs",),
     inputs={"logs": "replica_id bigint"},
     span=Span.NIGHTS,

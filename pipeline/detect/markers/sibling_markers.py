@@ -136,7 +136,7 @@ _COMMITS_OF_EPOCHS = Query(
     _Commit,
     f"""SELECT DISTINCT replica_id, producer_id, marker_epoch
     FROM {{partition_txn}} LEFT SEMI JOIN {{markers}} USING (replica_id, producer_id, marker_epoch)
-    WHERE marker_type = {ControlType.COMMIT:d}""",
+    WHERE :markers AND marker_type = {ControlType.COMMIT:d}""",
     needs=("markers",),
     inputs={"markers": "replica_id bigint, producer_id bigint, marker_epoch int"},
 )
@@ -161,7 +161,7 @@ _SEEN_OPEN = Query(
 )
 _BEGINNING_AT = Query(
     PartitionTxn,
-    "SELECT * FROM {partition_txn} LEFT SEMI JOIN {starts} USING (replica_id, producer_id, first_offset)",
+    "SELECT * FROM {partition_txn} LEFT SEMI JOIN {starts} USING (replica_id, producer_id, first_offset) WHERE :starts",
     needs=("starts", "partition_txn"),
     inputs={"starts": "replica_id bigint, producer_id bigint, first_offset bigint"},
 )

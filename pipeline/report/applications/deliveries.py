@@ -22,7 +22,7 @@ from pipeline.report.applications.delivery_gaps import list_gaps
 from pipeline.report.words import Row, join_some
 from pipeline.settings.patterns import fits
 from pipeline.tables.run_tables import RunTables
-from pipeline.tables.stored import read_completed_runs
+from pipeline.tables.stored import read_completed_runs, read_runs_ahead
 from schemas.delivery import DELIVERY, InputCount, OutputCount
 from schemas.gold import CURRENT
 
@@ -183,6 +183,7 @@ def read_deliveries(tables: RunTables) -> dict[str, list[Delivery]]:
         return {}
     run_ids = (row["run_id"] for row in read_completed_runs(tables.output))
     earlier = list(takewhile(lambda run_id: run_id != tables.run_id, run_ids))[1 - MAX_RUNS :]
+    read_runs_ahead(DELIVERY, tables.output)
     counts = defaultdict(list)
     for run_id in (*earlier, tables.run_id):
         for key, rows in _read_pipelines(tables.open_other(run_id)).items():

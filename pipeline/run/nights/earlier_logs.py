@@ -30,11 +30,10 @@ from pipeline.replay.leader_epochs import find_divergence
 from pipeline.silver.facts import Facts
 from pipeline.silver.lost_records import StoredPart
 from pipeline.silver.truncations import TRUNCATIONS, Divergence
-from pipeline.storage import parquet, workers
 from pipeline.tables import stored
 from pipeline.tables.history import has_progress, read_progress
 from pipeline.tables.run_tables import RunTables
-from pipeline.tables.scan import SHARE_ROWS
+from pipeline.tables.scan import are_sound
 from schemas import bronze, nights, silver
 from schemas.table import Table
 from schemas.truncations import LOG_OUTLINE
@@ -116,10 +115,7 @@ def _read_sound_rows(table: Table, output: str, run_id: str) -> list[dict[str, A
 def _is_sound(table: Table, output: str, run_id: str) -> bool:
     """Whether a run has rows in a table, and none of their files is gone or damaged."""
     files = stored.list_files(table, output, run_id)
-    costs = [file.row_count for file in files]
-    shares = workers.balance([file.address for file in files], costs, sum(costs) // SHARE_ROWS + 1)
-    results = workers.run_tasks(lambda share: all(map(parquet.is_readable, share)), shares)
-    return bool(files) and all(list(results))
+    return bool(files) and are_sound(files)
 
 
 def list_unseen_truncations(facts: Facts, earlier_runs: Sequence[RunRow]) -> Iterator[Doubt]:

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.summary import UnreadTopic, parse_summary
 from pipeline.silver.facts import EarlierEnd, EarlierEnds
-from pipeline.storage import parquet
+from pipeline.storage import data_files
 from pipeline.tables import stored
 from pipeline.tables.history import TopicPartition, has_progress, read_progress
 from pipeline.tables.run_tables import RunTables
@@ -35,9 +35,7 @@ class LastRead(NamedTuple):
 
 def _is_readable(table: Table, output: str, run_id: str) -> bool:
     """A file may be gone or damaged although the log of its Delta table lists it."""
-    return all(
-        parquet.is_readable(file.address) for file in stored.list_files(table, output, run_id)
-    )
+    return data_files.are_readable(stored.list_files(table, output, run_id))
 
 
 def find_last_reads(output: str, earlier_runs: Runs) -> dict[TopicPartition, LastRead]:

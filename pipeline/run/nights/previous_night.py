@@ -16,11 +16,11 @@ from pipeline.model.summary import NightFacts, parse_summary
 from pipeline.model.version import VERSION
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
-from pipeline.storage import parquet, store, workers
+from pipeline.storage import data_files, parquet
 from pipeline.tables import stored
 from pipeline.tables.history import History, TopicPartition, count_rows, has_progress, is_intact
 from pipeline.tables.run_tables import RunTables
-from pipeline.tables.scan import SHARE_ROWS
+from pipeline.tables.scan import are_sound
 from schemas import bronze, gold, nights
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 from schemas.table import ByLog
@@ -113,7 +113,9 @@ def has_sound_history(output: str, run_id: str) -> bool:
     """
     try:
         run_ids = History(output, run_id).list_nights()
-    except StorageError:
+    except StorageError as error:
+        if error.is_transient:
+            raise
         return False
     spread = (table for table in schemas.TABLES if isinstance(table.history, ByLog))
     files = [
@@ -122,9 +124,7 @@ def has_sound_history(output: str, run_id: str) -> bool:
         for file in stored.list_files(table, output)
         if file.partition[parquet.RUN] in run_ids
     ]
-    costs = [file.row_count for file in files]
-    shares = workers.balance([file.address for file in files], costs, sum(costs) // SHARE_ROWS + 1)
-    return all(list(workers.run_tasks(lambda share: all(map(parquet.is_readable, share)), shares)))
+    return are_sound(files)
 
 
 def _lacks_files(output: str, run_id: str) -> bool:
@@ -132,15 +132,13 @@ def _lacks_files(output: str, run_id: str) -> bool:
 
     Spark reads the states without checking their checksums, and one wrong bit in them can cause false alarms.
     """
-    return not all(
-        check(file.address)
-        for check, tables in (
-            (parquet.is_readable, (*nights.STATE_TABLES, nights.PROGRESS, bronze.SEGMENT)),
-            (store.exists, (bronze.ENTRY,)),
-        )
-        for table in tables
+    states = [
+        file
+        for table in (*nights.STATE_TABLES, nights.PROGRESS, bronze.SEGMENT)
         for file in stored.list_files(table, output, run_id)
-    )
+    ]
+    entries = stored.list_files(bronze.ENTRY, output, run_id)
+    return not (data_files.are_present(entries) and are_sound(states))
 
 
 def _list_partitions_with_flawed_files(output: str, run_id: str) -> set[TopicPartition]:

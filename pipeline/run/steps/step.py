@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 from pyspark.sql import SparkSession
 
+import schemas
 from pipeline.ingest.redaction import find_comparable_runs
 from pipeline.model.errors import InputReadError
 from pipeline.model.query import Cuts, Select
@@ -55,6 +56,7 @@ class AuditStep:
         self._started = time.monotonic()
         self._stage_starts_s: dict[str, float] = {}
         self.cuts: Cuts = {}
+        stored.read_logs_ahead(schemas.TABLES, config.output)
         self.history = stored.read_completed_runs(config.output)
 
     def begin_stage(self, name: str, size_bytes: int = 0) -> None:

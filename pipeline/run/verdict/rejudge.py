@@ -13,6 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+import schemas
 from pipeline.coverage.doubts import (
     UNFINISHED_AUDIT,
     read_doubts,
@@ -123,6 +124,7 @@ def suppress_again(
 @commits.remember_listings()
 def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     """Renders the page, `junit.xml` and `summary.md` of a run again; nothing is judged."""
+    stored.read_logs_ahead(schemas.TABLES, config.output)
     run = load(config.output, config.run_id)
     config = redaction.redact_policy_for_rejudge(config, run.summary)
     _check_selection(config, run)
@@ -149,6 +151,7 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
 @commits.remember_listings()
 def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()) -> AuditResult:
     """Judges a run with the present settings, and updates its tables if the judgement changed."""
+    stored.read_logs_ahead(schemas.TABLES, config.output)
     run = load_intact(config)
     summary = run.summary
     is_private = "redaction" in summary

@@ -9,6 +9,33 @@ from pipeline.silver.ledger.ranks import Ranking, parse_columns
 from schemas.applications import SHARED_PRODUCER, InputReason, LedgerOutcome, OutputReason
 from schemas.codes import OFFSETS_TOPIC
 
+INPUT_COLUMNS = (
+    "copy",
+    "group_id",
+    "topic",
+    "partition",
+    "producer_id",
+    "is_transactional",
+    "outcome",
+    "append_ms",
+    "record_count",
+    "retained_count",
+    "count_reason",
+    "lag_count",
+    "is_latest",
+    "is_carried",
+)
+OUTPUT_COLUMNS = (
+    "copy",
+    "topic",
+    "partition",
+    "producer_id",
+    "transaction_offset",
+    "outcome",
+    "marker_ms",
+    "record_count",
+    "count_reason",
+)
 _INPUT = Ranking(InputReason)
 _OUTPUT = Ranking((*OutputReason, SHARED_PRODUCER))
 _IS_OFFSETS = f"topic = '{OFFSETS_TOPIC}'"

@@ -10,6 +10,30 @@ from schemas.codes import OFFSETS_TOPIC
 
 _TRANSACTION = ["transaction_key", "producer_id", "copy"]
 """Spark sorts by the first column without reading the rows, so that is the one with the most values."""
+_SHARED_COLUMNS = (
+    *_TRANSACTION,
+    "transactional_id",
+    "producer_epoch",
+    "outcome",
+    "marker_ms",
+    "marker_epoch",
+    "record_count",
+    "count_reason",
+    "is_provisional",
+)
+INPUT_COLUMNS = (
+    *_SHARED_COLUMNS,
+    "group_id",
+    "record_offset",
+    "append_ms",
+    "marker_offset",
+    "retained_count",
+    "deleted_offset_count",
+    "is_transactional",
+    "is_new_owner",
+    "is_carried",
+)
+OUTPUT_COLUMNS = (*_SHARED_COLUMNS, "topic")
 _OUTCOMES = Ranking(LedgerOutcome)
 _INPUT = Ranking(InputReason)
 _OUTPUT = Ranking(OutputReason)

@@ -7,7 +7,7 @@ so neither a store nor a changelog has to fit into memory. The driver gets one r
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from typing import Any, NamedTuple
@@ -31,7 +31,7 @@ from pipeline.silver.streams.store_hashes import (
     hash_sources,
 )
 from pipeline.tables import queries
-from pipeline.tables.spark_reader import format_replica_filter, make_local_frame
+from pipeline.tables.spark_reader import make_local_frame
 from schemas.codes import ControlType
 from schemas.streams import StoreStatus
 
@@ -176,7 +176,7 @@ class ContentReader:
         read_txns: Gives `silver.partition_txn`.
     """
 
-    def __init__(self, run: Run, read_txns: Callable[[], DataFrame]) -> None:
+    def __init__(self, run: Run, read_txns: Callable[[Collection[int]], DataFrame]) -> None:
         self._run = run
         self._read_txns = read_txns
         self._record_counts: Counter[int] = Counter()
@@ -209,7 +209,7 @@ class ContentReader:
             for number, (store, log) in readable.items()
             for source in ((log.replica.replica_id, False), (number, True))
         ]
-        for row in self._fetch(_COMPARED, hashes, stores=rows):
+        for row in self._fetch(_COMPARED, hashes, logs, stores=rows):
             replica_id = readable[row.number][1].replica.replica_id
             if row.failure is not None:
                 results[row.number] = Comparison(None, StoreStatus(row.failure))
@@ -228,7 +228,7 @@ class ContentReader:
         }
         rows = {log.replica.replica_id: log.row for log in changelogs}
         ids = [(replica_id,) for replica_id in logs]
-        for found in self._fetch(_REWRITTEN, self._hash(logs, []), logs=ids) if logs else ():
+        for found in self._fetch(_REWRITTEN, self._hash(logs, []), logs, logs=ids) if logs else ():
             if self._is_read_again(found.replica_id, found.record_count):
                 row = rows[found.replica_id]
                 rows[found.replica_id] = row._replace(
@@ -245,8 +245,10 @@ class ContentReader:
         """Whether the second pass has decoded every record of the first."""
         return (record_count or 0) == self._record_counts[replica_id]
 
-    def _fetch(self, query: Query[RowT], hashes: DataFrame, **arguments: Any) -> list[RowT]:
-        frames = {"hashes": hashes, "partition_txn": self._read_txns()}
+    def _fetch(
+        self, query: Query[RowT], hashes: DataFrame, replica_ids: Collection[int], **arguments: Any
+    ) -> list[RowT]:
+        frames = {"hashes": hashes, "partition_txn": self._read_txns(replica_ids)}
         with ExitStack() as stack:
             views = {
                 name: stack.enter_context(queries.register_view(frames[name]))
@@ -278,8 +280,7 @@ class ContentReader:
             shares[task_count - 1 - number % task_count, None].append(store)
         sources = [(*key, pickle_share(own)) for key, own in shares.items()]
         uncommitted = (
-            self._read_txns()
-            .where(format_replica_filter(logs))
+            self._read_txns(logs)
             .where(f"is_transactional AND NOT marker_type <=> {ControlType.COMMIT:d}")
             .where("first_offset IS NOT NULL")
             .groupBy("replica_id")
