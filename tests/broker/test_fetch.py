@@ -19,6 +19,7 @@ from jobs import cli
 from kafka_transaction_audit.testing import KafkaAudit, UncheckedAuditWarning
 from pipeline.cluster.fetch import cluster as fetch
 from pipeline.coverage.fetches import fetched_copies
+from pipeline.coverage.fetches.fetched_copies import THROTTLED
 from pipeline.coverage.report import summarise_coverage
 from pipeline.detect.damaged_log import ONLY_ON_DISKS
 from pipeline.detect.extents import describe_detectors, find_unmet_needs
@@ -207,7 +208,9 @@ def test_a_quota_slows_the_fetch_down_and_loses_nothing(lab, tmp_path):
     assert _find_files(tmp_path / "free", SECRET)
     started = time.monotonic()
     options = lab.build_options("SASL_SSL", lab.build_login() | {"client.id": "limited"})
-    assert run_fetch(tmp_path / "limited", *options)["fetched_bytes"] == whole["fetched_bytes"]
+    limited = run_fetch(tmp_path / "limited", *options)
+    assert limited["fetched_bytes"] == whole["fetched_bytes"]
+    assert (THROTTLED in whole["notes"], THROTTLED in limited["notes"]) == (False, True)
     assert time.monotonic() - started > 4
 
 
