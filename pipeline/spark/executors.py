@@ -14,6 +14,7 @@ from pyarrow import ArrowException, fs
 from pyspark import SparkContext
 from pyspark.sql import SparkSession
 
+from pipeline.ingest.shares import count_cores
 from pipeline.inputs.input_check import resolve_local_path
 from pipeline.model.address import Store, parse_address
 from pipeline.model.credentials import redact
@@ -194,4 +195,8 @@ def use_for_tasks(spark: SparkSession) -> AbstractContextManager[None]:
     # The scheduler goes by the settings of the context, which those of a session can hide.
     settings = spark.conf if session.is_connect(spark) else spark.sparkContext.getConf()
     speculation = str(settings.get("spark.speculation", "false")).strip().lower()
-    return workers.use_engine(SparkTasks(spark), with_speculation=speculation == "true")
+    return workers.use_engine(
+        SparkTasks(spark),
+        count_cores=lambda: count_cores(spark),
+        with_speculation=speculation == "true",
+    )

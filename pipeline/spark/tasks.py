@@ -11,15 +11,13 @@ import pyarrow as pa
 from pyspark import cloudpickle
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.ingest.shares import count_cores, pack_shares, unpack_shares
+from pipeline.ingest.shares import pack_shares, unpack_shares
 from pipeline.model.errors import AuditError, StorageError
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import Function
 from pipeline.storage.workers import Result, Share
 from pipeline.tables.job_names import name_code, name_subject
 
-_TASKS_PER_JOB = 32
-"""The driver holds the results of one job at a time. A cluster with many cores gets larger jobs."""
 _PAUSES_S = (2, 10)
 """The waits before a share runs again, after the client of a store has used up its own retries."""
 _NUMBERED = "share int, packed binary"
@@ -31,19 +29,10 @@ class SparkTasks(NamedTuple):
     spark: SparkSession
 
     def map(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
-        """See `workers.run_tasks`."""
-        count = max(_TASKS_PER_JOB, 2 * count_cores(self.spark))
-        for start in range(0, len(shares), count):
-            yield from self._run_with_retries(function, shares[start : start + count])
+        """Runs one job, and repeats the shares that met a short failure of a store.
 
-    def collect(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> list[Result]:
-        """See `workers.collect_tasks`."""
-        return list(self._run_with_retries(function, shares))
-
-    def _run_with_retries(
-        self, function: Callable[[Share], Result], shares: Sequence[Share]
-    ) -> Iterator[Result]:
-        """Spark's own retries would come without a pause, also for a wrong secret, and never with a local master."""
+        Spark's own retries would come without a pause, also for a wrong secret, and never with a local master.
+        """
         results = dict(enumerate(self._run_job(function, shares)))
         for pause_s in _PAUSES_S:
             failed = [number for number in results if isinstance(results[number], AuditError)]

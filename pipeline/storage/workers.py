@@ -21,26 +21,31 @@ class Engine(Protocol):
     """Runs tasks elsewhere; `pipeline.spark.tasks` has Spark's."""
 
     def map(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
-        """See `run_tasks`."""
+        """Runs one job with a task for each share, and yields the results in the order of the shares."""
 
-    def collect(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> list[Result]:
-        """See `collect_tasks`."""
 
+_TASKS_PER_WAVE = 32
+"""A cluster with many cores gets larger waves."""
 
 _engine: Engine | None = None
+_count_cores: Callable[[], int] | None = None
 _has_speculation = False
 
 
 @contextmanager
-def use_engine(engine: Engine, *, with_speculation: bool = False) -> Iterator[None]:
+def use_engine(
+    engine: Engine, *, count_cores: Callable[[], int] | None = None, with_speculation: bool = False
+) -> Iterator[None]:
     """Inside the block, `run_tasks` of every thread sends its work to this engine."""
-    global _engine, _has_speculation
+    global _engine, _count_cores, _has_speculation
     _engine = engine
+    _count_cores = count_cores
     _has_speculation = with_speculation
     try:
         yield
     finally:
         _engine = None
+        _count_cores = None
         _has_speculation = False
 
 
@@ -62,14 +67,24 @@ def run_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> I
     A share may run more than once. The tasks run in waves, so that the driver holds only the results of one wave.
     """
     if _engine is not None and is_distributed(shares):
-        return _engine.map(function, shares)
+        return _run_in_waves(_engine, function, shares)
     return map(function, shares)
+
+
+def _run_in_waves(
+    engine: Engine, function: Callable[[Share], Result], shares: Sequence[Share]
+) -> Iterator[Result]:
+    size = _TASKS_PER_WAVE
+    if _count_cores and len(shares) > size:
+        size = max(size, 2 * _count_cores())
+    for start in range(0, len(shares), size):
+        yield from engine.map(function, shares[start : start + size])
 
 
 def collect_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> list[Result]:
     """Does what `run_tasks` does, without waves. So a long share holds up no other, and all results come at once."""
     if _engine is not None and is_distributed(shares):
-        return _engine.collect(function, shares)
+        return list(_engine.map(function, shares))
     return list(map(function, shares))
 
 

@@ -51,7 +51,7 @@ def test_the_tasks_for_payloads_share_the_rate(served, tmp_path, attempt_count):
     ("size", "max_tasks", "task_count"), [(1, None, 6), (BIN_BYTES, None, 40), (BIN_BYTES, 2, 2)]
 )
 def test_mirror_divides_by_size_unless_the_rate_is_limited(size, max_tasks, task_count):
-    engine = SimpleNamespace(collect=mock.Mock(wraps=map))
+    engine = SimpleNamespace(map=mock.Mock(wraps=map))
     with workers.use_engine(engine):
         assert len(run_balanced(str, range(40), [size] * 40, 2, max_tasks)) == 40
-    assert len(engine.collect.call_args.args[1]) == task_count
+    assert len(engine.map.call_args.args[1]) == task_count

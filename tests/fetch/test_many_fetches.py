@@ -159,7 +159,7 @@ def test_the_driver_leaves_the_moves_to_tasks(served, bucket):
     copy_file = store.copy_file
 
     class Engine:
-        def collect(self, function, shares):
+        def map(self, function, shares):
             with mock.patch.object(store, "copy_file", copy_file):
                 return list(map(function, shares))
 

@@ -27,7 +27,7 @@ class LosingEngine:
         self.change_count = change_count
         self.death_count = 0
 
-    def collect(self, function, shares):
+    def map(self, function, shares):
         for share in shares:
             self.death_count += 1
             with kill_after(self.change_count):
@@ -105,7 +105,7 @@ def test_a_task_may_die_at_any_step(tmp_path, topic, event, change, end):
         files = {file.name: file.read_bytes() for file in root.rglob("*.headers")}
         return copy.noticed.model_dump(exclude={"plan_id"}), files
 
-    undisturbed = fetch_after_event(tmp_path / "once", SimpleNamespace(collect=map))
+    undisturbed = fetch_after_event(tmp_path / "once", SimpleNamespace(map=map))
     for change_count in itertools.count():
         engine = LosingEngine(change_count)
         assert fetch_after_event(tmp_path / str(change_count), engine) == undisturbed

@@ -1,7 +1,8 @@
 """What happens when a task meets a failing store, or when the cluster itself fails."""
 
+from unittest import mock
+
 import pytest
-from pyspark import TaskContext
 from pyspark.errors import PySparkException
 
 from pipeline.delivery.lake.tables import WrongTable, explain_failure
@@ -9,6 +10,7 @@ from pipeline.model.errors import StorageError
 from pipeline.settings.locations import Location
 from pipeline.spark import tasks
 from pipeline.spark.tasks import SparkTasks
+from pipeline.storage import workers
 
 ABORTED = "org.apache.spark.SparkException: Job aborted due to stage failure: "
 OF_TASK = (
@@ -44,17 +46,23 @@ def test_only_the_share_that_met_a_short_failure_runs_again(engine, tmp_path):
 @pytest.mark.parametrize(("is_transient", "attempts"), [(True, "xxx"), (False, "x")])
 def test_a_lasting_failure_keeps_its_message(engine, tmp_path, is_transient, attempts):
     with pytest.raises(StorageError, match=r"^no answer$"):
-        engine.collect(make_reader(tmp_path, 9, is_transient), [0, 1])
+        list(engine.map(make_reader(tmp_path, 9, is_transient), [0, 1]))
     assert (tmp_path / "1").read_text() == attempts
 
 
-def test_collected_shares_do_not_wait_for_a_wave(engine, monkeypatch):
-    def get_stage(_):
-        return TaskContext.get().stageId()
-
-    monkeypatch.setattr(tasks, "_TASKS_PER_JOB", 1)
-    monkeypatch.setattr(tasks, "count_cores", lambda _: 1)
-    assert len(set(engine.collect(get_stage, range(3)))) == 1
+@pytest.mark.parametrize(
+    ("run", "cores", "job_sizes"),
+    [
+        (workers.run_tasks, 2, [32, 32, 6]),
+        (workers.run_tasks, 25, [50, 20]),
+        (workers.collect_tasks, 2, [70]),
+    ],
+)
+def test_only_collected_shares_do_not_wait_for_a_wave(run, cores, job_sizes):
+    engine = mock.Mock(map=mock.Mock(wraps=map))
+    with workers.use_engine(engine, count_cores=lambda: cores):
+        assert list(run(int, range(70))) == list(range(70))
+    assert [len(call.args[1]) for call in engine.map.call_args_list] == job_sizes
 
 
 @pytest.mark.parametrize(

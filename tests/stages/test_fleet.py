@@ -42,7 +42,7 @@ def test_results_keep_their_order_across_jobs_and_errors_their_type(spark, monke
             raise StorageError("the storage does not answer")
         return share
 
-    monkeypatch.setattr("pipeline.spark.tasks._TASKS_PER_JOB", 1)
+    monkeypatch.setattr("pipeline.storage.workers._TASKS_PER_WAVE", 1)
     with workers.use_engine(SparkTasks(spark)):
         results = workers.run_tasks(read, range(6))
         assert [next(results) for _ in range(5)] == [0, 1, 2, 3, 4]
