@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from typing import Any
 
 from py4j.protocol import Py4JError
@@ -17,11 +18,11 @@ from pyspark.sql import DataFrame, Row, SparkSession
 
 from pipeline.tables.cluster_failures import RowsChanged
 
-NAME = "kafka-transaction-audit: kept rows"
-"""Their name in Spark's UI."""
+_SET_CHECKPOINT = "checkpointData_$eq"
 
-_watched: list[tuple[DataFrame, Row]] = []
-"""The results of `keep_records`, each with its first checksum."""
+# Each audit has its own lists, which `JobThreads` passes on to its threads.
+_kept_rdds: ContextVar[list[Any]] = ContextVar("kept_rdds")
+_checksums: ContextVar[list[tuple[DataFrame, Row]]] = ContextVar("checksums")
 
 
 def keep_rows(rows: DataFrame, *, is_repeatable: bool = True, is_lazy: bool = False) -> DataFrame:
@@ -32,9 +33,9 @@ def keep_rows(rows: DataFrame, *, is_repeatable: bool = True, is_lazy: bool = Fa
             user's table that has no version to pin.
         is_lazy: Leave the last stage of the work to the first query that needs the rows.
     """
-    if not (is_repeatable and _is_classic_cluster(rows.sparkSession)):
+    if not _is_classic_cluster(rows.sparkSession):
         return rows.localCheckpoint(eager=not is_lazy)
-    kept = _keep_with_lineage(rows)
+    kept = _keep_on_cluster(rows, with_lineage=is_repeatable)
     if not is_lazy:
         kept.write.format("noop").mode("append").save()
     return kept
@@ -47,33 +48,35 @@ def keep_records(rows: DataFrame) -> DataFrame:
     """
     if not _is_classic_cluster(rows.sparkSession):
         return keep_rows(rows)
-    kept = _keep_with_lineage(rows)
-    _watched.append((kept, _compute_checksum(kept)))
+    kept = _keep_on_cluster(rows, with_lineage=True)
+    _checksums.get().append((kept, _compute_checksum(kept)))
     return kept
 
 
 @contextmanager
 def watch_records() -> Iterator[None]:
     """Raises `RowsChanged` after the block if its queries may have seen two states of a result of `keep_records`."""
+    token = _checksums.set([])
     try:
         yield
-        if any(_compute_checksum(rows) != checksum for rows, checksum in _watched):
+        if any(_compute_checksum(rows) != checksum for rows, checksum in _checksums.get()):
             raise RowsChanged
     finally:
-        _watched.clear()
+        _checksums.reset(token)
 
 
-def release_rows(spark: SparkSession) -> None:
-    """Frees the rows that can be computed again. Dynamic allocation gives up no executor that holds any.
-
-    Spark frees the others when the driver's JVM collects their plans.
-    """
-    if not _is_classic_cluster(spark) or spark.sparkContext._jsc is None:
-        return
-    # A JVM that has ended holds no rows, and this error would hide the one that says why it ended.
-    with suppress(Py4JError, ConnectionError):
-        for rdd in spark.sparkContext._jsc.getPersistentRDDs().values():
-            if rdd.name() == NAME:
+@contextmanager
+def release_rows() -> Iterator[None]:
+    """Frees the rows that the block has kept on a cluster. Dynamic allocation gives up no executor that holds any."""
+    rdds: list[Any] = []
+    token = _kept_rdds.set(rdds)
+    try:
+        yield
+    finally:
+        _kept_rdds.reset(token)
+        # A Spark that has ended holds no rows, and this error would hide the one that says why it ended.
+        with suppress(Py4JError, ConnectionError):
+            for rdd in rdds:
                 rdd.unpersist(False)
 
 
@@ -84,8 +87,8 @@ def _is_classic_cluster(spark: SparkSession) -> bool:
     return not re.fullmatch(r"local(\[.*\])?", str(spark.sparkContext.master))
 
 
-def _keep_with_lineage(rows: DataFrame) -> DataFrame:
-    """Cuts the SQL plan, but lets Spark remember how to compute the rows. No public method does both.
+def _keep_on_cluster(rows: DataFrame, *, with_lineage: bool) -> DataFrame:
+    """Cuts the SQL plan, and can let Spark remember how to compute the rows. No public method does both.
 
     A lazy local checkpoint is a persisted RDD behind a plan of one step. Its `checkpointData` would make the first
     job drop the lineage, so that is removed. `persist()` leaves the plan whole, which then doubles with each
@@ -93,9 +96,12 @@ def _keep_with_lineage(rows: DataFrame) -> DataFrame:
     """
     kept = rows.localCheckpoint(eager=False)
     jvm: Any = rows.sparkSession._jvm
-    rdd = kept._jdf.queryExecution().logical().rdd()
-    getattr(rdd, "checkpointData_$eq")(jvm.scala.Option.empty())
-    rdd.setName(NAME)
+    # These members are private. If a vendor's Spark lacks or forbids them, the plain checkpoint remains.
+    with suppress(Py4JError):
+        rdd = kept._jdf.queryExecution().logical().rdd()
+        _kept_rdds.get([]).append(rdd)
+        if with_lineage:
+            getattr(rdd, _SET_CHECKPOINT)(jvm.scala.Option.empty())
     return kept
 
 

@@ -1,6 +1,6 @@
 """Kept rows that Spark cannot restore. A local session keeps them as Spark Connect does, so it can stand for that."""
 
-from contextlib import closing
+from contextlib import closing, suppress
 from random import Random
 from typing import NamedTuple
 
@@ -12,7 +12,7 @@ from pipeline.model.errors import AuditError
 from pipeline.model.query import Query
 from pipeline.records import matching
 from pipeline.silver.record_reader import list_record_tasks
-from pipeline.tables import queries
+from pipeline.tables import kept_rows, queries
 from pipeline.tables.run_tables import RunTables
 from tests.applications.simulated import Broker
 from tests.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
@@ -55,6 +55,26 @@ def test_a_query_computes_its_lost_source_again(spark, tmp_path, monkeypatch):
     assert len(results) == 2
 
 
+@pytest.mark.parametrize(
+    ("is_repeatable", "has_member"), [(True, True), (False, True), (True, False)]
+)
+def test_a_cluster_keeps_the_lineage_where_it_may_and_can(
+    spark, monkeypatch, is_repeatable, has_member
+):
+    monkeypatch.setattr(kept_rows, "_is_classic_cluster", lambda _: True)
+    if not has_member:
+        monkeypatch.setattr(kept_rows, "_SET_CHECKPOINT", "missing")
+    with suppress(AuditError), kept_rows.release_rows():
+        kept = kept_rows.keep_rows(spark.range(3), is_repeatable=is_repeatable)
+        rdd = kept._jdf.queryExecution().logical().rdd()
+        with kept_rows.release_rows():  # Another audit ends.
+            pass
+        assert rdd.getStorageLevel().isValid()
+        assert rdd.isCheckpointed() != (is_repeatable and has_member)
+        raise AuditError
+    assert not rdd.getStorageLevel().isValid()
+
+
 @pytest.mark.full
 def test_a_second_loss_gives_a_doubt(spark, tmp_path, monkeypatch):
     results = lose_rows(monkeypatch, ranges, "keep_result", 2)
@@ -66,7 +86,7 @@ def test_a_second_loss_gives_a_doubt(spark, tmp_path, monkeypatch):
 
 @pytest.mark.full
 def test_a_failed_read_is_not_blamed_on_the_condition(spark, tmp_path, monkeypatch):
-    def fail(first_offset):
+    def fail(*_):
         raise AuditError("the broker is down")
 
     def add_failing_reader(*arguments, **options):

@@ -137,6 +137,7 @@ def check_mirror(spark, folder):
 def main(master, folder, check):
     settings = {
         "spark.executor.extraJavaOptions": " ".join((QUICK_JVM, *NO_VERIFICATION)),
+        "spark.ui.enabled": "false",
         "spark.sql.shuffle.partitions": "1",
         "spark.default.parallelism": "1",
         "spark.shuffle.io.maxRetries": "0",

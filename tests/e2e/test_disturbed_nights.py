@@ -38,6 +38,7 @@ SETTINGS = {
     "spark.dynamicAllocation.enabled": "true",
     "spark.dynamicAllocation.shuffleTracking.enabled": "true",
     "spark.executor.extraJavaOptions": " ".join((processes.QUICK_JVM, *NO_VERIFICATION)),
+    "spark.ui.enabled": "false",
     "spark.sql.shuffle.partitions": "2",
     # Otherwise Spark waits for a dead executor, or for one that is busy.
     "spark.shuffle.io.maxRetries": "0",
@@ -198,7 +199,6 @@ def test_lost_executors_change_no_result(launcher, spark, lab, master, aws_varia
         output: [(read_findings(output, run), count_rows(output, run)) for run in RUN_IDS]
         for output in (calm, OUTPUT)
     }
-    (tmp_path / "results.json").write_text(json.dumps(results, indent=1))
     assert results[OUTPUT] == results[calm]
     findings, _ = results[OUTPUT][-1]
     lost = {row["group_id"]: row["record_count"] for row in findings if row["code"] == "delivery"}

@@ -48,7 +48,7 @@ from pipeline.records.comparison import compare
 from pipeline.records.offsets import list_held_ranges
 from pipeline.records.request import Fate
 from pipeline.silver.run import Run
-from pipeline.tables.kept_rows import keep_rows
+from pipeline.tables.kept_rows import keep_records
 from pipeline.tables.spark_reader import make_local_frame, to_frame
 from schemas import silver
 from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, MissingCause
@@ -184,7 +184,7 @@ class _Explanation:
         rows = self._classify(cases, corrections, examined).union(
             of_other_logs.select(ranges.COLUMNS)
         )
-        return MissingRows(keep_rows(rows), history.has_merged_updates, history.is_log_unread)
+        return MissingRows(keep_records(rows), history.has_merged_updates, history.is_log_unread)
 
     def _get_zone(self, get_offsets: Callable[[TableZones], range]) -> Zone:
         return {key: get_offsets(zones) for key, zones in self._zones.items()}
@@ -279,7 +279,7 @@ class _Explanation:
         earlier_run = self._run._replace(tables=stored)
         result = compare(earlier_run, [request._replace(inputs=inputs)], self._hash_key)
         lost = result.where(F.col("fate") == Fate.LOST.value).select(*_RANGE, "is_exact")
-        return keep_rows(lost.withColumn("cause", F.lit(MissingCause.NEVER_ARRIVED.value)))
+        return keep_records(lost.withColumn("cause", F.lit(MissingCause.NEVER_ARRIVED.value)))
 
     def _find_new_damage(self) -> dict[Partition, int]:
         """Returns the partitions with newly missing rows, each with the first that no earlier run has seen."""

@@ -94,7 +94,7 @@ def open_step(spark: SparkSession, config: Config, progress: ReportProgress) -> 
     with commits.remember_listings(), use_for_tasks(spark):
         try:
             with name_jobs(spark, "starting"), ExitStack() as cleanup:
-                cleanup.callback(release_rows, spark)
+                cleanup.enter_context(release_rows())
                 yield AuditStep(spark, config, progress, cleanup)
         except InputReadError as error:
             raise (error if config.redact else error.name_file(error.path)) from None
