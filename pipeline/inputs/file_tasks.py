@@ -21,6 +21,16 @@ def estimate_cost(path: str, read_count: int = 1) -> int:
     return read_count * (_REMOTE_READ_COST if get_kind(path) == REMOTE else 1)
 
 
+def map_here(
+    read: Callable[[Item], Result], items: Iterable[Item], paths: list[str]
+) -> list[Result]:
+    """Reads some items in this process, side by side if any of their paths is remote."""
+    # The files of a compressed archive share one stream.
+    if REMOTE in map(get_kind, paths) and not any(map(is_forward_only, paths)):
+        return list(threads.map_in_threads(read, items))
+    return list(map(read, items))
+
+
 def map_files(
     read: Callable[[Item], Result],
     items: Iterable[Item],
@@ -33,11 +43,7 @@ def map_files(
     """
 
     def read_share(share: list[Item]) -> list[Result]:
-        paths = list(map(get_path, share)) if get_path else []
-        # The files of a compressed archive share one stream.
-        if REMOTE in map(get_kind, paths) and not any(map(is_forward_only, paths)):
-            return list(threads.map_in_threads(read, share))
-        return list(map(read, share))
+        return map_here(read, share, list(map(get_path, share)) if get_path else [])
 
     shares: list[list[Item]] = []
     cost = 0

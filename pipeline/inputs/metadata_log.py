@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
 
-from pipeline.inputs.file_tasks import estimate_cost, map_files
+from pipeline.inputs.file_tasks import estimate_cost, map_files, map_here
 from pipeline.inputs.inventory import TEXT, Replica, Skipped, SourceFile
 from pipeline.inputs.log_ends import read_last_offset
 from pipeline.inputs.stripped import scan_file
@@ -61,7 +61,8 @@ class _Reader:
         self._decode(
             [file for file in snapshots + _select_segments(files) if is_forward_only(file.path)]
         )
-        ranks = {replica: self._rank(replica, log) for replica, log in logs.items()}
+        paths = [file.path for file in files]
+        ranks = dict(zip(logs, map_here(lambda log: self._rank(*log), logs.items(), paths)))
         newest_first = sorted(logs, key=ranks.__getitem__, reverse=True)
         self._end_offset = ranks[newest_first[0]][1]
         self._logs = [_select_segments(logs[replica]) for replica in newest_first]

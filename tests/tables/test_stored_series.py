@@ -18,7 +18,7 @@ from pipeline.run.verdict import rejudge
 from pipeline.settings.config import Config
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import with_run
-from pipeline.tables import stored
+from pipeline.tables import spark_reader, stored
 from pipeline.tables.history import History, read_progress
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.spark_reader import to_frame
@@ -96,6 +96,25 @@ def ask(output, capsys, *words):
 def test_arrow_and_spark_return_the_same_rows(spark, newest, table):
     scan = newest.scan(table, Span.HISTORY, with_run(table).names)
     assert_engines_agree(spark, scan)
+
+
+@pytest.mark.spark
+@pytest.mark.full
+def test_small_tables_that_the_driver_reads_for_spark(spark, newest, monkeypatch):
+    monkeypatch.setattr(spark_reader, "_is_plain", lambda *_: False)  # As in an object store.
+    for table in schemas.TABLES:
+        assert_engines_agree(spark, newest.scan(table, Span.RUN, with_run(table).names))
+
+
+@pytest.mark.spark
+@pytest.mark.parametrize("max_sent_rows", [0, 100_000], ids=["tasks", "driver"])
+def test_a_replica_is_read_under_its_earlier_ids(spark, moved, monkeypatch, max_sent_rows):
+    monkeypatch.setattr(spark_reader, "_is_plain", lambda *_: False)
+    monkeypatch.setattr(spark_reader, "_MAX_SENT_ROWS", max_sent_rows)
+    scan = RunTables(moved, NEWEST).scan(bronze.BATCH, Span.NIGHTS)
+    ids = [scan.read()["replica_id"][0].as_py()]
+    expected = scan.replace_conditions({"replica_id": ids}, None).read()
+    assert count_rows(collect_arrow(to_frame(spark, scan, ids))) == count_rows(expected)
 
 
 @pytest.mark.spark

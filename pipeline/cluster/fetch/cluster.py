@@ -28,7 +28,7 @@ from pipeline.model.advice import ACL_WARNING
 from pipeline.model.errors import StorageError
 from pipeline.model.text import format_count, format_size, format_span
 from pipeline.settings.config import Config
-from pipeline.storage import store, workers
+from pipeline.storage import store, threads, workers
 from pipeline.wire.limits import MIB
 from pipeline.wire.sidecars.visit_file import Visit, VisitDoubt
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -184,12 +184,14 @@ def fetch_cluster(
     complete = [log for log in logs if not log.failure]
     read_anew = _list_offsets_read_anew(earlier_logs, complete)
     all_notes = []
+    endings = []
     for broker in sorted(folder.brokers):
         own_logs = [log for log in complete if log.task.broker == broker]
         answers = served_offsets.note(broker, read_anew)
         log_notes = _note_logs(own_logs, started_offsets, last_ends)
         all_notes.append(_note_broker(notes, broker, log_notes, settings, answers))
-        folder.finish(broker, own_logs, all_notes[-1], visit, period_ms)
+        endings.append((broker, own_logs, all_notes[-1]))
+    threads.map_requests(lambda own: folder.finish(*own, visit, period_ms), endings, folder.root)
     fetched_bytes = sum(log.noticed.fetched_bytes for log in logs)
     return FetchResult(source, complete, all_notes, visit, fetched_bytes)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import threading
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -34,13 +35,17 @@ class CopyFolder:
         self.brokers: set[int] = set()
         self._cluster_ids: set[str] = set()
         self._holders: dict[TopicPartition, set[int]] = defaultdict(set)
-        for name in _list_names(root):
+        self._lock = threading.Lock()
+
+        def read_entry(name: str) -> None:
             match = _BROKER.fullmatch(name)
             if not match or not self._read_broker(int(match[1])):
                 raise UsageError(
                     f"the folder {root} contains {name}, which fetch did not write. Because fetch deletes files in "
                     "its folder, it needs an empty folder or the folder of an earlier fetch."
                 )
+
+        threads.map_requests(read_entry, _list_names(root), root)
 
     @property
     def topics(self) -> set[str]:
@@ -156,10 +161,11 @@ class CopyFolder:
                 else "it is damaged, so this copy cannot be continued. Fetch into an empty folder."
             )
             raise UsageError(f"{self._locate(broker, MANIFEST)} cannot be read: {cause}") from None
-        self.brokers.add(broker)
-        self._cluster_ids.add(str(manifest.extra.get("cluster_id")))
-        for parsed in filter(None, map(parse_name, names)):
-            self._holders[TopicPartition(parsed.topic, parsed.partition)].add(broker)
+        with self._lock:
+            self.brokers.add(broker)
+            self._cluster_ids.add(str(manifest.extra.get("cluster_id")))
+            for parsed in filter(None, map(parse_name, names)):
+                self._holders[TopicPartition(parsed.topic, parsed.partition)].add(broker)
         return manifest.method == "fetch"
 
 
