@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import gc
+import io
 import os
 import shutil
 import sys
+from typing import Any
 
 from jobs.messages import print_message
 from pipeline.model.installation import (
@@ -83,6 +85,23 @@ def _open_streams() -> None:
     for name in ("stdout", "stderr"):
         if getattr(sys, name) is None:
             setattr(sys, name, open(os.devnull, "w", encoding="utf-8"))  # noqa: SIM115 - stays open until exit
+    if sys.__stderr__ and sys.stderr is sys.__stderr__:
+        sys.stderr = io.TextIOWrapper(
+            io.BufferedWriter(_MessageFile(sys.stderr.fileno(), "w", closefd=False)),
+            encoding=sys.stderr.encoding,
+            errors="backslashreplace",
+            line_buffering=True,
+        )
+
+
+class _MessageFile(io.FileIO):
+    """Drops what standard error cannot take. A closed pipe or a full log must not decide the exit code."""
+
+    def write(self, data: Any, /) -> int:
+        try:
+            return super().write(data) or len(data)  # A full pipe that does not block gives None.
+        except OSError:
+            return len(data)
 
 
 if __name__ == "__main__":

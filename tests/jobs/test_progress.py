@@ -5,12 +5,15 @@ from __future__ import annotations
 import io
 import os
 import re
+import subprocess
+import sys
 from types import SimpleNamespace
 
 import pytest
 
 from jobs import lock, progress
 from pipeline.model.errors import OutputLocked
+from pipeline.model.installation import ROOT
 
 
 @pytest.mark.parametrize(
@@ -86,6 +89,29 @@ def test_a_closed_log_ends_nothing(monkeypatch):
         monkeypatch.setattr("sys.stderr", stream)
         with progress.show_progress() as begin_stage:
             begin_stage("judging")
+
+
+TALKING_COMMAND = """
+from jobs import __main__ as process, messages, progress
+
+def run():
+    messages.print_message("warning", "before the first stage")
+    with progress.show_progress() as begin_stage:
+        begin_stage("judging")
+    return 3
+
+process._run_command = run
+raise SystemExit(process.main())
+"""
+
+
+@pytest.mark.parametrize("redirection", ["", "2>/dev/full", "2</dev/null", "2>&-"])
+def test_a_closed_or_full_log_does_not_change_the_exit_code(redirection):
+    reading, writing = os.pipe()
+    os.close(reading)
+    command = ["sh", "-c", f'exec "$@" {redirection}', "sh", sys.executable, "-c", TALKING_COMMAND]
+    with open(writing, "w") as closed_pipe:
+        assert subprocess.run(command, cwd=ROOT, stderr=closed_pipe).returncode == 3
 
 
 def test_a_wait_for_the_lock_is_shown(tmp_path, capsys):
