@@ -18,7 +18,9 @@ from pipeline.model.errors import ConfigError
 OAUTHBEARER = "OAUTHBEARER"
 MSK_IAM = "AWS_MSK_IAM"
 _WITH_PASSWORD = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
-_OPTION = re.compile(r"""([\w.$-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\0- ;"']+)""")
+_OPTION = re.compile(
+    r"""(?<![\w.$-])([\w.$-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\0- ;"']+)"""
+)
 _OPTION_OR_COMMENT = re.compile(rf"(?P<option>{_OPTION.pattern})|//[^\r\n]*|/\*(?s:.*?)(?:\*/|\Z)")
 _MODULE = re.compile(r"[\w.$]+\s+(?:required|requisite|sufficient|optional)\s*;?", re.IGNORECASE)
 _ESCAPE = re.compile(r"\\(?:(?P<octal>[0-3][0-7]{2}|[0-7]{1,2})|(?P<other>.))")

@@ -255,3 +255,11 @@ def test_a_failed_connection_says_why_the_file_had_no_effect(load, text, part):
     assert part in str(raised.value)
     assert PASSWORD not in str(raised.value)
     assert not load(f"{text}\nsecurity.protocol=PLAINTEXT").ignored_login
+
+
+def test_a_long_token_without_its_closing_quote_is_refused(tmp_path):
+    """A search for an option that began at each of its letters would take hours."""
+    path = tmp_path / "client.properties"
+    path.write_text(f'{PLAIN}username="me" password="{"a" * 500_000};')
+    with pytest.raises(UsageError, match=r"sasl\.jaas\.config"):
+        load_connection("broker.invalid:9092", str(path))
