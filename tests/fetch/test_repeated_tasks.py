@@ -114,6 +114,41 @@ def test_a_task_may_die_at_any_step(tmp_path, topic, event, change, end):
     assert change_count > 2
 
 
+def fetch_change(served, root):
+    notes = served.fetch_into(root).notes
+    (log,) = filter(None, (of_broker.get_log(*ORDERS) for of_broker in notes))
+    return log.change
+
+
+@pytest.mark.parametrize("event", [truncate, truncate_and_grow])
+@pytest.mark.parametrize("kill_count", [1, 2])
+def test_a_truncation_is_reported_once_although_fetches_are_killed(tmp_path, event, kill_count):
+    for change_count in itertools.count():
+        root = tmp_path / str(change_count)
+        served = Served({ORDERS: Log(topic_id=UUID(int=1))})
+        write(served[ORDERS], 2)
+        served.fetch_into(root)
+        event(served, served[ORDERS])
+        changes = []
+        for _ in range(kill_count):
+            with kill_after(change_count):
+                changes.append(fetch_change(served, root))
+        has_survived = len(changes) == kill_count
+        changes += [fetch_change(served, root), fetch_change(served, root)]
+        assert changes[:2] == ["truncated", None]
+        if has_survived:
+            break
+
+
+def test_a_new_leader_does_not_inherit_what_its_lag_as_a_follower_looked_like(tmp_path):
+    served = Served({ORDERS: Log(topic_id=UUID(int=1))})
+    write(served[ORDERS], 2)
+    (copy,) = served.fetch_into(tmp_path).logs
+    copy.state.last_task = fetch_log.TaskNotes(plan_id="old", change="truncated", is_leader=False)
+    fetch_log.write_state(copy.task.locate(str(tmp_path)), copy.state)
+    assert fetch_change(served, tmp_path) is None
+
+
 def test_with_speculation_the_driver_fetches_and_moves(tmp_path):
     served = Served({ORDERS: Log()})
     write(served[ORDERS], 2)

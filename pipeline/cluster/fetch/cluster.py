@@ -14,7 +14,7 @@ from pipeline.cluster.client import Client
 from pipeline.cluster.connection import Address, Connection, load_connection
 from pipeline.cluster.fetch.batches import BatchReader
 from pipeline.cluster.fetch.folder import CopyFolder
-from pipeline.cluster.fetch.log import LogCopy, LogTask, fetch_log, read_log_copy
+from pipeline.cluster.fetch.log import LogCopy, LogTask, fetch_log, mark_reported, read_log_copy
 from pipeline.cluster.fetch.offsets import ServedOffsets
 from pipeline.cluster.fetch.plan import Planner
 from pipeline.cluster.fetch.settings import ClusterSettings
@@ -192,6 +192,7 @@ def fetch_cluster(
         all_notes.append(_note_broker(notes, broker, log_notes, settings, answers))
         endings.append((broker, own_logs, all_notes[-1]))
     threads.map_requests(lambda own: folder.finish(*own, visit, period_ms), endings, folder.root)
+    threads.map_requests(partial(mark_reported, root), complete, root)
     fetched_bytes = sum(log.noticed.fetched_bytes for log in logs)
     return FetchResult(source, complete, all_notes, visit, fetched_bytes)
 
@@ -419,7 +420,7 @@ def _note_logs(
             end_offset=log.state.end_offset,
             started_offset=started_offsets.get(key),
             cut=cut if start_offset > log.task.log_start_offset else None,
-            change=log.noticed.change,
+            change="truncated" if log.noticed.inherits_truncation else log.noticed.change,
             has_broker_damage=log.state.has_broker_damage,
             has_grown=last_ends.get(key) != log.task.noted_offset,
             may_skip_offsets=log.task.may_skip_offsets,

@@ -101,6 +101,7 @@ class TaskNotes(BaseModel):
         high_watermark: That of the last response.
         whole_from: Above this offset, a hole may have swallowed the markers or tombstones of batches that the copy
             has from an earlier task.
+        inherits_truncation: An earlier task has noticed a truncation, but no finished fetch has reported it.
     """
 
     plan_id: str
@@ -111,6 +112,13 @@ class TaskNotes(BaseModel):
     is_throttled: bool = False
     high_watermark: int = 0
     whole_from: int | None = None
+    is_leader: bool = False
+    inherits_truncation: bool = False
+
+    @property
+    def must_report_truncation(self) -> bool:
+        """A follower that lags looks truncated too, and it may be the leader at the next fetch."""
+        return self.inherits_truncation or (self.is_leader and self.change == "truncated")
 
 
 class LogState(BaseModel):
@@ -130,7 +138,7 @@ class LogState(BaseModel):
         is_outdated: The next fetch reads the log from its start.
         may_miss_tombstones: Earlier releases continued a copy after a batch from which the cleaner had taken records.
         has_broker_damage: See `FetchedLog`.
-        last_task: The notes of the task that has written this state.
+        last_task: The notes of the task that has written this state, until `mark_reported` removes them.
     """
 
     topic_id: str | None
@@ -235,9 +243,21 @@ def read_log_copy(root: str, task: LogTask) -> LogCopy:
     state, change = _judge_earlier_fetch(folder, stored, task)
     whole_from = None if task.may_skip_offsets else state.end_offset
     state.end_offset = task.end_offset
-    return LogCopy(
-        task, state, TaskNotes(plan_id=task.plan_id, change=change, whole_from=whole_from)
+    noticed = TaskNotes(
+        plan_id=task.plan_id,
+        change=change,
+        whole_from=whole_from,
+        is_leader=task.broker == task.partition.leader,
     )
+    if stored and stored.last_task and change != "re-created":
+        noticed.inherits_truncation = stored.last_task.must_report_truncation
+    return LogCopy(task, state, noticed)
+
+
+def mark_reported(root: str, log: LogCopy) -> None:
+    """Call this when all manifests are written, so that the next fetch does not report a truncation again."""
+    if log.noticed.must_report_truncation:
+        write_state(log.task.locate(root), log.state.model_copy(update={"last_task": None}))
 
 
 def _judge_earlier_fetch(
@@ -414,7 +434,7 @@ class _LogWriter:
         """Removes the files, and the ends of files, that the state does not list."""
         sizes = self._log.state.list_files()
         kept = {*sizes, LOG_STATE, PARTITION_METADATA} if sizes else set()
-        if not sizes and self._log.noticed.change:
+        if not sizes and (self._log.noticed.change or self._log.noticed.inherits_truncation):
             self._write_state()  # Without the old files, another attempt could not notice the change.
             kept.add(LOG_STATE)
         # The state goes before its segments.
