@@ -34,6 +34,7 @@ from kafka_transaction_audit.results import (
 )
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.address import parse_address
+from pipeline.model.affected_range import RangeKind
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise, suggest_nearest
@@ -62,6 +63,7 @@ Place = str | os.PathLike[str]
 RunT = TypeVar("RunT", bound="Run")
 MAX_ROWS = 1_000_000
 _ADDRESSES = re.compile(r"(\w+://)?[^/]+:\d+(,.*)?")
+_HOLDS_CANDIDATES = "holds candidates, most of which may not be affected"
 
 
 class Run:
@@ -433,14 +435,16 @@ def _keep_readable(finding: Finding) -> Finding:
             f"{name} names no records. Either the logs show no offsets for it, or release 1.2.0 or earlier found it."
         )
     kept = [span for span in finding.ranges if span.is_readable is not False]
-    limits = [
-        format_range(span) for span in finding.ranges if not (span.is_readable and span.is_exact)
-    ]
+    doubtful = [span for span in finding.ranges if not (span.is_readable and span.is_exact)]
+    limits = [format_range(span) for span in doubtful]
     if not kept:
         raise UsageError(f"the records of {name} cannot be read: {join_some(limits, '; ')}.")
     if limits:
+        doubt = f"may lack records of {name}, or hold others too"
+        if all(span.is_readable and span.kind is RangeKind.CANDIDATE for span in doubtful):
+            doubt = f"for {name} {_HOLDS_CANDIDATES}"
         warnings.warn(
-            f"the result may lack records of {name}, or hold others too: {join_some(limits, '; ')}. "
+            f"the result {doubt}: {join_some(limits, '; ')}. "
             "Read docs/guides/repair.md before you send any of them again.",
             stacklevel=3,
         )

@@ -1,9 +1,11 @@
 """What users are told about the ranges of ids that repeat, also about those that earlier releases stored."""
 
 import random
+from dataclasses import replace
 
 import pytest
 
+from kafka_transaction_audit import runs
 from pipeline.detect.applications.declared.candidates import UNRELIABLE, select_covered
 from pipeline.gold.affected_ranges import label_ranges
 from pipeline.gold.proofs.renewal import add_extent
@@ -83,3 +85,18 @@ def test_a_partition_is_added_only_if_a_run_knew_that_it_did_not_exist(
     relay.work(lambda records: [record for record in records if record[:2] != added])
     relay.run()
     assert audit().count("relay", "lost") == (3 if knows_count else 0)
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_readable", "is_complete"),
+    [
+        (RangeKind.CANDIDATE, True, True),
+        (RangeKind.CANDIDATE, None, False),
+        (RangeKind.UNRELIABLE, True, False),
+    ],
+)
+def test_the_api_does_not_call_readable_candidates_incomplete(kind, is_readable, is_complete):
+    doubtful = span(1, 4, 4)._replace(is_exact=False, is_readable=is_readable, kind=kind)
+    with pytest.warns(UserWarning, match="repair.md") as caught:
+        runs._keep_readable(replace(make_finding(code="delivery"), ranges=(doubtful,)))
+    assert (runs._HOLDS_CANDIDATES in str(caught[0].message)) == is_complete
