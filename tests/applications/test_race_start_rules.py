@@ -15,6 +15,7 @@ from pipeline.detect.applications.race_starts import Commit, Start, WrongStart, 
 from pipeline.model.keys import GroupKey
 from schemas.gold import Effect
 from tests.detect.given_facts import for_cases, give_results, make_facts, make_finding, make_range
+from tests.support.texts import has_facts
 
 
 def commit(record_offset, first, committed, outcome="committed", **changes):
@@ -379,3 +380,10 @@ def test_only_findings_about_the_same_records_name_the_race(monkeypatch, finding
     monkeypatch.setattr(race_damage, "find_wrong_starts", lambda facts, groups: [wrong])
     (result,) = race_damage.name_offset_race(None, [finding])
     assert ("KAFKA-17507" in str(result.advice)) == is_named
+
+
+def test_the_advice_names_the_commit_that_followed_the_wrong_start(monkeypatch):
+    """At all its other starts, a correct broker also answers another offset than 80."""
+    monkeypatch.setattr(race_damage, "find_wrong_starts", lambda facts, groups: [REPEAT])
+    (result,) = race_damage.name_offset_race(None, [repeat(75, REPEATED_OUTPUT)])
+    assert has_facts(str(result.advice), "orders-0", "offset 90", 80)

@@ -143,8 +143,8 @@ def _advise_check(wrong: WrongStart) -> Advice:
         logged = '"Seeking to offset". After a seek to the result of committed(), that is the broker\'s answer'
     return Advice(
         Step(
-            f"Find out where the consumer got its position in {start.topic}-{start.partition}. The Java consumer logs "
-            f"{logged}."
+            f"Find the last position that the consumer got for {start.topic}-{start.partition} "
+            f"before it committed offset {start.commit.committed_offset}. The Java consumer logs {logged}."
         ),
         Case(
             f"The broker answered another offset than {start.logged_offset}: it was wrong. Upgrade the brokers, and "
