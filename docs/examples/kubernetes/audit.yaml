@@ -30,9 +30,11 @@ data:
     spark.kubernetes.namespace kafka-audit
     spark.kubernetes.container.image registry.example/kafka-transaction-audit:1
     spark.kubernetes.authenticate.driver.serviceAccountName audit
+    spark.driver.memory 2g
     spark.driver.memoryOverhead 2g
     spark.executor.instances 2
     spark.executor.cores 2
+    spark.executor.memory 2g
     spark.executor.memoryOverhead 2g
     spark.kubernetes.driver.secretKeyRef.AWS_ACCESS_KEY_ID audit-storage:access-key-id
     spark.kubernetes.driver.secretKeyRef.AWS_SECRET_ACCESS_KEY audit-storage:secret-access-key
