@@ -141,6 +141,7 @@ def main() -> None:
     parser.add_argument(
         "--beside", type=Path, help="another checkout, which audits the larger input too"
     )
+    parser.add_argument("--only-input", action="store_true", help="write the inputs, and stop")
     args = parser.parse_args()
     args.folder.mkdir(parents=True, exist_ok=True)
     os.environ["PYTHONPATH"] = str(ROOT)
@@ -148,6 +149,8 @@ def main() -> None:
         write_input(args.folder, count, args.groups, args.offsets_partitions)
         for count in (args.transactions // 10, args.transactions)
     )
+    if args.only_input:
+        return
     tenth = measure(small, args.folder, has_ledger=True)
     whole = measure(large, args.folder, has_ledger=True)
     if args.beside:
