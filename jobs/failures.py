@@ -113,8 +113,18 @@ class CommandLog:
             self._saved_bytes += len(new)
 
 
+def _has_lost_jvm(error: Exception) -> bool:
+    """Whether Py4J could not reach the driver's JVM. That error looks like one of a broker or a store."""
+    packages = (
+        frame.f_globals.get("__package__") for frame, _ in traceback.walk_tb(error.__traceback__)
+    )
+    return isinstance(error, ConnectionError) and "py4j" in packages
+
+
 def _find_root_cause(error: Exception) -> str:
     """Returns the innermost cause. Spark's errors carry the traces of its JVM and workers in their text."""
+    if _has_lost_jvm(error):
+        return "the JVM of Spark's driver no longer answers. It may have been killed for lack of memory"
     lines = redact_message(str(error)).strip().splitlines() or [""]
     causes = [match for line in lines[1:] if (match := _CAUSE.match(line))]
     if causes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -64,7 +65,7 @@ def start_run(step: AuditStep) -> StartedRun:
         redaction=redacting and redacting.summarise(),
     )
     size = sum(file.size for file in plan.files)
-    step.begin_stage(f"reading {len(plan.files)} files, {size >> 20} MiB", size)
+    step.begin_stage(f"reading {len(plan.files)} files, {math.ceil(size / 2**20)} MiB", size)
     handover.forget_ingest(config.output, origin.run_id)
     withdraw_result(step, origin)
     if config.incremental and config.stage == "audit":  # A later step may still change `keep_runs`.
