@@ -1,6 +1,7 @@
 """The line that explains an unforeseen error."""
 
 import socket
+from unittest import mock
 
 import pytest
 from py4j.clientserver import ClientServerConnection, JavaParameters, PythonParameters
@@ -13,7 +14,7 @@ def test_a_dead_jvm_is_told_from_another_refused_connection(tmp_path):
         unused.bind(("127.0.0.1", 0))
         address = unused.getsockname()
         connection = ClientServerConnection(
-            JavaParameters(*address), PythonParameters(), None, None, None
+            JavaParameters(*address), PythonParameters(), mock.Mock(), None, None
         )
         with pytest.raises(ConnectionRefusedError) as of_jvm:
             connection.connect_to_java_server()
