@@ -2,6 +2,7 @@
 
 import pytest
 
+from pipeline.detect.hangs.early_end import ONLY_IF_GONE
 from pipeline.model.finding import Finding
 from tests.detect.small import HOUR_MS, OTHER, Small
 from tests.support import builders, harness
@@ -28,11 +29,10 @@ def test_an_overtaken_flink_transaction_is_checked_and_then_fenced(
 ):
     findings = {finding["class"]: finding for finding in findings_of_overtaken_job}
     for label in ("pinned", "long_running"):
-        actions = [
-            command.split()[3:] for command in extract_commands(Finding.from_row(findings[label]))
+        finding = Finding.from_row(findings[label])
+        assert [command.split()[3:] for command in extract_commands(finding)] == [
+            ["describe", f"--transactional-id={prefix}-1"],
+            ["forceTerminateTransaction", f"--transactionalId={prefix}-1"],
         ]
-        expected = [
-            ["describe", "--transactional-id=sink-0-1"],
-            ["forceTerminateTransaction", "--transactionalId=sink-0-1"],
-        ]
-        assert actions == (expected if prefix == "sink-0" else [])
+        # Only Flink's ids show that the job has gone on. For another id, the user has to find that out.
+        assert (ONLY_IF_GONE in findings[label]["advice"]) == (prefix == "writer")
