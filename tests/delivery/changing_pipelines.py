@@ -83,5 +83,5 @@ class Compacted(Changing):
                 plan.payload_readers[file.path] = partial(serve, left)
 
 
-def serve(batches, _first_offset):
+def serve(batches, _first_offset, _reader_count):
     return iter(batches)

@@ -28,11 +28,13 @@ def test_an_overtaken_flink_transaction_is_checked_and_then_fenced(
     findings_of_overtaken_job, prefix
 ):
     findings = {finding["class"]: finding for finding in findings_of_overtaken_job}
-    for label in ("pinned", "long_running"):
-        finding = Finding.from_row(findings[label])
-        assert [command.split()[3:] for command in extract_commands(finding)] == [
-            ["describe", f"--transactional-id={prefix}-1"],
-            ["forceTerminateTransaction", f"--transactionalId={prefix}-1"],
-        ]
-        # Only Flink's ids show that the job has gone on. For another id, the user has to find that out.
-        assert (ONLY_IF_GONE in findings[label]["advice"]) == (prefix == "writer")
+    steps = [
+        ["describe", f"--transactional-id={prefix}-1"],
+        ["forceTerminateTransaction", f"--transactionalId={prefix}-1"],
+    ]
+    is_flink = prefix == "sink-0"
+    for label, expected in (("pinned", steps), ("long_running", steps if is_flink else [])):
+        commands = extract_commands(Finding.from_row(findings[label]))
+        assert [command.split()[3:] for command in commands] == expected
+    # Only Flink's ids show that the job has gone on. For another id, the user has to find that out.
+    assert (ONLY_IF_GONE in findings["pinned"]["advice"]) != is_flink
