@@ -19,19 +19,19 @@ _WARNINGS = (
 
 
 def settle_first_word(
-    answers: Sequence[Answer], objections: Collection[Fact] = (), *, has_fault: bool = False
+    answers: Sequence[Answer], problems: Collection[Fact] = (), *, has_fault: bool = False
 ) -> None:
     """Changes answers that are printed together.
 
-    Beside a warning, a fault or an objection, CLEAR becomes UNBLOCKED. If the first answer would still begin with a
-    good word, the objections move before it.
+    Beside a warning, a fault or a problem, CLEAR becomes UNBLOCKED. If the first answer would still begin with a
+    good word, the problems move before it.
 
     Args:
-        objections: The open problems of the subject, and a pasted error that is not understood.
+        problems: The open problems of the subject, and a pasted error that is not understood.
         has_fault: Something else is wrong there, such as a finding about a group that reads this topic.
     """
     has_warning = any(_is_warning(fact) for answer in answers for fact in answer.facts)
-    if not (objections or has_fault or has_warning):
+    if not (problems or has_fault or has_warning):
         return
     for answer in answers:
         _withdraw_clear(answer)
@@ -39,8 +39,8 @@ def settle_first_word(
     start = _locate_first_word(first)
     if first.facts[start].label in _GOOD_WORDS:
         for answer in answers:
-            answer.facts = [fact for fact in answer.facts if fact not in objections]
-        first.facts[start:start] = objections
+            answer.facts = [fact for fact in answer.facts if fact not in problems]
+        first.facts[start:start] = problems
 
 
 def _is_warning(fact: Fact) -> bool:

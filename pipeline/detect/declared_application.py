@@ -344,7 +344,7 @@ def _list_left_out(count: DeclaredCount) -> list[str]:
     ]
     if count.tally and (loose := count.tally.loose_records):
         parts.append(f"{format_count(loose, 'output record')} in transactions without offsets")
-    if uncounted := [stretch for stretch in count.stretches if stretch.hindrances]:
+    if uncounted := [stretch for stretch in count.stretches if stretch.obstacles]:
         parts.append(explain_uncounted(count, uncounted))
     if count.passage and (waiting := count_unchecked(count, count.passage)):
         parts.append(f"up to {format_count(waiting, 'waiting record')}")
@@ -366,7 +366,7 @@ def _list_unselected(facts: Facts, count: DeclaredCount) -> list[str]:
         return []
     inputs = facts.get_topic_graph(count.account.copy).get_inputs(count.account.group_id)
     lacks_input = any(reason.code == InputReason.NOT_COPIED for reason in count.left_out) or any(
-        stretch.is_new and stretch.hindrances for stretch in count.stretches
+        stretch.is_new and stretch.obstacles for stretch in count.stretches
     )
     needed = {*count.declaration.outputs, *(inputs if lacks_input else ())}
     unread = needed - {replica.topic for replica in facts.replicas}
@@ -389,7 +389,7 @@ def _explain_unchecked(facts: Facts, count: DeclaredCount) -> tuple[CountObstacl
     if count.passage and (unchecked := _check_passage(facts, count, count.passage)):
         return unchecked
     for stretch in count.stretches:
-        if stretch.hindrances and not is_excused(facts.config, count, stretch):
+        if stretch.obstacles and not is_excused(facts.config, count, stretch):
             return (
                 CountObstacle.UNCOUNTED_STRETCH,
                 f"the audit could not count {explain_uncounted(count, [stretch])}",
@@ -510,7 +510,7 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
     if total := sum(count.left_out.total() for count in counts):
         yield f"{format_count(total, 'transaction')} that could not be counted"
     stretches = (stretch for count in counts for stretch in count.stretches)
-    if total := sum(stretch.input_records for stretch in stretches if stretch.hindrances):
+    if total := sum(stretch.input_records for stretch in stretches if stretch.obstacles):
         yield f"up to {format_count(total, 'input record')} of transactions that could not be added up"
     if total := sum(
         stretch.unowned_records for count in counts for stretch in count.counted_stretches

@@ -44,7 +44,7 @@ from pipeline.detect.applications.declared.delivery_causes import (
     find_events,
 )
 from pipeline.detect.applications.declared.missing_records import DELETABLE, Variant, explain_causes
-from pipeline.detect.common.detector import CausedBy, Detector, FindingClass, Lifetime, Objection
+from pipeline.detect.common.detector import CausedBy, Detector, DoubtRule, FindingClass, Lifetime
 from pipeline.detect.consumers.classes import READS_UNCOMMITTED, SKIPPED
 from pipeline.model.advice import Advice
 from pipeline.model.affected_range import AffectedRange
@@ -81,7 +81,7 @@ STALLED = FindingClass(
     PROVEN,
     "Records wait, and the pipeline makes no progress.",
     lifetime=Lifetime.RUN,
-    prevents_pass=Objection.LONG_PAUSE,
+    prevents_pass=DoubtRule.LONG_PAUSE,
 )
 CLASSES = (LOST, REMOVED, REPEATED, ABORTED, UNEXPECTED, STALLED)
 MAX_RANGES = 10_000

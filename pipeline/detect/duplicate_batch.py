@@ -27,7 +27,7 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.detect.common.detector import Detector, FindingClass, Need, Objection
+from pipeline.detect.common.detector import Detector, DoubtRule, FindingClass, Need
 from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
@@ -45,7 +45,7 @@ EXACT = FindingClass(
     (CRITICAL,),
     PROVEN,
     "Two batches have the same sequence numbers.",
-    prevents_pass=Objection.UNHEALTHY_LOG,
+    prevents_pass=DoubtRule.UNHEALTHY_LOG,
 )
 OVERLAP = FindingClass(
     CODE,
@@ -53,7 +53,7 @@ OVERLAP = FindingClass(
     (CRITICAL,),
     PROVEN,
     "Two batches share some of their sequence numbers.",
-    prevents_pass=Objection.UNHEALTHY_LOG,
+    prevents_pass=DoubtRule.UNHEALTHY_LOG,
 )
 CLASSES = (EXACT, OVERLAP)
 EARLIER_NAMED = 10

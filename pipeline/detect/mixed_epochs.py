@@ -23,7 +23,7 @@ from dataclasses import replace
 from operator import attrgetter
 
 from pipeline.detect import zombie_write
-from pipeline.detect.common.detector import Detector, FindingClass, Need, Objection
+from pipeline.detect.common.detector import Detector, DoubtRule, FindingClass, Need
 from pipeline.detect.common.epoch_records import (
     EpochRecords,
     format_epoch_records,
@@ -59,7 +59,7 @@ SHARED_MARKER = FindingClass(
     PROVEN,
     "Records of an older epoch have no marker of their own, and get the outcome of a later transaction.",
     replaced_by=[zombie_write.AFTER_FENCE],
-    prevents_pass=Objection.UNCONFIRMED_REPAIR,
+    prevents_pass=DoubtRule.UNCONFIRMED_REPAIR,
 )
 CLASSES = (SHARED_MARKER,)
 IF_COMMITTED = "If it did,"

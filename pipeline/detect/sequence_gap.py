@@ -26,7 +26,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from pipeline.detect.common.aborted_gaps import GapContent, classify_gaps
-from pipeline.detect.common.detector import Detector, FindingClass, Need, Objection
+from pipeline.detect.common.detector import Detector, DoubtRule, FindingClass, Need
 from pipeline.detect.common.producer_spans import read_spans
 from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.model.advice import Advice, Step
@@ -58,7 +58,7 @@ LOST = FindingClass(
             "3.4, the setting is transactional.id.expiration.ms."
         ),
     ),
-    prevents_pass=Objection.UNHEALTHY_LOG,
+    prevents_pass=DoubtRule.UNHEALTHY_LOG,
     can_follow_lost_tail=True,
 )
 RESET = FindingClass(

@@ -2,7 +2,7 @@
 
 * A finding that would pass if it were proven also passes while it is not.
 * Any other unproven finding makes the verdict unknown if it is critical, if only the form of the input keeps it from
-  being proven, or if its class objects to a pass (`pipeline.detect.objections`).
+  being proven, or if its class has a rule for that (`pipeline.detect.doubt_rules`).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect import committed_offset, get_class, hanging_transaction, lso_pinned
-from pipeline.detect.objections import advise_settling, list_objections, make_finding_doubt
+from pipeline.detect.doubt_rules import advise_settling, apply_doubt_rules, make_finding_doubt
 from pipeline.detect.replica_divergence import is_about_outcomes
 from pipeline.gate.policy import can_fail, is_failing
 from pipeline.model.finding import CRITICAL, PROVEN, PROVEN_IF_COMPLETE, Finding
@@ -35,7 +35,7 @@ def list_unproven_doubts(
 ) -> list[Doubt]:
     """Returns the doubts that the selected findings cause. Each names the first such finding of its subject."""
     unproven = [row for row in findings if row.certainty != PROVEN and fails_if_proven(row, gate)]
-    doubts = list_objections(unproven, declarations)
+    doubts = apply_doubt_rules(unproven, declarations)
     subjects = {(doubt.group_id, doubt.partitions) for doubt in doubts}
     for finding in unproven:
         prevents_pass = finding.severity == CRITICAL or finding.certainty == PROVEN_IF_COMPLETE

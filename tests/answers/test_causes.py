@@ -18,7 +18,7 @@ from pipeline.report.screen import make_console
 from pipeline.report.timeline.build import build_timelines
 from pipeline.tables.run_tables import RunTables
 from schemas import bronze, silver
-from tests.answers.test_objections import build_rows
+from tests.answers.test_group_warnings import build_rows
 from tests.report.answered import ask, list_causes, list_codes, list_numbers
 from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, START_MS, make_finding, summary

@@ -7,7 +7,7 @@ from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.model.text import format_utc
 from pipeline.tables.run_tables import RunTables
-from tests.answers.test_objections import build_rows
+from tests.answers.test_group_warnings import build_rows
 from tests.report.answered import list_causes, list_codes
 from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, START_MS, summary

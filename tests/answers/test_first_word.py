@@ -21,7 +21,7 @@ from pipeline.settings.record_rules import Unique
 from pipeline.tables.run_tables import RunTables
 from schemas.codes import TXN_TOPIC
 from schemas.gold import AFFECTED_RANGE
-from tests.answers.test_objections import build_rows
+from tests.answers.test_group_warnings import build_rows
 from tests.applications.test_declarations import load_text
 from tests.report.answered import ask, list_codes, list_numbers
 from tests.support import stored_output

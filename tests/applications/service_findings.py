@@ -7,7 +7,7 @@ from pipeline.coverage.doubts import Doubt
 from pipeline.detect import application_offsets, declared_application
 from pipeline.detect.applications.counting.profiles import Profile, read_profiles
 from pipeline.detect.declared_application import CountObstacle, list_obstacles
-from pipeline.detect.objections import list_objections
+from pipeline.detect.doubt_rules import apply_doubt_rules
 from pipeline.gate.policy import is_failing
 from pipeline.gold.finding_ids import compute_finding_id
 from pipeline.gold.findings import run_detector
@@ -55,7 +55,7 @@ def judge(audit, applications=()):
     ]
     doubts = [doubt for detector in DETECTORS for doubt in detector.list_doubts(facts)]
     declarations = [entry.model_dump(mode="json") for entry in facts.config.applications]
-    doubts += list_objections(findings, declarations)
+    doubts += apply_doubt_rules(findings, declarations)
     obstacles = {obstacle for _, obstacle, _ in list_obstacles(facts)}
     exceptions = list(DETECTORS[0].list_exceptions(facts))
     return Judged(findings, doubts, obstacles, exceptions, list(read_profiles(facts).values()))

@@ -3,7 +3,7 @@
 import pytest
 
 from pipeline.coverage.doubts import DoubtKind
-from pipeline.detect.objections import list_objections
+from pipeline.detect.doubt_rules import apply_doubt_rules
 from pipeline.settings.applications import DeclaredApplication
 from tests.gold.test_proofs import make_fault
 
@@ -37,5 +37,5 @@ def test_a_likely_skip_is_one_doubt_unless_another_check_decides_it(name, change
     findings = [make_fault(name, **LIKELY | changes, partition=number) for number in (0, 1)]
     for kind, entry in DECLARATIONS.items():
         stored = DeclaredApplication.model_validate(entry).model_dump(mode="json")
-        doubts = [(doubt.kind, doubt.group_id) for doubt in list_objections(findings, [stored])]
+        doubts = [(doubt.kind, doubt.group_id) for doubt in apply_doubt_rules(findings, [stored])]
         assert doubts == ([(DoubtKind.UNPROVEN_SKIP, "g")] if kind in doubted else [])

@@ -9,7 +9,7 @@ import pytest
 from pipeline.detect import declared_application
 from pipeline.detect.applications.assessment import assess_applications
 from pipeline.detect.declared_application import CountObstacle
-from pipeline.detect.objections import list_objections
+from pipeline.detect.doubt_rules import apply_doubt_rules
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
 from tests.nights.series_replays import CountedNight
@@ -212,7 +212,7 @@ def test_each_night_has_the_true_count(all_series, series_name, name):
         for finding in own:
             is_unproven = finding.label.endswith("between_commits")
             assert (finding.certainty != "proven") == is_unproven
-            assert bool(list_objections([finding], [])) == is_unproven
+            assert bool(apply_doubt_rules([finding], [])) == is_unproven
 
 
 @pytest.mark.parametrize("series_name", SERIES)

@@ -8,8 +8,8 @@ For example, orders-0 has a committed record at offset 0 and its marker at offse
     0                  1           REMOVED       The log no longer holds an offset that the group had not read.
     9                  0           WARNING       The offset is beyond the end of the log.
 
-`_read_group` collects the rows, and `_check_group` runs all checks on them. A fact with a label in capitals is an
-*objection*. The answer begins with the objections, or with CLEAR if there is none. The details follow.
+`_read_group` collects the rows, and `_check_group` runs all checks on them. A fact with a label in capitals is a
+*warning*. The answer begins with the warnings, or with CLEAR if there is none. The details follow.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ from pipeline.answers.logs.partitions import (
     find_pending_writers,
     find_stable_range,
     is_partly_read,
-    list_objections,
+    list_warnings,
     name_marker,
 )
 from pipeline.answers.logs.records import describe_next_data
@@ -167,18 +167,18 @@ def answer_group(copy: CopyTables, name: str) -> Iterator[Part]:
     if (group := _read_group(copy, name)) is None:
         return
     parts = list(_check_group(copy, group))
-    objections = [part for part in parts if isinstance(part, Fact) and part.is_outcome]
-    outcomes = [*objections, *_check_pipelines(copy, name)]
+    warnings = [part for part in parts if isinstance(part, Fact) and part.is_outcome]
+    outcomes = [*warnings, *_check_pipelines(copy, name)]
     outcomes.sort(key=lambda fact: fact.label is Word.WAITING)
-    yield from outcomes or [_describe_unhindered(copy, group)]
+    yield from outcomes or [_describe_without_warnings(copy, group)]
     yield from _describe_partitions(copy, group)
-    yield from (part for part in parts if part not in objections)
-    yield from _describe_history(copy, group, objections)
+    yield from (part for part in parts if part not in warnings)
+    yield from _describe_history(copy, group, warnings)
     offsets = {key: position.offset for key, position in group.positions.items()}
     yield from describe_aborted_input(copy, offsets)
     yield from describe_counted_logs(copy, offsets)
     may_be_blocked = any(
-        fact.label in (Word.BLOCKED, Word.WAITING, Word.UNKNOWN) for fact in objections
+        fact.label in (Word.BLOCKED, Word.WAITING, Word.UNKNOWN) for fact in warnings
     )
     if not may_be_blocked:
         yield from _explain_lag(group.tool, _list_free_positions(copy, group))
@@ -212,7 +212,7 @@ def _read_group(copy: CopyTables, name: str) -> _Group | None:
 
 
 def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
-    """Yields the objections in the order in which they are printed, with their causes and next steps."""
+    """Yields the warnings in the order in which they are printed, with their causes and next steps."""
     yield from _describe_blocks(copy, group.name, group.commits)
     for trouble in list(group.troubles.values())[:MAX_NAMED]:
         yield from trouble
@@ -223,7 +223,7 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
     for finding in _list_doubtful_notes(copy, group.name)[:MAX_NAMED]:
         yield cite_finding(Word.UNKNOWN, finding)
     yield from describe_rewinds(copy, group.name, group.generations)
-    yield from list_objections(copy, [position.replica for position in group.positions.values()])
+    yield from list_warnings(copy, [position.replica for position in group.positions.values()])
     if not group.explained_partitions:
         yield from _check_rebalances(copy, group.name, group.generations, group.positions)
     yield from _cite_waits(group)
@@ -305,7 +305,7 @@ def _check_pipelines(copy: CopyTables, name: str) -> Iterator[Fact]:
             yield Fact(Word.UNKNOWN, text, "unchecked_delivery")
 
 
-def _describe_unhindered(copy: CopyTables, group: _Group) -> Fact:
+def _describe_without_warnings(copy: CopyTables, group: _Group) -> Fact:
     if group.commits:
         return describe_clear_group(copy, group.name)
     text = f"Group {group.name} has no committed offset in these logs. Ask for the topics that it reads."
@@ -327,15 +327,13 @@ def _describe_partitions(copy: CopyTables, group: _Group) -> Iterator[Fact]:
         yield Fact("Partition", text, "no_commit")
 
 
-def _describe_history(
-    copy: CopyTables, group: _Group, objections: Sequence[Fact]
-) -> Iterator[Part]:
+def _describe_history(copy: CopyTables, group: _Group, warnings: Sequence[Fact]) -> Iterator[Part]:
     """Describes the group's rebalances and commits, and says if the oldest ones have expired."""
     cut_logs = _list_cut_logs(copy, group.name)
     if group.generations or not cut_logs:
         yield Fact("Members", describe_rebalances(group.generations))
     # Who committed matters little beside another problem, but it may explain an offset below the log's start.
-    needs_cause = not objections or any(fact.kind == "below_start" for fact in objections)
+    needs_cause = not warnings or any(fact.kind == "below_start" for fact in warnings)
     yield from _describe_without_members(group.commits, needs_cause=needs_cause)
     if aborted_count := group.outcome_counts["aborted"]:
         text = f"Aborted transactions discarded {format_count(aborted_count, 'offset commit')}."
@@ -345,11 +343,11 @@ def _describe_history(
 
 def _list_free_positions(copy: CopyTables, group: _Group) -> list[_Position]:
     """Returns the positions in the group's present input at which nothing is known to stand in its way."""
-    hindered = {*group.explained_partitions, *group.troubles, *copy.blockers}
+    troubled = {*group.explained_partitions, *group.troubles, *copy.blockers}
     return [
         position
         for key, position in group.positions.items()
-        if key not in hindered and position.commit["topic"] not in group.former_topics
+        if key not in troubled and position.commit["topic"] not in group.former_topics
     ]
 
 

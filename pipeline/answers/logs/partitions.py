@@ -187,7 +187,7 @@ def describe_pending(copy: CopyTables, pending: Sequence[Row]) -> Iterator[Fact]
         yield Fact(Word.BLOCKED, f"Offsets are also pending for {join_some(groups[MAX_NAMED:])}.")
 
 
-def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
+def list_warnings(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
     """Returns what else in the run speaks against reading these partitions to their ends."""
     free = {
         name_partition(row): row
@@ -387,9 +387,9 @@ def _describe_state(
     if unread := [*absent, *(name_partition(row) for row in free if is_partly_read(copy, row))]:
         lines.append(_describe_unread(name, unread, is_blocked=bool(blockers or hangs)))
     lines += _cite_damage(copy, replicas)
-    lines += list_objections(copy, replicas)
+    lines += list_warnings(copy, replicas)
     return [
-        *(lines or _describe_unhindered(copy, name, replicas)),
+        *(lines or _describe_without_warnings(copy, name, replicas)),
         *_describe_unchecked(copy, replicas),
     ]
 
@@ -465,7 +465,7 @@ def _describe_unread(name: str, unread: Sequence[str], *, is_blocked: bool) -> F
     return Fact(Word.UNKNOWN, text, "partly_read")
 
 
-def _describe_unhindered(copy: CopyTables, name: str, replicas: Sequence[Row]) -> list[Fact]:
+def _describe_without_warnings(copy: CopyTables, name: str, replicas: Sequence[Row]) -> list[Fact]:
     topic = replicas[0]["topic"]
     lead = f"{name} is not blocked"
     partitions = "these partitions" if len(replicas) > 1 else "this partition"

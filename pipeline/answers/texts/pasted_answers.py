@@ -84,12 +84,12 @@ def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[Answer]:
         pasted.facts.insert(0, Fact("Note", note))
         result.append(pasted)
     problems = [fact for subject in answers for fact in questions.cite_problems(copies, subject)]
-    _add_objections(result, paste, mentions, problems, has_fault=bool(failed or resets))
+    _add_problems(result, paste, mentions, problems, has_fault=bool(failed or resets))
     rest = Answer().add(_list_unanswered(copies[0], mentions, subjects, answers))
     return [*result, rest] if rest else result
 
 
-def _add_objections(
+def _add_problems(
     answers: Sequence[Answer],
     paste: Paste,
     mentions: Mentions,

@@ -1,6 +1,6 @@
 """The classes of findings of `application_offsets`."""
 
-from pipeline.detect.common.detector import FindingClass, Lifetime, Objection
+from pipeline.detect.common.detector import DoubtRule, FindingClass, Lifetime
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -105,7 +105,7 @@ OVERTAKEN = FindingClass(
     "Input was deleted before the group committed it.",
     replaced_by=[FORMER_INPUT],
     corrected_in=1,
-    prevents_pass=Objection.DELETED_INPUT,
+    prevents_pass=DoubtRule.DELETED_INPUT,
     severity_if_proven=MAJOR,
     shows_unread_input=True,
 )
@@ -116,7 +116,7 @@ SKIPPED_DELETED_INPUT = FindingClass(
     PROVEN,
     "A commit moved past deleted input, and no output was written for that input.",
     corrected_in=1,
-    prevents_pass=Objection.DELETED_INPUT,
+    prevents_pass=DoubtRule.DELETED_INPUT,
     shows_unread_input=True,
 )
 REPEATED_REWIND = FindingClass(

@@ -81,8 +81,8 @@ class CausedBy(NamedTuple):
     explains: Callable[[Finding, Finding], bool]
 
 
-class Objection(Enum):
-    """How an unproven finding can keep a run from passing. `pipeline.detect.objections` says when it does."""
+class DoubtRule(Enum):
+    """How an unproven finding can keep a run from passing. `pipeline.detect.doubt_rules` says when it does."""
 
     OTHER_COUNT = auto()
     PASSED_RECORDS = auto()
@@ -135,7 +135,7 @@ class FindingClass(NamedTuple):
     also_in_id: tuple[str, ...] = ()
     corrected_in: int = 0
     corrected_for_fetches_in: int = 0
-    prevents_pass: Objection | None = None
+    prevents_pass: DoubtRule | None = None
     severity_if_proven: str | None = None
     name_if_proven: str | None = None
     can_follow_lost_tail: bool = False

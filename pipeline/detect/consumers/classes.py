@@ -1,6 +1,6 @@
 """The classes of findings of `consumer_history`."""
 
-from pipeline.detect.common.detector import FindingClass, Lifetime, Objection
+from pipeline.detect.common.detector import DoubtRule, FindingClass, Lifetime
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -17,7 +17,7 @@ SKIPPED = FindingClass(
     (MAJOR, MINOR),
     PROVEN,
     "The group went on without reading some records.",
-    prevents_pass=Objection.PASSED_RECORDS,
+    prevents_pass=DoubtRule.PASSED_RECORDS,
     shows_unread_input=True,
 )
 POSSIBLE_SKIP = FindingClass(
@@ -44,7 +44,7 @@ MOVED = FindingClass(
     (INFO, MAJOR),
     PROVEN,
     "The offset was raised while the group had no members.",
-    prevents_pass=Objection.PASSED_RECORDS,
+    prevents_pass=DoubtRule.PASSED_RECORDS,
     shows_unread_input=True,
 )
 LOST_OFFSET = FindingClass(
@@ -53,7 +53,7 @@ LOST_OFFSET = FindingClass(
     (MAJOR, MINOR, INFO),
     CONSISTENT_WITH,
     "The group came back after its offset had expired or was deleted.",
-    prevents_pass=Objection.PASSED_RECORDS,
+    prevents_pass=DoubtRule.PASSED_RECORDS,
     shows_unread_input=True,
 )
 ADDED_PARTITION = FindingClass(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pipeline.detect.common.detector import Ending, FindingClass, Lifetime, Objection
+from pipeline.detect.common.detector import DoubtRule, Ending, FindingClass, Lifetime
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -24,7 +24,7 @@ TORN = FindingClass(
     (CRITICAL,),
     PROVEN,
     "One transaction was partly committed and partly aborted.",
-    prevents_pass=Objection.UNHEALTHY_LOG,
+    prevents_pass=DoubtRule.UNHEALTHY_LOG,
 )
 WRONG_OUTCOME = FindingClass(
     CODE,
@@ -48,7 +48,7 @@ VANISHED = FindingClass(
     "A committed transaction has neither records nor a marker in one of its partitions. This is minor for the aborted "
     "transactions that the same partition lacks.",
     lifetime=_ENDS_IF_PRESENT,
-    prevents_pass=Objection.UNHEALTHY_LOG,
+    prevents_pass=DoubtRule.UNHEALTHY_LOG,
     can_follow_lost_tail=True,
     has_coordinator_offset=True,
 )
@@ -60,7 +60,7 @@ MISSING = FindingClass(
     "The transaction is complete, but one of its partitions has no marker.",
     lifetime=_ENDS_IF_PRESENT,
     replaced_by=[VANISHED],
-    prevents_pass=Objection.UNHEALTHY_LOG,
+    prevents_pass=DoubtRule.UNHEALTHY_LOG,
     can_follow_lost_tail=True,
     has_coordinator_offset=True,
 )

@@ -11,7 +11,7 @@ from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect import get_class, get_detector, mixed_epochs
 from pipeline.detect.applications.classes import OVERTAKEN
 from pipeline.detect.applications.inferred.deleted_input import format_overtaken
-from pipeline.detect.common.detector import Lifetime, Objection, Repair
+from pipeline.detect.common.detector import DoubtRule, Lifetime, Repair
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import WITHOUT_FILES, InputKind, LastCount, Proof
 from pipeline.gold.proofs.records import is_about_group_records, locate_records
@@ -65,7 +65,7 @@ def note_count(finding: Finding) -> LastCount | None:
         return None
     if (
         finding.certainty != PROVEN
-        and get_class(finding).prevents_pass is not Objection.OTHER_COUNT
+        and get_class(finding).prevents_pass is not DoubtRule.OTHER_COUNT
     ):
         return None
     if get_detector(finding.code).is_repaired or finding.is_of(OVERTAKEN):

@@ -241,7 +241,7 @@ class DeclaredCount(NamedTuple):
 
     @property
     def counted_stretches(self) -> list[Stretch]:
-        return [stretch for stretch in self.stretches if not stretch.hindrances]
+        return [stretch for stretch in self.stretches if not stretch.obstacles]
 
     @property
     def is_made_up(self) -> bool:
@@ -444,7 +444,7 @@ def _add_stretches(
 
 def _says_more(stretch: Stretch) -> bool:
     """Whether a stretch says more than the reasons of its single transactions."""
-    if stretch.fits or not stretch.hindrances or not stretch.is_new:
+    if stretch.fits or not stretch.obstacles or not stretch.is_new:
         return True
     return stretch.follows_earlier_night and stretch.sums.compacted_ms is not None
 

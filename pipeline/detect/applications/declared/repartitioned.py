@@ -53,7 +53,7 @@ def _list_differences(count: DeclaredCount, passage: Passage) -> Iterator[Differ
         is_input_read = True
         for night, after in cuts[start + 1 :]:
             if stretch := stretches.get(night):
-                if stretch.hindrances:
+                if stretch.obstacles:
                     break
                 consumed += stretch.input_records
                 written += stretch.output_records

@@ -6,8 +6,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pipeline.detect.applications.declared.stretch_hindrances import Hindrance, TopicHindrance
 from pipeline.detect.applications.declared.stretch_inputs import MoveInput
+from pipeline.detect.applications.declared.stretch_obstacles import StretchObstacle, TopicObstacle
 from pipeline.detect.applications.declared.stretch_sums import (
     StretchOutput,
     StretchSums,
@@ -78,8 +78,8 @@ class StretchCount(ABC):
         self.own_outputs = [part for part in self.possible_outputs if part.is_own]
         moves = list(zip(sums.moves, inputs, strict=True))
         self.deleted_topics = [move.topic for move, part in moves if part.is_deleted]
-        self._input_hindrances = [
-            (part.hindrance, move.topic) for move, part in moves if part.hindrance
+        self._input_obstacles = [
+            (part.obstacle, move.topic) for move, part in moves if part.obstacle
         ]
 
     @abstractmethod
@@ -91,11 +91,11 @@ class StretchCount(ABC):
         """Returns the own or the possible outputs, whichever fit the declaration better."""
 
     @abstractmethod
-    def check_input(self, deviation: int) -> list[TopicHindrance]:
+    def check_input(self, deviation: int) -> list[TopicObstacle]:
         """Returns what is unknown about the input and matters for this result."""
 
     @abstractmethod
-    def check_cuts(self) -> Iterable[TopicHindrance]:
+    def check_cuts(self) -> Iterable[TopicObstacle]:
         """Returns what is unknown about the records that waited inside the application."""
 
     def _choose_closest(
@@ -113,13 +113,13 @@ class DirectCount(StretchCount):
     def choose_outputs(self) -> list[StretchOutput]:
         return self._choose_closest(self.own_outputs, self.possible_outputs)
 
-    def check_input(self, deviation: int) -> list[TopicHindrance]:
+    def check_input(self, deviation: int) -> list[TopicObstacle]:
         # With a fixed ratio, the output confirms that the input has reached its upper limit.
         limits = self.declaration.outputs_per_input
         is_confirmed = not deviation and limits.min == limits.max
-        return [] if is_confirmed else self._input_hindrances
+        return [] if is_confirmed else self._input_obstacles
 
-    def check_cuts(self) -> Iterable[TopicHindrance]:
+    def check_cuts(self) -> Iterable[TopicObstacle]:
         return ()
 
 
@@ -138,32 +138,34 @@ class RepartitionedCount(StretchCount):
     def choose_outputs(self) -> list[StretchOutput]:
         return self._choose_closest(self.possible_outputs, self.own_outputs)
 
-    def check_input(self, deviation: int) -> list[TopicHindrance]:
+    def check_input(self, deviation: int) -> list[TopicObstacle]:
         if deviation > 0:
-            return self._input_hindrances
+            return self._input_obstacles
         if deviation < 0:
             # The deleted offsets may have held markers or aborted records.
-            deleted = [(Hindrance.UNREAD_RECORDS, topic) for topic in self.deleted_topics]
-            return [*self._input_hindrances, *deleted]
+            deleted = [(StretchObstacle.UNREAD_RECORDS, topic) for topic in self.deleted_topics]
+            return [*self._input_obstacles, *deleted]
         return [
-            (hindrance, topic)
-            for hindrance, topic in self._input_hindrances
-            if hindrance is not Hindrance.UNKNOWN_START
+            (obstacle, topic)
+            for obstacle, topic in self._input_obstacles
+            if obstacle is not StretchObstacle.UNKNOWN_START
         ]
 
-    def check_cuts(self) -> Iterator[TopicHindrance]:
+    def check_cuts(self) -> Iterator[TopicObstacle]:
         """A later cut makes up for an earlier one at which the waiting records are not known."""
         if self.sums.has_plain_moves:
-            yield from ((Hindrance.PLAIN_MOVES, move.topic) for move in self.sums.moves)
+            yield from ((StretchObstacle.PLAIN_MOVES, move.topic) for move in self.sums.moves)
         if self._before.is_ambiguous or self._after.is_ambiguous:
-            yield Hindrance.CLOCK_WENT_BACK, OFFSETS_TOPIC
+            yield StretchObstacle.CLOCK_WENT_BACK, OFFSETS_TOPIC
         later = [
             waiting for night, waiting in self._passage.waiting.items() if night >= self.sums.night
         ]
         if not any(waiting.is_known for waiting in later):
             is_in_flight = any(waiting.is_in_flight for waiting in later)
-            hindrance = Hindrance.IN_FLIGHT if is_in_flight else Hindrance.UNFINISHED_OUTPUT
-            yield from ((hindrance, topic) for topic in self._passage.topics)
+            obstacle = (
+                StretchObstacle.IN_FLIGHT if is_in_flight else StretchObstacle.UNFINISHED_OUTPUT
+            )
+            yield from ((obstacle, topic) for topic in self._passage.topics)
 
 
 def measure_deviation(

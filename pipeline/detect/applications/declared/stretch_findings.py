@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from pipeline.detect.applications.declared.counts import DeclaredCount
-from pipeline.detect.applications.declared.stretch_hindrances import Hindrance
+from pipeline.detect.applications.declared.stretch_obstacles import StretchObstacle
 from pipeline.detect.applications.declared.stretches import Stretch
-from pipeline.detect.common.detector import FindingClass, Objection
+from pipeline.detect.common.detector import DoubtRule, FindingClass
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
@@ -41,7 +41,7 @@ MISSING_BETWEEN_COMMITS = FindingClass(
     "Between two commits that compaction has left, the application wrote fewer records than declared.",
     advice=_ADVICE,
     corrected_in=3,
-    prevents_pass=Objection.OTHER_COUNT,
+    prevents_pass=DoubtRule.OTHER_COUNT,
     name_if_proven="missing_output",
 )
 EXTRA_BETWEEN_COMMITS = FindingClass(
@@ -51,7 +51,7 @@ EXTRA_BETWEEN_COMMITS = FindingClass(
     CONSISTENT_WITH,
     "Between two commits that compaction has left, the application wrote more records than declared.",
     advice=_ADVICE,
-    prevents_pass=Objection.OTHER_COUNT,
+    prevents_pass=DoubtRule.OTHER_COUNT,
     name_if_proven="extra_output",
 )
 
@@ -112,7 +112,7 @@ def is_refuted(count: DeclaredCount, finding: Finding) -> bool:
     if has_older_damage or not stretches or stretches[0].sums.since_ms != since_ms:
         return False
     sign = -1 if finding.is_of(MISSING_BETWEEN_COMMITS) else 1
-    return not any(stretch.hindrances or stretch.deviation * sign > 0 for stretch in stretches)
+    return not any(stretch.obstacles or stretch.deviation * sign > 0 for stretch in stretches)
 
 
 def explain_sums(stretches: Sequence[Stretch]) -> str:
@@ -134,13 +134,12 @@ def explain_delayed(count: DeclaredCount) -> str:
 
 def explain_uncounted(count: DeclaredCount, stretches: Sequence[Stretch]) -> str:
     """Says how much input is not checked, why, and what would check it."""
-    topics: dict[Hindrance, set[str]] = defaultdict(set)
+    topics: dict[StretchObstacle, set[str]] = defaultdict(set)
     for stretch in stretches:
-        for hindrance, names in stretch.hindrances.items():
-            topics[hindrance].update(names)
+        for obstacle, names in stretch.obstacles.items():
+            topics[obstacle].update(names)
     reasons = " and ".join(
-        hindrance.value.format(topics=", ".join(sorted(names)))
-        for hindrance, names in topics.items()
+        obstacle.value.format(topics=", ".join(sorted(names))) for obstacle, names in topics.items()
     )
     consumed = sum(stretch.input_records for stretch in stretches)
     written = sum(stretch.output_records for stretch in stretches)
@@ -155,15 +154,19 @@ def explain_uncounted(count: DeclaredCount, stretches: Sequence[Stretch]) -> str
 
 def is_excused(config: Config, count: DeclaredCount, stretch: Stretch) -> bool:
     """Whether a run can pass although a stretch is not counted. Like a gap, it holds up only its own night."""
-    if Hindrance.IN_FLIGHT in stretch.hindrances:
+    if StretchObstacle.IN_FLIGHT in stretch.obstacles:
         return config.incremental  # The next night counts it.
-    if count.passage and stretch.hindrances.keys() == {Hindrance.UNKNOWN_START}:
+    if count.passage and stretch.obstacles.keys() == {StretchObstacle.UNKNOWN_START}:
         return (
             False  # All its records were read, and Kafka Streams begins at `earliest` by default.
         )
-    if stretch.fits or not stretch.is_new or stretch.hindrances.keys() == {Hindrance.LOOSE_OUTPUT}:
+    if (
+        stretch.fits
+        or not stretch.is_new
+        or stretch.obstacles.keys() == {StretchObstacle.LOOSE_OUTPUT}
+    ):
         return True
-    unread = stretch.hindrances.get(Hindrance.UNREAD_RECORDS, ())
+    unread = stretch.obstacles.get(StretchObstacle.UNREAD_RECORDS, ())
     return bool(unread) and all(
         fits(topic, config.accept_gaps or "") or count.detours.get(topic) is Detour.LOOP
         for topic in unread

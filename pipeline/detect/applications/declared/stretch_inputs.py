@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.detect.applications.declared.stretch_hindrances import Hindrance
 from pipeline.detect.applications.declared.stretch_nights import KeptNights
+from pipeline.detect.applications.declared.stretch_obstacles import StretchObstacle
 from pipeline.detect.applications.declared.stretch_sums import (
     Move,
     StretchSums,
@@ -27,10 +27,10 @@ _TRANSACTIONAL_TOPICS = Query(
 
 
 class MoveInput(NamedTuple):
-    """The records of a move. With a hindrance, it is the most that there can have been."""
+    """The records of a move. With an obstacle, it is the most that there can have been."""
 
     records: int
-    hindrance: Hindrance | None = None
+    obstacle: StretchObstacle | None = None
     is_deleted: bool = False
 
 
@@ -62,14 +62,14 @@ class InputCounter:
             return MoveInput(max(move.records, 0))
         distance = move.committed_offset - move.start_offset
         if distance <= 0:
-            return MoveInput(0, Hindrance.WENT_BACK if distance else None)
+            return MoveInput(0, StretchObstacle.WENT_BACK if distance else None)
         log = self._find_log(sums, move)
-        hindrance = None if move.first_offset == move.start_offset else Hindrance.UNKNOWN_START
+        obstacle = None if move.first_offset == move.start_offset else StretchObstacle.UNKNOWN_START
         if log and self._is_stored(log, move):
-            return MoveInput(self._readable[_locate(log, move)].record_count, hindrance)
-        if log and hindrance is None and TopicKey(log.copy, log.topic) in self._plain_topics:
+            return MoveInput(self._readable[_locate(log, move)].record_count, obstacle)
+        if log and obstacle is None and TopicKey(log.copy, log.topic) in self._plain_topics:
             return MoveInput(distance, is_deleted=True)
-        return MoveInput(distance, Hindrance.UNREAD_RECORDS)
+        return MoveInput(distance, StretchObstacle.UNREAD_RECORDS)
 
     def _find_log(self, sums: StretchSums, move: Move) -> ReplicaFacts | None:
         """Returns the log of a move, unless something else than retention has changed that part of it."""

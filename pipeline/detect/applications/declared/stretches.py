@@ -21,9 +21,9 @@ from pipeline.detect.applications.declared.stretch_counts import (
     StretchCount,
     sum_records,
 )
-from pipeline.detect.applications.declared.stretch_hindrances import Hindrance, TopicHindrance
 from pipeline.detect.applications.declared.stretch_inputs import InputCounter
 from pipeline.detect.applications.declared.stretch_nights import KeptNights
+from pipeline.detect.applications.declared.stretch_obstacles import StretchObstacle, TopicObstacle
 from pipeline.detect.applications.declared.stretch_sums import (
     STRETCH_SUMS,
     StretchOutput,
@@ -70,10 +70,10 @@ class Stretch(NamedTuple):
 
     Attributes:
         is_new: It belongs to this night.
-        input_records: With a hindrance, this is only an upper limit.
+        input_records: With an obstacle, this is only an upper limit.
         difference: The output above the maximum, or as a negative number that below the minimum.
         ranges: The input of a short stretch, or the output of a long one: topic, partition, first and last offset.
-        hindrances: Those that keep it from being counted, each with its topics.
+        obstacles: Those that keep it from being counted, each with its topics.
         fits: All its output was read, and that is right for the most input that there can have been.
         counts_deleted_input: Deleted offsets were taken for records.
         unowned_records: The part of its output whose producers have no known commit.
@@ -86,7 +86,7 @@ class Stretch(NamedTuple):
     output_records: int
     difference: int
     ranges: list[tuple[str, int, int, int]]
-    hindrances: Mapping[Hindrance, Collection[str]]
+    obstacles: Mapping[StretchObstacle, Collection[str]]
     fits: bool
     counts_deleted_input: bool
     unowned_records: int
@@ -95,7 +95,7 @@ class Stretch(NamedTuple):
     @property
     def deviation(self) -> int:
         """The difference, if both sides were counted."""
-        return 0 if self.hindrances else self.difference
+        return 0 if self.obstacles else self.difference
 
     @property
     def follows_earlier_night(self) -> bool:
@@ -232,8 +232,8 @@ class _StretchCounter:
         stretches = [self._count_anew(sums, subject, passage) for sums in all_sums]
         nights = self._nights[all_sums[0].copy]
         for index in find_stale_positions(stretches, nights.get_settled_ms):
-            hindrances = {**stretches[index].hindrances, Hindrance.IN_FLIGHT: [OFFSETS_TOPIC]}
-            stretches[index] = stretches[index]._replace(hindrances=hindrances)
+            obstacles = {**stretches[index].obstacles, StretchObstacle.IN_FLIGHT: [OFFSETS_TOPIC]}
+            stretches[index] = stretches[index]._replace(obstacles=obstacles)
         return [self._choose_count(stretch, passage) for stretch in stretches]
 
     def _choose_count(self, stretch: Stretch, passage: Passage | None) -> Stretch:
@@ -252,7 +252,7 @@ class _StretchCounter:
         stored_stretch = _restore(stretch, stored) if stored else None
         if stored_stretch and (stored_stretch == stretch or _knows_less(stretch, stored_stretch)):
             return stored_stretch
-        if stretch.hindrances:
+        if stretch.obstacles:
             return stretch
         return stretch._replace(
             new_result=_store(stretch, nights.get_run_id(sums.night), declaration)
@@ -271,9 +271,9 @@ class _StretchCounter:
         deviation = count.measure(outputs)
         reasons = [*count.check_input(deviation), *self._check_deviation(count, subject, deviation)]
         unread = [*count.check_cuts(), *self._check_written_topics(count)]
-        hindrances: dict[Hindrance, set[str]] = {}
-        for hindrance, topic in reasons + unread:
-            hindrances.setdefault(hindrance, set()).add(topic)
+        obstacles: dict[StretchObstacle, set[str]] = {}
+        for obstacle, topic in reasons + unread:
+            obstacles.setdefault(obstacle, set()).add(topic)
         return Stretch(
             sums=sums,
             is_new=sums.night == nights.newest,
@@ -281,39 +281,39 @@ class _StretchCounter:
             output_records=sum_records(outputs),
             difference=deviation,
             ranges=_list_ranges(sums, outputs, deviation),
-            hindrances=hindrances,
+            obstacles=obstacles,
             fits=not deviation and not unread,
             counts_deleted_input=bool(count.deleted_topics),
             unowned_records=sum_records(outputs) - sum_records(count.own_outputs),
         )
 
-    def _check_written_topics(self, count: StretchCount) -> Iterator[TopicHindrance]:
+    def _check_written_topics(self, count: StretchCount) -> Iterator[TopicObstacle]:
         nights = self._nights[count.sums.copy]
         for topic in (*count.declaration.outputs, *count.loops):
             if not nights.has_read(topic, count.sums.night):
-                yield Hindrance.UNREAD_RECORDS, topic
+                yield StretchObstacle.UNREAD_RECORDS, topic
 
     def _check_deviation(
         self, count: StretchCount, subject: Subject, deviation: int
-    ) -> Iterable[TopicHindrance]:
+    ) -> Iterable[TopicObstacle]:
         """Returns what else than a fault can explain a deviation."""
         sums = count.sums
         if count.measure(count.own_outputs) < 0 < count.measure(count.possible_outputs):
             return [
-                (Hindrance.OTHER_WRITERS, part.topic)
+                (StretchObstacle.OTHER_WRITERS, part.topic)
                 for part in count.possible_outputs
                 if not part.is_own
             ]
         if not deviation:
             return []
         if deviation > 0 and subject.has_loose_output:
-            return [(Hindrance.LOOSE_OUTPUT, topic) for topic in count.declaration.outputs]
+            return [(StretchObstacle.LOOSE_OUTPUT, topic) for topic in count.declaration.outputs]
         if not sums.night and (deviation > 0 or self._nights[sums.copy].lacks_beginning):
             # The producers may have written before the group's oldest known commit.
-            return [(Hindrance.UNKNOWN_START, move.topic) for move in sums.moves]
+            return [(StretchObstacle.UNKNOWN_START, move.topic) for move in sums.moves]
         return self._check_output_end(sums) if deviation < 0 else []
 
-    def _check_output_end(self, sums: StretchSums) -> Iterator[TopicHindrance]:
+    def _check_output_end(self, sums: StretchSums) -> Iterator[TopicObstacle]:
         """Yields the reasons for which the output that a stretch lacks may just not have been read."""
         nights = self._nights[sums.copy]
         for topic in self._declarations[sums.number].outputs:
@@ -322,11 +322,11 @@ class _StretchCounter:
             complete_ms = max(self._settled_ms, read_ms - self._facts.config.clock_skew_ms)
             lacks_settled = sums.lacking_ms is not None and sums.lacking_ms <= self._settled_ms
             if lacks_settled or (sums.copy, topic) in self._stale_topics:
-                yield Hindrance.UNFINISHED_OUTPUT, topic
+                yield StretchObstacle.UNFINISHED_OUTPUT, topic
             elif sums.lacking_ms or (sums.unfinished_ms or 0) > complete_ms:
-                yield Hindrance.IN_FLIGHT, topic
+                yield StretchObstacle.IN_FLIGHT, topic
             elif sums.night < nights.newest and not nights.has_read(topic, sums.night + 1):
-                yield Hindrance.UNREAD_RECORDS, topic
+                yield StretchObstacle.UNREAD_RECORDS, topic
 
 
 def find_stale_positions(
@@ -373,7 +373,7 @@ def _list_ranges(
 
 def _knows_less(stretch: Stretch, stored_stretch: Stretch) -> bool:
     """Whether a new count lacks evidence that a full one had. No evidence takes away output that was read."""
-    if stretch.hindrances or (
+    if stretch.obstacles or (
         stretch.counts_deleted_input and not stored_stretch.counts_deleted_input
     ):
         return True
@@ -406,7 +406,7 @@ def _restore(stretch: Stretch, stored: CountedStretch) -> Stretch:
         ranges=[
             (topic, partition, first, last) for topic, partition, first, last in stored["ranges"]
         ],
-        hindrances={},
+        obstacles={},
         fits=not stored["deviation"],
         counts_deleted_input=stored["counts_deleted_input"],
     )

@@ -1,4 +1,4 @@
-"""Says which unproven findings object to a pass because of their class.
+"""Says which unproven findings cause a doubt because of their class.
 
 An unproven finding fails no run by default. But if it speaks against what the user has declared, or rests on rows
 that a healthy log does not have, the run must not pass either. The class of such a finding has `prevents_pass`.
@@ -13,7 +13,7 @@ from typing import Any
 from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.detect import get_class
 from pipeline.detect.applications.classes import SKIPPED_DELETED_INPUT
-from pipeline.detect.common.detector import Objection
+from pipeline.detect.common.detector import DoubtRule
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, MAJOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
@@ -22,27 +22,27 @@ from schemas import gold
 
 AUDIT_LOG_FILES = "Audit the log files or the running cluster."
 _DOUBTS = {
-    Objection.OTHER_COUNT: (
+    DoubtRule.OTHER_COUNT: (
         DoubtKind.UNPROVEN_COUNT,
         "the count of {group} differs from its declaration. Suppress finding {id} if that is intended or repaired",
     ),
-    Objection.PASSED_RECORDS: (
+    DoubtRule.PASSED_RECORDS: (
         DoubtKind.UNPROVEN_SKIP,
         "the declared group {group} may have skipped records. See finding {id}",
     ),
-    Objection.DELETED_INPUT: (
+    DoubtRule.DELETED_INPUT: (
         DoubtKind.UNPROVEN_SKIP,
         "input of {topic} may have been deleted before the declared group {group} read it. See finding {id}",
     ),
-    Objection.LONG_PAUSE: (
+    DoubtRule.LONG_PAUSE: (
         DoubtKind.UNPROVEN_STALL,
         "records of {topic} seem to have waited for {group} for longer than its max_pause. See finding {id}",
     ),
-    Objection.UNHEALTHY_LOG: (
+    DoubtRule.UNHEALTHY_LOG: (
         DoubtKind.UNPROVEN_FAULT,
         "{topic}-{partition} has a sign of lost or repeated records. See finding {id}",
     ),
-    Objection.UNCONFIRMED_REPAIR: (
+    DoubtRule.UNCONFIRMED_REPAIR: (
         DoubtKind.UNPROVEN_FAULT,
         "{topic}-{partition} lacks a marker, but its records seem to have the intended outcome. Confirm that, and "
         "then suppress finding {id}",
@@ -50,38 +50,34 @@ _DOUBTS = {
 }
 
 
-def list_objections(
+def apply_doubt_rules(
     findings: Iterable[Finding], declarations: Sequence[Mapping[str, Any]]
 ) -> list[Doubt]:
-    """Returns one doubt for each objection and group or partition, which names the first such finding.
+    """Returns one doubt for each rule and group or partition, which names the first such finding.
 
     `declarations` are those that the audit had, as its summary stores them.
     """
     by_group = group_rows(
         declarations, lambda entry: sanitise(entry.get("checkpoint") or entry.get("group") or "")
     )
-    doubts: dict[tuple[str | None, Objection], Doubt] = {}
+    doubts: dict[tuple[str | None, DoubtRule], Doubt] = {}
     for finding in findings:
-        objection = get_class(finding).prevents_pass
+        rule = get_class(finding).prevents_pass
         group = finding.group_id
         subject = group or finding.partition_name
-        if (
-            objection is None
-            or finding.status not in gold.CURRENT
-            or (subject, objection) in doubts
-        ):
+        if rule is None or finding.status not in gold.CURRENT or (subject, rule) in doubts:
             continue
         declared = map(read_stored_application, by_group[group] if group else ())
-        if _holds(objection, finding, declared):
-            doubts[subject, objection] = _describe(objection, finding)
+        if _holds(rule, finding, declared):
+            doubts[subject, rule] = _describe(rule, finding)
     return list(doubts.values())
 
 
-def _describe(objection: Objection, finding: Finding) -> Doubt:
-    kind, text = _DOUBTS[objection]
+def _describe(rule: DoubtRule, finding: Finding) -> Doubt:
+    kind, text = _DOUBTS[rule]
     group, topic, partition = finding.group_id, finding.topic, finding.partition
     message = text.format(group=group, topic=topic, partition=partition, id=finding.finding_id[:12])
-    if objection is Objection.UNHEALTHY_LOG:
+    if rule is DoubtRule.UNHEALTHY_LOG:
         message += f". {advise_settling(finding)}"
     return make_finding_doubt(kind, message, finding)
 
@@ -104,25 +100,25 @@ def make_finding_doubt(kind: DoubtKind, message: str, finding: Finding) -> Doubt
     return Doubt(kind, message, group_id=group)
 
 
-def _holds(objection: Objection, finding: Finding, declared: Iterable[DeclaredApplication]) -> bool:
-    """An objection does not hold if the group's declaration has a more exact check for the same question."""
+def _holds(rule: DoubtRule, finding: Finding, declared: Iterable[DeclaredApplication]) -> bool:
+    """A rule does not hold if the group's declaration has a more exact check for the same question."""
     is_likely = finding.certainty == CONSISTENT_WITH
-    match objection:
-        case Objection.UNHEALTHY_LOG:
+    match rule:
+        case DoubtRule.UNHEALTHY_LOG:
             return bool(finding.assumes) and finding.severity in (CRITICAL, MAJOR)
-        case Objection.UNCONFIRMED_REPAIR:
+        case DoubtRule.UNCONFIRMED_REPAIR:
             return finding.severity == MAJOR
-        case Objection.OTHER_COUNT:
+        case DoubtRule.OTHER_COUNT:
             return True  # Only a declaration gives such a finding.
-        case Objection.PASSED_RECORDS:
+        case DoubtRule.PASSED_RECORDS:
             has_passed_records = is_likely and finding.severity == MAJOR
             return has_passed_records and any(entry.is_group_only for entry in declared)
-        case Objection.DELETED_INPUT:
+        case DoubtRule.DELETED_INPUT:
             # Once the group has passed deleted input, a comparison of records only counts it as unchecked.
             is_passed = finding.is_of(SKIPPED_DELETED_INPUT)
             return is_likely and any(
                 entry.group and (is_passed or not entry.is_compared) for entry in declared
             )
-        case Objection.LONG_PAUSE:
+        case DoubtRule.LONG_PAUSE:
             has_limit = any(entry.max_pause is not None for entry in declared)
             return has_limit and finding.certainty != PROVEN

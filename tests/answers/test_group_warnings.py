@@ -68,7 +68,7 @@ def _ask(root, rows, question, findings=(), doubts=()):
         ({"committed_offset": {"partition": 1}, "partition_history": OPEN}, "WAITING", "unread_partition", {}),
     ],
 )  # fmt: skip
-def test_a_group_is_clear_only_without_an_objection(tmp_path, changes, label, code, numbers):
+def test_a_group_is_clear_only_without_a_warning(tmp_path, changes, label, code, numbers):
     """The first four cases are the example at the top of `pipeline/answers/consumers/groups.py`."""
     rows = build_rows()
     for table, values in changes.items():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 
-class Hindrance(Enum):
+class StretchObstacle(Enum):
     """Each value continues the word "because"."""
 
     UNKNOWN_START = "no kept run shows where the group stood in {topics} before"
@@ -19,4 +19,4 @@ class Hindrance(Enum):
     PLAIN_MOVES = "the group's offsets for {topics} were moved outside transactions"
 
 
-TopicHindrance = tuple[Hindrance, str]
+TopicObstacle = tuple[StretchObstacle, str]
