@@ -405,7 +405,11 @@ class Blocked:
 
 
 def _separate_shared_advice(lines: list[tuple[str, str]]) -> list[tuple[str, str]]:
-    """In JSON, each doubt stands alone with its advice. A screen gives that advice once, before any grant."""
+    """In JSON, each doubt stands alone with its advice. A screen gives that advice once, before any grant.
+
+    A visit stores its doubts, notes and reasons as whole sentences, so this looks for the constants that they were made
+    of. It only moves text: advice that it does not find stays in its line.
+    """
     for label, advice in (("ACLs", ACL_WARNING), ("Scope", USE_TOPIC_SCOPE)):
         shortened = [(own_label, text.replace(f". {advice}", "")) for own_label, text in lines]
         if shortened != lines:

@@ -200,7 +200,7 @@ class _Visitor:
         roll = self._call_roll() if has_orphans else _MOVED
         producer_ids = {txn.producer_id for key in busy for txn in before[key]}
         owners = self._requests.find_owners(self.metadata.brokers, producer_ids)
-        no_owner_doubt = roll if isinstance(roll, VisitObstacle) else self._check_roll(roll)
+        no_owner_obstacle = roll if isinstance(roll, VisitObstacle) else self._check_roll(roll)
         after = self._ask_leaders(busy, client.describe_producers)
         ends = self._ask_leaders(after, partial(client.list_offsets, timestamp_ms=LATEST))
         # A follower answers DescribeProducers too. Only the leader of the same epoch answers this.
@@ -209,7 +209,7 @@ class _Visitor:
         )
         later = self._read_metadata(()) if busy else self.metadata
         # Only a missing permission outlasts the rounds.
-        may_be_hidden = no_owner_doubt and not no_owner_doubt.may_pass and not owners.failure
+        may_be_hidden = no_owner_obstacle and not no_owner_obstacle.may_pass and not owners.failure
         for key, start in starts.items():
             self.unexamined.pop(key, None)
             self.open[key] = []
@@ -217,11 +217,11 @@ class _Visitor:
             for producer in sorted(after.get(key, ()), key=lambda producer: producer.first_offset):
                 if producer.first_offset not in epochs:
                     continue
-                owner, doubt = self._choose_owner(key, producer, owners, later)
+                owner, obstacle = self._choose_owner(key, producer, owners, later)
                 if owner is None:
-                    doubt = owners.failure or no_owner_doubt
+                    obstacle = owners.failure or no_owner_obstacle
                 if epochs[producer.first_offset] != producer.producer_epoch:
-                    doubt = _MOVED
+                    obstacle = _MOVED
                 transaction = OpenTransaction(
                     topic=key.topic,
                     partition=key.partition,
@@ -234,7 +234,7 @@ class _Visitor:
                 if self._is_topic_scope and may_be_hidden and owner is None:
                     now_ms = time.time_ns() // 1_000_000
                     transaction = replace(transaction, hidden_since_ms=now_ms)
-                self._note(key, transaction, doubt)
+                self._note(key, transaction, obstacle)
 
     def _ask_for_watched(
         self, keys: Collection[TopicPartition]
@@ -249,35 +249,37 @@ class _Visitor:
         return by_partition
 
     def _note(
-        self, key: TopicPartition, transaction: OpenTransaction, doubt: VisitObstacle | None
+        self, key: TopicPartition, transaction: OpenTransaction, obstacle: VisitObstacle | None
     ) -> None:
         """Keeps a transaction, and orders another round unless it is legal or enough rounds have shown its hang."""
         owner = transaction.owner
         identity = (key, transaction.first_offset)
         rounds = 2
-        if doubt is None and owner is not None and owner.lists_partition:
+        if obstacle is None and owner is not None and owner.lists_partition:
             bump = owner.producer_epoch - transaction.producer_epoch
             if owner.state != "Ongoing":
-                doubt = VisitObstacle(
+                obstacle = VisitObstacle(
                     f"its transactional id stays in the state {owner.state}, and the marker has not arrived"
                 )
             elif bump < 0:
-                doubt = VisitObstacle("its coordinator knows only an older epoch of the producer")
+                obstacle = VisitObstacle(
+                    "its coordinator knows only an older epoch of the producer"
+                )
             elif bump == 0:
                 rounds = 0
             elif bump == 1:
                 # To fence a producer, a coordinator raises the epoch before PrepareAbort is replicated.
                 rounds = len(PAUSES_S)
                 if self._requests.unreachable or self._is_under_replicated(owner):
-                    doubt = VisitObstacle(
+                    obstacle = VisitObstacle(
                         "its coordinator may be aborting it, while a broker is down"
                     )
-        self._suspicions[identity] = 0 if doubt or not rounds else self._suspicions[identity] + 1
+        self._suspicions[identity] = 0 if obstacle or not rounds else self._suspicions[identity] + 1
         if self._suspicions[identity] < rounds:
-            doubt = doubt or _MOVED
-        if doubt and doubt.may_pass:
+            obstacle = obstacle or _MOVED
+        if obstacle and obstacle.may_pass:
             self._again.add(key)
-        self.open[key].append(replace(transaction, doubt=doubt.cause if doubt else None))
+        self.open[key].append(replace(transaction, doubt=obstacle.cause if obstacle else None))
 
     def _is_under_replicated(self, owner: Owner) -> bool:
         log = self._find_coordinator_log(owner.transactional_id)
@@ -296,7 +298,7 @@ class _Visitor:
     def _choose_owner(
         self, key: TopicPartition, producer: ActiveProducer, owners: Owners, later: Metadata
     ) -> tuple[Owner | None, VisitObstacle | None]:
-        """Returns the owner, and a doubt if a former coordinator may have answered."""
+        """Returns the owner, and an obstacle if a former coordinator may have answered."""
         answers = owners.by_producer.get(producer.producer_id)
         if not answers:
             return None, None
@@ -328,8 +330,10 @@ class _Visitor:
         count = self._count_coordinator_partitions() or _MOST_COORDINATOR_PARTITIONS
         ids = [_UNUSED_ID + chr(0x100 + number) for number in range(count)]
         # Brokers log each refusal, so one id tries the permission first.
-        if doubt := self._try_ids(ids[:1], "Describe on all transactional ids (the resource `*`)"):
-            return doubt
+        if obstacle := self._try_ids(
+            ids[:1], "Describe on all transactional ids (the resource `*`)"
+        ):
+            return obstacle
         served = []
         for broker, answers in self._describe_everywhere(ids).items():
             if isinstance(answers, VisitObstacle):
@@ -393,9 +397,9 @@ class _Visitor:
             self._skip(key, obstacle)
         return {key: answer for (_, key), answer in answers.items()}
 
-    def _skip(self, key: TopicPartition, doubt: VisitObstacle) -> None:
-        self.unexamined[key] = doubt.cause
-        if key.topic == OFFSETS_TOPIC and doubt.refusal and doubt.refusal.is_missing_right:
+    def _skip(self, key: TopicPartition, obstacle: VisitObstacle) -> None:
+        self.unexamined[key] = obstacle.cause
+        if key.topic == OFFSETS_TOPIC and obstacle.refusal and obstacle.refusal.is_missing_right:
             self.unexamined[key] += f". {USE_TOPIC_SCOPE}"
-        if doubt.may_pass:
+        if obstacle.may_pass:
             self._again.add(key)
