@@ -9,7 +9,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from pipeline.detect.pages import PAGES
-from tools import assumptions, client_errors, commands, defects, detectors, settings, tables
+from tools import assumptions, client_errors, commands, defects, detectors, limits, settings, tables
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 
@@ -23,6 +23,9 @@ def render_pages() -> dict[str, str]:
         "reference/client-errors.md": client_errors.render_page(),
         "reference/assumptions.md": assumptions.render_page(),
         "reference/defects.md": defects.render_page(),
+        "concepts/limits.md": limits.update_page(
+            (DOCS / "concepts/limits.md").read_text(encoding="utf-8")
+        ),
         "../README.md": defects.update_readme(
             (DOCS.parent / "README.md").read_text(encoding="utf-8")
         ),
