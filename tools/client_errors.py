@@ -1,25 +1,26 @@
-"""The page of the clients' errors: the main parts of each entry in the catalogue of `explain`."""
+"""The page of the clients' errors: one row for each entry in the catalogue of `explain`."""
 
 from __future__ import annotations
 
 from itertools import groupby
+
+from markdown.extensions.toc import slugify
 
 from pipeline.answers.errors.client_errors import ERRORS, ClientError
 
 _HEAD = """\
 # Exceptions of clients
 
-This page lists the errors that Kafka clients, Connect and Spark report about transactions, offsets and rebalances. Each
-entry says what happened, what that means for your records, and what to do whatever the cause is.
+This page lists the errors that Kafka clients, Connect and Spark report about transactions, offsets and rebalances.
 
 ## Get the full answer
 
-Many errors have several possible causes. The command `explain` adds these with their remedies,
-and says what Kafka's logs can show. It needs neither a cluster nor an audit. Give it a name from this page, or a line
-from your application's log:
+The command `explain` says what happened, what that means for your records, what can cause it, and what to do. It needs
+neither a cluster nor an audit. Give it a name from this page, or a line from your application's log:
 
 ```
 ./spark-submit.sh explain ProducerFencedException
+./spark-submit.sh explain "Connect: task has stopped"
 ```
 
 It also takes [a symptom](../guides/my-data.md#a-symptom-or-an-exception). If the text fits no single symptom, the
@@ -36,6 +37,7 @@ To find out what happened in your case, audit [the running cluster](../guides/fe
 
 If an error can come from a write, **Records written** says `yes`, `no` or `unknown`. Aborted records count as not
 written. Most errors leave it unknown, because a client retries by itself and reports only its last attempt.
+An empty cell does not mean that the error is harmless: a consumer's error can skip or repeat records too.
 
 **Send records again only by the steps that `explain` prints for your error.** The records may already be in the log, or
 your client or framework may repeat them. Sending them yourself then writes duplicates, even with
@@ -44,27 +46,19 @@ your client or framework may repeat them. Sending them yourself then writes dupl
 
 
 def render_page() -> str:
-    """Returns the page, with a section for each kind of client."""
+    """Returns the page, with a table for each kind of client."""
     lines = [_HEAD]
     for family, errors in groupby(ERRORS, key=lambda error: error.family):
         lines += [f"## {family.title}", ""]
-        lines += [f"After an audit, {family.advice}: `show {family.question}`.", ""]
-        lines += map(_render_entry, errors)
+        lines += ["| Error | [Records written](#before-you-send-records-again) |", "|---|---|"]
+        lines += [*map(_render_row, errors), ""]
     return "\n".join(lines)
 
 
-def _render_entry(error: ClientError) -> str:
+def _render_row(error: ClientError) -> str:
     name, *other_names = error.names
-    title = f"{name} ({', '.join(other_names)})" if other_names else name
-    lines = [f"### {title}", "", error.happened, ""]
-    if error.is_about_write:
-        lines.append(
-            f"* **[Records written](#before-you-send-records-again)**: {error.written.value}"
-        )
-    lines.append(f"* **Your records**: {error.data}")
-    if len(error.steps) == 1:
-        lines.append(f"* **What to do**: {error.steps[0]}")
-    else:
-        lines.append("* **What to do**:")
-        lines += [f"    {number}. {step}" for number, step in enumerate(error.steps, 1)]
-    return "\n".join(lines) + "\n"
+    others = ", ".join(f"`{other}`" for other in other_names)
+    title = f"{name} ({others})" if others else name
+    anchor = slugify(title, "-")
+    written = error.written.value if error.is_about_write else ""
+    return f'| <a id="{anchor}"></a>{title} | {written} |'

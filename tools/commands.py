@@ -49,8 +49,9 @@ def _render_command(name: str) -> Iterator[str]:
     context = click.Context(command)
     text = COMMANDS[name]
     yield _mark_code(text.description)
-    yield f"Usage: `{' '.join([name, *command.collect_usage_pieces(context)])}`"
-    yield from _render_examples(text)
+    if any(isinstance(param, click.Argument) for param in command.params):
+        yield f"Usage: `{' '.join([name, *command.collect_usage_pieces(context)])}`"
+    yield _render_examples(text)
     if name == "audit":
         yield _render_options(_list_options(name))
     else:
@@ -84,10 +85,11 @@ def _render_options_beside_audit(name: str) -> Iterator[str]:
         yield _render_options(own)
 
 
-def _render_examples(text: Help) -> Iterator[str]:
-    for purpose, arguments in text.examples.items():
-        yield f"{purpose}:"
-        yield f"```\n{LAUNCHER} {arguments}\n```"
+def _render_examples(text: Help) -> str:
+    examples = (
+        f"# {purpose}\n{LAUNCHER} {arguments}" for purpose, arguments in text.examples.items()
+    )
+    return "\n".join(["```", *examples, "```"])
 
 
 def _render_argparse(name: str, parser: argparse.ArgumentParser) -> Iterator[str]:

@@ -23,7 +23,7 @@ _HEAD = """\
 This page lists defects of Kafka and its clients that break exactly-once processing. For each, it says which releases
 have it, and whether the audit finds its effect. The list is not complete, and a vendor's build may have further fixes.
 
-The command `explain` also describes each defect. Give it a ticket, or a line from a broker's log:
+The command `explain` also names the findings that can show a defect. Give it a ticket, or a line from a broker's log:
 
 ```
 ./spark-submit.sh explain KAFKA-17507
@@ -107,9 +107,10 @@ def _render_overview() -> list[str]:
 
 
 def _list_page_sections(defect: Defect) -> dict[str, str]:
-    """Returns the paragraphs of `explain`, without the effect and what the page says elsewhere."""
+    """Returns the paragraphs of `explain`, without the effect, the findings, and what the page says elsewhere."""
     sections = list_sections(defect)
     del sections["Effect"]
+    sections.pop("Findings that can show it", None)
     since = f", since {defect.introduced}" if defect.introduced else ""
     condition = f", only with {defect.only_with}" if defect.only_with else ""
     sections["Affected"] = f"{defect.component}{since}{condition}."

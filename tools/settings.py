@@ -42,7 +42,7 @@ _READ_AS = {
 _HEAD = """\
 # Settings
 
-This page lists every setting of the audit, with its default and the option that overrides it.
+This page lists every setting of the audit, with its default. If an option overrides a setting, it stands in brackets.
 
 To change settings, write them into a YAML file, and give that file with `--conf`. A dot in the name of a setting stands
 for a level in the file. So you write `gate.severity` like this:
@@ -53,7 +53,7 @@ gate:
 ```
 
 A setting that you leave out, or write without a value, has its default. `conf/audit.yaml` lists all defaults, so you
-can start from a copy of it. Options on the command line override the file. For Spark's own settings, see
+can start from a copy of it. [Options on the command line](commands.md) override the file. For Spark's own settings, see
 [Your Spark settings](operations.md#your-spark-settings).
 
 The file may have up to 1 MiB, and a file of suppressions 16 MiB. Either may have up to a million keys and values.
@@ -100,19 +100,11 @@ none), and covers no consequences. Two further keys of an entry are optional:
 
 * `max_extent` accepts a finding only [up to a size](../concepts/proofs.md#pass-again-after-a-repair).
 * `skips_on_purpose` accepts [all skips of a group](../reference/gate.md#accept-a-group-that-skips-on-purpose).
-
-## Options without a setting
-
-You can give these options only on the command line.
-
-| Option | Meaning |
-|---|---|
 """
 
 
 def render_page() -> str:
     """Returns the page. Raises `ValueError` if a model's docstring does not explain one of its settings."""
-    by_name = _collect_options()
     lines = [_HEAD]
     for prefix, model in list_sections(Config):
         if prefix.startswith("suppressions"):
@@ -127,26 +119,26 @@ def render_page() -> str:
             for name, field in model.model_fields.items()
             if name not in shared and not _is_section(field)
         }
-        if not own:
-            continue
-        lines += ["| Setting | Values | Default | Option | Meaning |", "|---|---|---|---|---|"]
-        meanings = _read_meanings(model)
-        for name, field in own.items():
-            if name not in meanings:
-                raise ValueError(f"{model.__name__}.{name} is not explained in its docstring")
-            full = f"{prefix}.{field.alias or name}" if prefix else name
-            option = by_name.pop(full.replace(".", "__"), None)
-            shown = "" if option is None else f"`{option.opts[0]}`"
-            lines.append(
-                f"| `{full}` | {_describe_values(field)} | {_describe_default(field)} | {shown} | {meanings[name]} |"
-            )
-        lines.append("")
-    lines.append(_TAIL.rstrip("\n"))
-    by_name.pop("suppressions", None)
-    lines += [
-        f"| `{option.opts[0]}` | {_format_cell(option.help or '')} |" for option in by_name.values()
-    ]
-    return "\n".join(lines) + "\n"
+        if own:
+            lines += [*_render_table(prefix, model, own), ""]
+    return "\n".join([*lines, _TAIL])
+
+
+def _render_table(prefix: str, model: type[BaseModel], fields: dict[str, FieldInfo]) -> list[str]:
+    lines = ["| Setting | Values | Default | Meaning |", "|---|---|---|---|"]
+    meanings = _read_meanings(model)
+    options_by_setting = _collect_options()
+    for name, field in fields.items():
+        if name not in meanings:
+            raise ValueError(f"{model.__name__}.{name} is not explained in its docstring")
+        full_name = f"{prefix}.{field.alias or name}" if prefix else name
+        label = f"`{full_name}`"
+        if option := options_by_setting.get(full_name.replace(".", "__")):
+            label += f" (`{option.opts[0]}`)"
+        lines.append(
+            f"| {label} | {_describe_values(field)} | {_describe_default(field)} | {meanings[name]} |"
+        )
+    return lines
 
 
 def _find_shared_fields(model: type[BaseModel]) -> dict[str, FieldInfo]:
@@ -190,8 +182,8 @@ def _read_meanings(model: type[BaseModel]) -> dict[str, str]:
 
 
 def _format_cell(words: str) -> str:
-    """Formats a table cell in YAML's words, without the default that click appends to a help text."""
-    text = " ".join(words.partition("[default:")[0].split()).replace("|", "\\|")
+    """Formats a table cell in YAML's words."""
+    text = " ".join(words.split()).replace("|", "\\|")
     return re.sub(r"\bNone\b", "null", text)
 
 
@@ -219,7 +211,7 @@ def _describe_values(field: FieldInfo) -> str:
 
 def _describe_type(annotation: Any) -> list[str]:
     if annotation is type(None):
-        return ["null"]
+        return []  # The column "Default" shows it.
     if annotation in _READ_AS:
         return [_READ_AS[annotation]]
     origin = typing.get_origin(annotation)

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from jobs import explain
-from pipeline.answers.errors.client_errors import ERRORS, find_errors
-from pipeline.answers.paste.events import read_paste
+from pipeline.answers.errors.client_errors import ERRORS
 from pipeline.detect.pages import CLASSES
 from pipeline.model.finding import format_certainty
+from pipeline.replay.known_defects import read_defects
 from schemas import DOCUMENTED, gold
 from tests.support.table_pages import read_documented_columns
 from tools import detectors, generate, tables
@@ -25,6 +25,7 @@ PAGES = [
     ROOT / "README.md",
     ROOT / "CHANGELOG.md",
     ROOT / "CONTRIBUTING.md",
+    ROOT / "tests/README.md",
     ROOT / "tests/lab/README.md",
     *sorted(DOCS.rglob("*.md")),
 ]
@@ -61,12 +62,28 @@ def test_every_column_is_described() -> None:
             assert rows[column.name].startswith(f"`{spaced_type}` | {null} | {column.doc}")
 
 
-def test_explain_knows_each_error_by_its_name_in_the_manual() -> None:
-    """The page leaves the causes and the steps for sending again to `explain`."""
+def _explain(name: str, capsys: pytest.CaptureFixture[str]) -> str:
+    assert explain.run(name) == 0
+    return " ".join(capsys.readouterr().out.split())
+
+
+def test_explain_prints_what_the_page_of_errors_leaves_out(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     page = (DOCS / "reference/client-errors.md").read_text(encoding="utf-8")
-    names = re.findall(r"^### (.*?)(?: \(.*\))?$", page, re.MULTILINE)
+    names = re.findall(r"</a>(.*?)(?: \(.*\))? \|", page)
     for name, error in zip(names, ERRORS, strict=True):
-        assert error in find_errors(read_paste(name)), name
+        printed = _explain(name, capsys)
+        for text in (error.happened, error.data, *error.steps, error.family.advice):
+            assert text in printed, name
+
+
+def test_explain_prints_what_the_page_of_defects_leaves_out(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    for defect in read_defects().values():
+        printed = _explain(defect.id, capsys)
+        assert all(f"`{name}`" in printed for name in defect.classes), defect.id
 
 
 @pytest.mark.parametrize("code", sorted(CLASSES))

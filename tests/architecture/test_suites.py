@@ -14,6 +14,7 @@ from tests.support.parts import PARTS, find_part, may_hold
 from tests.support.shared_spark import get_spark
 
 TESTED = ROOT / "docs/reference/tested.md"
+TEST_LIST = ROOT / "tests/README.md"
 MODULES = [str(file.relative_to(ROOT)) for file in ROOT.glob("tests/**/test_*.py")]
 
 
@@ -61,14 +62,24 @@ def test_ci_and_the_parts_select_each_test_once():
 @pytest.mark.slow
 @pytest.mark.parametrize(("occasion", "marks"), [("commit", "not full"), ("release", "full")])
 def test_the_manual_says_when_its_tests_run(occasion, marks):
-    lists = re.findall(rf"Each (?:{occasion}|commit and release): (.*?`)\.", TESTED.read_text())
+    lists = re.findall(rf"Each (?:{occasion}|commit and release): (.*?`)\.", TEST_LIST.read_text())
     named = set(re.findall(r"`(.*?)`", " ".join(lists)))
     assert named == {test.partition("::")[0] for test in collect(*named, "-m", marks)}
 
 
-def test_each_row_of_the_manual_names_its_tests():
-    for row in re.findall(r"(?m)^\| .*", TESTED.read_text()):
-        assert row.endswith((".py`. |", "| Tests |", "| not tested | None. |")), row
+def read_rows(page):
+    """Returns the cells of each table row, without the targets of links."""
+    text = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", page.read_text())
+    return [row.split(" | ") for row in re.findall(r"(?m)^\| (.*) \|$", text)]
+
+
+def test_each_row_of_the_manual_has_its_tests_listed():
+    for row, (subject, tests) in zip(read_rows(TESTED), read_rows(TEST_LIST), strict=True):
+        assert row[0] == subject
+        if tests == "None.":
+            assert set(row[1:]) == {"not tested"}
+        else:
+            assert tests == "Tests" or tests.endswith(".py`."), subject
 
 
 @pytest.mark.parametrize(("required", "outcome"), [("", pytest.skip), ("1", pytest.fail)])
