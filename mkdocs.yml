@@ -30,55 +30,59 @@ validation:
   anchors: warn
 nav:
   - Overview: index.md
-  - Get started:
+  - Start here:
       - guides/install.md
       - guides/tutorial.md
+      - concepts/how-it-works.md
       - guides/fetch.md
       - guides/copying.md
-  - Handle an incident:
       - guides/abort.md
-      - guides/my-data.md
       - guides/offset-race.md
-      - guides/repair.md
-      - guides/sql.md
-  - Check an application:
+      - guides/nightly.md
+      - guides/ci.md
+      - reference/python.md
+      - guides/troubleshooting.md
+  - Further checks:
+      - guides/my-data.md
       - guides/applications.md
       - guides/declared-applications.md
-      - guides/team.md
       - guides/lake-tables.md
       - guides/connect.md
-      - guides/ci.md
       - guides/streams-state.md
+      - guides/team.md
       - guides/mirror.md
-      - examples/delta-table/README.md
-      - examples/eos-test/README.md
-  - Run it regularly:
-      - guides/nightly.md
-      - guides/publish.md
-      - guides/steps.md
+      - guides/repair.md
+      - guides/sql.md
+      - Examples:
+          - examples/delta-table/README.md
+          - examples/eos-test/README.md
+  - On your platform:
       - guides/cluster.md
       - guides/storage.md
-      - guides/troubleshooting.md
-  - Concepts:
-      - concepts/transactions.md
-      - concepts/how-it-works.md
-      - concepts/proofs.md
-      - concepts/limits.md
-      - concepts/privacy.md
-  - Reference:
-      - reference/glossary.md
-      - reference/commands.md
-      - reference/configuration.md
-      - reference/permissions.md
-      - reference/inputs.md
-      - reference/copy-format.md
-      - reference/incremental.md
-      - reference/operations.md
-      - reference/python.md
+      - guides/steps.md
+      - guides/publish.md
+  - Appendix:
+      - Concepts:
+          - concepts/transactions.md
+          - concepts/proofs.md
+          - concepts/limits.md
+          - concepts/privacy.md
+          - reference/glossary.md
+      - Running the audit:
+          - reference/commands.md
+          - reference/configuration.md
+          - reference/permissions.md
+          - reference/inputs.md
+          - reference/incremental.md
+          - reference/operations.md
       - Detectors: detectors/README.md
-      - reference/hangs.md
-      - reference/truncation.md
-      - reference/mirror.md
+      - What is checked:
+          - reference/hangs.md
+          - reference/truncation.md
+          - reference/mirror.md
+          - reference/assumptions.md
+          - reference/gate.md
+          - reference/defects.md
       - Checks of applications:
           - reference/application-checks.md
           - reference/counts.md
@@ -87,22 +91,23 @@ nav:
           - reference/groups.md
           - reference/record-rules.md
           - reference/streams.md
-      - reference/assumptions.md
-      - reference/gate.md
-      - reference/defects.md
-      - reference/report.md
-      - reference/answers.md
-      - reference/client-errors.md
-      - Tables:
-          - Overview: reference/tables.md
+      - Reading the results:
+          - reference/report.md
+          - reference/answers.md
+          - reference/client-errors.md
+      - Stored formats:
+          - reference/tables.md
           - reference/gold-tables.md
           - reference/silver-tables.md
           - reference/bronze-tables.md
-      - reference/upgrading.md
-      - reference/tested.md
-      - reference/licences.md
-  - Working on the code:
-      - concepts/architecture.md
-      - concepts/nights.md
-      - guides/extending.md
-      - reference/reliability.md
+          - reference/copy-format.md
+      - This release:
+          - reference/upgrading.md
+          - reference/upgrading-earlier.md
+          - reference/tested.md
+          - reference/reliability.md
+          - reference/licences.md
+      - Working on the code:
+          - concepts/architecture.md
+          - concepts/nights.md
+          - guides/extending.md

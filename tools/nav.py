@@ -7,7 +7,7 @@ from typing import Any
 
 
 def on_config(config: Any) -> Any:
-    """Put a page for each detector below the entry `Detectors` of the section `Reference`.
+    """Put a page for each detector below the entry `Detectors` of the section `Appendix`.
 
     Args:
         config: Settings of mkdocs.
@@ -15,10 +15,10 @@ def on_config(config: Any) -> Any:
     Raises:
         ValueError: `mkdocs.yml` has no such entry.
     """
-    reference = (item for section in config["nav"] for item in section.get("Reference", ()))
-    entry = next((item for item in reference if item == {"Detectors": "detectors/README.md"}), None)
+    appendix = (item for section in config["nav"] for item in section.get("Appendix", ()))
+    entry = next((item for item in appendix if item == {"Detectors": "detectors/README.md"}), None)
     if entry is None:
-        raise ValueError("the navigation has no entry Detectors: detectors/README.md in Reference")
+        raise ValueError("the navigation has no entry Detectors: detectors/README.md in Appendix")
     pages = sorted(Path(config["docs_dir"], "detectors").glob("*.md"))
     names = [file.stem for file in pages if file.stem != "README"]
     overview: list[Any] = [{"All detectors": "detectors/README.md"}]

@@ -17,12 +17,13 @@ def find_imports(text: str) -> list[str]:
 
 
 def list_documented_imports() -> list[str]:
-    """Leaves out the pages about the code itself, and the one about earlier releases."""
+    """Leaves out the pages about the code itself, and those about earlier releases."""
     files = [ROOT / "README.md", *ROOT.glob("notebooks/*.py"), *ROOT.glob("docs/**/*")]
     texts = (
         file.read_text(encoding="utf-8")
         for file in files
         if file.suffix in (".md", ".py", ".yaml", ".sh")
-        and file.name not in ("architecture.md", "extending.md", "upgrading.md")
+        and file.name
+        not in ("architecture.md", "extending.md", "upgrading.md", "upgrading-earlier.md")
     )
     return sorted({line for text in texts for line in find_imports(text)})
