@@ -8,6 +8,7 @@ site_dir: build/site
 use_directory_urls: false
 exclude_docs: |
   *.py
+  !/examples/table-jobs/*.py
   __pycache__/
 theme:
   name: readthedocs

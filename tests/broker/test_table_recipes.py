@@ -30,6 +30,13 @@ pytestmark = [
 ]
 
 GUIDE = (ROOT / "docs/guides/lake-tables.md").read_text()
+JOBS = ROOT / "docs/examples/table-jobs"
+JOB_MODULES = {
+    "Delta": "append_to_delta",
+    "Upserts into Delta": "upsert_into_delta",
+    "Iceberg": "append_to_iceberg",
+    "PostgreSQL": "append_to_postgresql",
+}
 DECLARATION_TITLES = {"Delta": "A job that appends", "Upserts into Delta": "A job that upserts"}
 
 
@@ -37,20 +44,25 @@ class Recipe:
     def __init__(self, lab, folder, title, *, python=sys.executable, port=0):
         self.lab, self.folder, self.title, self.python = lab, folder, title, python
         self.topic = title.lower()
-        self.guide = (
-            re.sub(r"/(lake|checkpoints)/", rf"{folder}/\1/", GUIDE)
-            .replace("localhost:9092", lab.cluster.bootstrap)
-            .replace("localhost:5432", f"127.0.0.1:{port}")
-            .replace('"orders"', f'"{self.topic}"')
-            .replace("'orders'", f"'{self.topic}'")
-        )
-        self.properties = (
-            self.quote(title, "properties") + f"spark.jars.ivy {find_cache()}/packages\n"
-        )
+        self.port = port
+        self.guide = self.adapt(GUIDE)
+        for file in JOBS.glob("*.py"):
+            (folder / file.name).write_text(self.adapt(file.read_text()))
+        catalog_settings = "" if title == "Delta" else self.quote(title, "properties")
+        self.properties = catalog_settings + f"spark.jars.ivy {find_cache()}/packages\n"
         (folder / "spark.conf").write_text(self.properties)
         self.options = ["--properties-file", str(folder / "spark.conf")]
         lab.ask.create(self.topic, 1)
         self.producer = start_producer(lab, self.topic)
+
+    def adapt(self, text):
+        return (
+            re.sub(r"/(lake|checkpoints)/", rf"{self.folder}/\1/", text)
+            .replace("localhost:9092", self.lab.cluster.bootstrap)
+            .replace("localhost:5432", f"127.0.0.1:{self.port}")
+            .replace('"orders"', f'"{self.topic}"')
+            .replace("'orders'", f"'{self.topic}'")
+        )
 
     def quote(self, title, language):
         section = self.guide.split(f"# {title}\n")[1].split("\n##")[0]
@@ -71,6 +83,7 @@ class Recipe:
             stdout=subprocess.PIPE,
             text=True,
         ) as self.shell:
+            self.execute(f"import sys; sys.path.append({str(self.folder)!r})")
             yield
 
     def execute(self, code):
@@ -78,8 +91,7 @@ class Recipe:
         assert self.shell.stdout.readline() == "done\n"
 
     def run_job(self, title):
-        code = self.quote("Read the topic", "python") + self.quote(title, "python")
-        self.execute(code + "query.awaitTermination()")
+        self.execute(f"import runpy; runpy.run_module({JOB_MODULES[title]!r})")
 
     def send(self, keys, value=b"order", *, is_aborted=False):
         self.producer.begin_transaction()
