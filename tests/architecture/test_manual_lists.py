@@ -10,6 +10,7 @@ from pipeline.model.installation import ROOT
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.spark import tuning
+from pipeline.spark_compat import PARAMETER_SETTINGS
 from schemas.delivery import MissingCause
 
 DOCS = ROOT / "docs"
@@ -73,7 +74,7 @@ def test_each_stored_value_has_a_row(page, titles, values):
 
 def test_the_overridden_spark_settings_are_listed():
     """The user of this session has set every setting to 1."""
-    changed = set()
+    changed = set(PARAMETER_SETTINGS)
     conf = SimpleNamespace(
         isModifiable=lambda name: True,
         get=lambda name, default=None: "1",
