@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import NamedTuple
@@ -15,22 +14,21 @@ from pipeline.cluster.connection import Address, Connection, load_connection
 from pipeline.cluster.fetch.batches import BatchReader
 from pipeline.cluster.fetch.folder import CopyFolder
 from pipeline.cluster.fetch.log import LogCopy, LogTask, fetch_log, mark_reported, read_log_copy
+from pipeline.cluster.fetch.notes import add_doubts, note_broker, note_cluster, note_logs
 from pipeline.cluster.fetch.offsets import ServedOffsets
 from pipeline.cluster.fetch.plan import Planner
 from pipeline.cluster.fetch.settings import ClusterSettings
 from pipeline.cluster.messages import LATEST, TopicPartition
 from pipeline.cluster.topic_scope import TopicScope
 from pipeline.collect import MANIFEST
-from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes
+from pipeline.inputs.fetch_notes import FetchNotes
 from pipeline.inputs.fetch_rate import GUESSED_RECORD_BYTES, count_connections
-from pipeline.inputs.served_offsets import CoordinatorAnswers
-from pipeline.model.advice import ACL_WARNING
 from pipeline.model.errors import StorageError
 from pipeline.model.text import format_count, format_size, format_span
 from pipeline.settings.config import Config
 from pipeline.storage import store, threads, workers
 from pipeline.wire.limits import MIB
-from pipeline.wire.sidecars.visit_file import Visit, VisitDoubt
+from pipeline.wire.sidecars.visit_file import Visit
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 QUIET_S = 2.0
@@ -39,11 +37,6 @@ _THREADS = 4
 _MAX_NEW_PLANS = 3
 _SHARE_BYTES = 256 * MIB
 _SPECULATION_NOTE = "only the driver fetches; spark.speculation=false is faster"
-_MAY_HIDE_TOPICS = (
-    "the copy may lack a topic that an ACL hides from this user. This user cannot list the "
-    f"ACLs, and {TXN_TOPIC} does not name every topic that transactions have used. Grant "
-    f"Describe on the cluster, or list the topics by name in --topics. {ACL_WARNING}."
-)
 _LOG_COST_BYTES = MIB
 
 
@@ -86,6 +79,27 @@ class FetchProgress:
             self.done_offsets += offset_count
 
 
+class _FetchPlan(NamedTuple):
+    """What a fetch has asked and decided before it reads the logs.
+
+    Attributes:
+        config: With `scope`, it selects the topics that the scope has chosen.
+        started_offsets: See `Planner.settle_outputs`.
+        noted_at: The value of `time.monotonic` after the ends of `tasks` were fixed.
+    """
+
+    config: Config
+    scope: TopicScope | None
+    planner: Planner
+    settings: ClusterSettings
+    served_offsets: ServedOffsets
+    started_ms: int
+    started_offsets: Mapping[TopicPartition, int]
+    tasks: Sequence[LogTask]
+    visit: Visit
+    noted_at: float
+
+
 def connect(config: Config) -> Client:
     """Returns a client for the section `cluster` of the settings. It uses no network yet."""
     settings = config.cluster
@@ -111,75 +125,123 @@ def fetch_cluster(
     progress.begin_stage("connecting to the brokers", 0)
     folder = CopyFolder(root)
     with connect(config) as client:
-        scope = TopicScope(client, config) if config.is_topic_scope else None
-        if scope:
-            config = scope.config
-            scope.await_outputs(progress.begin_stage)
-        progress.begin_stage("planning the fetch", 0)
-        started_ms = time.time_ns() // 1_000_000
-        planner = Planner(client, config, folder.topics)
-        metadata = planner.metadata
-        folder.check_cluster(metadata.cluster_id)
-        settings = planner.settings
-        served_offsets = ServedOffsets(client, metadata, planner.partition_counts)
-        served_offsets.ask_before_reading()
-        started_offsets = planner.settle_outputs() if scope else {}
-        tasks, visit = planner.plan()
-        noted_at = time.monotonic()
-        if scope:
-            scope.ask_groups()
+        plan = _plan_fetch(client, config, folder, progress)
         if after_planning:
             client.close()  # Brokers drop a connection that was idle for long.
             after_planning()
-        brokers = {*metadata.brokers, *(task.broker for task in tasks)}
-        folder.begin(brokers, metadata.cluster_id, started_ms)
-        folder.remove_deleted(dict.fromkeys(planner.absent_topics, 0) | planner.partition_counts)
-        folder.follow_leaders(tasks)
+        _prepare_folder(folder, plan)
 
-        source = Source(client.connection, metadata.brokers, config.cluster.max_bytes_per_second)
-        earlier_logs = _read_earlier_logs(root, tasks)
+        planner = plan.planner
+        source = Source(
+            client.connection, planner.metadata.brokers, config.cluster.max_bytes_per_second
+        )
+        earlier_logs = _read_earlier_logs(root, plan.tasks)
         if workers.has_speculation():
             progress.begin_stage(_SPECULATION_NOTE, 0)
         costs = _announce_size(planner, earlier_logs, source, progress)
         fetch = partial(_fetch_logs, source, root, costs, progress)
-        logs = latest = fetch([task for task in tasks if task.partition.topic == OFFSETS_TOPIC])
-        for _ in range(_MAX_NEW_PLANS):
-            if not _may_lack_commits(planner, latest):
-                break
-            # Later commits need later ends of all other logs, none of which has been read yet.
-            tasks, visit = planner.plan()
-            noted_at = time.monotonic()
-            folder.begin({task.broker for task in tasks}, metadata.cluster_id, started_ms)
-            folder.follow_leaders(tasks)
-            latest = fetch(_continue_offsets_tasks(tasks, logs))
-            logs = _join_reads(logs, latest)
+
+        logs, plan = _fetch_offsets_topic(fetch, folder, plan)
         logs += fetch(
-            [task for task in tasks if task.partition.topic not in (TXN_TOPIC, OFFSETS_TOPIC)]
+            [task for task in plan.tasks if task.partition.topic not in (TXN_TOPIC, OFFSETS_TOPIC)]
         )
         # The coordinators come last, so that they know every transaction of the other logs.
         client.close()  # Brokers drop a connection that was idle for long.
-        logs += fetch(_extend_coordinator_tasks(planner, tasks, costs))
+        logs += fetch(_extend_coordinator_tasks(planner, plan.tasks, costs))
 
-        may_compare_records = (
-            config.cluster.payloads or config.gate.records.rules or config.pipelines
-        )
-        if may_compare_records:
-            time.sleep(max(noted_at + QUIET_S - time.monotonic(), 0))
+        _await_quiet_period(plan)
         client.close()
-        served_offsets.ask_after_reading()
+        plan.served_offsets.ask_after_reading()
         last_ends = planner.ask_leaders(costs, LATEST)
         named_topics = {topic for log in logs for topic in log.state.named_topics}
         planner.ask_for_topics(filter(planner.is_wanted, named_topics))
     _share_refusals(logs)
-    if visit.may_miss_denied_topics and not _name_every_topic(logs):
-        visit = visit.with_doubts([*visit.list_doubts(), VisitDoubt(_MAY_HIDE_TOPICS)])
+    return _finish_copy(
+        folder, plan, source, logs=logs, earlier_logs=earlier_logs, last_ends=last_ends
+    )
+
+
+def _plan_fetch(
+    client: Client, config: Config, folder: CopyFolder, progress: FetchProgress
+) -> _FetchPlan:
+    """Chooses the topics, and fixes the ends of their logs. It writes nothing."""
+    scope = TopicScope(client, config) if config.is_topic_scope else None
     if scope:
-        visit = visit.with_doubts(
-            [*visit.list_doubts(), *_list_unclear_holes(scope, planner, logs)]
-        )
-    notes = _note_cluster(config, planner, logs, scope)
+        config = scope.config
+        scope.await_outputs(progress.begin_stage)
+    progress.begin_stage("planning the fetch", 0)
+    started_ms = time.time_ns() // 1_000_000
+    planner = Planner(client, config, folder.topics)
+    folder.check_cluster(planner.metadata.cluster_id)
+    settings = planner.settings
+    served_offsets = ServedOffsets(client, planner.metadata, planner.partition_counts)
+    served_offsets.ask_before_reading()
+    started_offsets = planner.settle_outputs() if scope else {}
+    tasks, visit = planner.plan()
+    noted_at = time.monotonic()
+    if scope:
+        scope.ask_groups()
+    return _FetchPlan(
+        config=config,
+        scope=scope,
+        planner=planner,
+        settings=settings,
+        served_offsets=served_offsets,
+        started_ms=started_ms,
+        started_offsets=started_offsets,
+        tasks=tasks,
+        visit=visit,
+        noted_at=noted_at,
+    )
+
+
+def _prepare_folder(folder: CopyFolder, plan: _FetchPlan) -> None:
+    planner = plan.planner
+    brokers = {*planner.metadata.brokers, *(task.broker for task in plan.tasks)}
+    folder.begin(brokers, planner.metadata.cluster_id, plan.started_ms)
+    folder.remove_deleted(dict.fromkeys(planner.absent_topics, 0) | planner.partition_counts)
+    folder.follow_leaders(plan.tasks)
+
+
+def _fetch_offsets_topic(
+    fetch: Callable[[Sequence[LogTask]], list[LogCopy]], folder: CopyFolder, plan: _FetchPlan
+) -> tuple[list[LogCopy], _FetchPlan]:
+    """Returns the logs of `__consumer_offsets`, and the plan for the other logs, which may now have later ends."""
+    planner = plan.planner
+    logs = fetch([task for task in plan.tasks if task.partition.topic == OFFSETS_TOPIC])
+    for _ in range(_MAX_NEW_PLANS):
+        if not _may_lack_commits(planner, logs):
+            break
+        # Later commits need later ends of all other logs, none of which has been read yet.
+        tasks, visit = planner.plan()
+        plan = plan._replace(tasks=tasks, visit=visit, noted_at=time.monotonic())
+        folder.begin({task.broker for task in tasks}, planner.metadata.cluster_id, plan.started_ms)
+        folder.follow_leaders(tasks)
+        logs = _join_reads(logs, fetch(_continue_offsets_tasks(tasks, logs)))
+    return logs, plan
+
+
+def _await_quiet_period(plan: _FetchPlan) -> None:
+    config = plan.config
+    may_compare_records = config.cluster.payloads or config.gate.records.rules or config.pipelines
+    if may_compare_records:
+        time.sleep(max(plan.noted_at + QUIET_S - time.monotonic(), 0))
+
+
+def _finish_copy(
+    folder: CopyFolder,
+    plan: _FetchPlan,
+    source: Source,
+    *,
+    logs: Sequence[LogCopy],
+    earlier_logs: Sequence[LogCopy],
+    last_ends: Mapping[TopicPartition, object],
+) -> FetchResult:
+    """Writes the notes and the manifest of each broker. Only then can the copy be audited."""
+    visit = add_doubts(plan.visit, plan.planner, logs, plan.scope)
+    notes = note_cluster(plan.config, plan.planner, logs, plan.scope)
     # If this machine's clock is ahead, markers that came after the noted ends would look as if they never came.
-    started_ms = min([started_ms, *filter(None, (log.noticed.first_new_ms for log in logs))])
+    started_ms = min([plan.started_ms, *filter(None, (log.noticed.first_new_ms for log in logs))])
     period_ms = started_ms, time.time_ns() // 1_000_000
     complete = [log for log in logs if not log.failure]
     read_anew = _list_offsets_read_anew(earlier_logs, complete)
@@ -187,12 +249,12 @@ def fetch_cluster(
     endings = []
     for broker in sorted(folder.brokers):
         own_logs = [log for log in complete if log.task.broker == broker]
-        answers = served_offsets.note(broker, read_anew)
-        log_notes = _note_logs(own_logs, started_offsets, last_ends)
-        all_notes.append(_note_broker(notes, broker, log_notes, settings, answers))
+        answers = plan.served_offsets.note(broker, read_anew)
+        log_notes = note_logs(own_logs, plan.started_offsets, last_ends)
+        all_notes.append(note_broker(notes, broker, log_notes, plan.settings, answers))
         endings.append((broker, own_logs, all_notes[-1]))
     threads.map_requests(lambda own: folder.finish(*own, visit, period_ms), endings, folder.root)
-    threads.map_requests(partial(mark_reported, root), complete, root)
+    threads.map_requests(partial(mark_reported, folder.root), complete, folder.root)
     fetched_bytes = sum(log.noticed.fetched_bytes for log in logs)
     return FetchResult(source, complete, all_notes, visit, fetched_bytes)
 
@@ -317,58 +379,6 @@ def _share_refusals(logs: Sequence[LogCopy]) -> None:
             log.failure = refusal.model_copy(update={"partition": log.task.partition.partition})
 
 
-def _name_every_topic(logs: Sequence[LogCopy]) -> bool:
-    """Whether the coordinators' logs still name each topic that a transaction has ever listed."""
-    coordinators = [log for log in logs if log.task.partition.topic == TXN_TOPIC]
-    return bool(coordinators) and not any(
-        log.state.has_holes or log.task.start_offset for log in coordinators
-    )
-
-
-def _list_unclear_holes(
-    scope: TopicScope, planner: Planner, logs: Sequence[LogCopy]
-) -> Iterator[VisitDoubt]:
-    """If the offsets that Redpanda skips were taken for compaction, a pipeline would pass almost unchecked."""
-    if not planner.may_be_redpanda:
-        return
-    topics = scope.list_declared_topics() - planner.settings.by_topic.keys()
-    keys = {
-        log.task.partition.key
-        for log in logs
-        if log.task.partition.topic in topics
-        and log.state.has_holes
-        and log.state.may_have_transactions
-    }
-    if keys:
-        yield VisitDoubt(
-            f"{min(keys).topic} has holes, which can be compaction or the offsets that Redpanda skips. To compare "
-            "its records, grant DescribeConfigs on the topics",
-            tuple(sorted(keys)),
-        )
-
-
-def _note_cluster(
-    config: Config, planner: Planner, logs: Sequence[LogCopy], scope: TopicScope | None
-) -> FetchNotes:
-    failures = [*planner.failures, *(log.failure for log in logs if log.failure)]
-    if scope:
-        failures += scope.list_missed_inputs()
-    coordinators = [log for log in logs if log.task.partition.topic == TXN_TOPIC]
-    return FetchNotes(
-        topics=config.selection.topics,
-        partition_counts=planner.partition_counts,
-        failures=failures,
-        limits=planner.settings.limits,
-        are_coordinators_idle=bool(coordinators)
-        and all(failure.topic != TXN_TOPIC for failure in failures)
-        and all(log.state.end_offset == log.task.noted_offset for log in coordinators),
-        is_throttled=any(log.noticed.is_throttled for log in logs),
-        is_topic_scope=scope is not None,
-        positions=scope.positions if scope else {},
-        absent_topics=sorted(planner.absent_topics) if scope else [],
-    )
-
-
 def _extend_coordinator_tasks(
     planner: Planner, tasks: Sequence[LogTask], keys: Iterable[TopicPartition]
 ) -> list[LogTask]:
@@ -379,55 +389,3 @@ def _extend_coordinator_tasks(
         for task in tasks
         if task.partition.key in ends
     ]
-
-
-def _note_broker(
-    notes: FetchNotes,
-    broker: int,
-    log_notes: dict[str, dict[int, FetchedLog]],
-    settings: ClusterSettings,
-    served_offsets: dict[int, CoordinatorAnswers],
-) -> FetchNotes:
-    """Adds the logs, settings and answers of one broker to the notes about the cluster."""
-    topics = sorted(log_notes.keys() & settings.by_topic.keys())
-    own_notes = {
-        "logs": log_notes,
-        "topic_settings": {topic: settings.by_topic[topic] for topic in topics},
-        "inherited_settings": {
-            topic: names
-            for topic, names in settings.inherited_by_topic.items()
-            if topic in log_notes
-        },
-        "broker_settings": settings.by_broker.get(broker, {}),
-        "served_offsets": served_offsets,
-    }
-    return notes.model_copy(update=own_notes)
-
-
-def _note_logs(
-    logs: Sequence[LogCopy],
-    started_offsets: Mapping[TopicPartition, int],
-    last_ends: Mapping[TopicPartition, object],
-) -> dict[str, dict[int, FetchedLog]]:
-    notes: dict[str, dict[int, FetchedLog]] = defaultdict(dict)
-    for log in logs:
-        partition = log.task.partition
-        start_offset = log.state.segments[0].base_offset
-        key = partition.key
-        cut: Cut = "since" if start_offset > log.task.readable_offset else "tiered"
-        notes[key.topic][key.partition] = FetchedLog(
-            start_offset=start_offset,
-            end_offset=log.state.end_offset,
-            started_offset=started_offsets.get(key),
-            cut=cut if start_offset > log.task.log_start_offset else None,
-            change="truncated" if log.noticed.inherits_truncation else log.noticed.change,
-            has_broker_damage=log.state.has_broker_damage,
-            has_grown=last_ends.get(key) != log.task.noted_offset,
-            may_skip_offsets=log.task.may_skip_offsets,
-            leader=partition.leader,
-            leader_epoch=partition.leader_epoch,
-            replicas=partition.replicas,
-            isr=partition.in_sync_replicas,
-            abort_checksums=log.state.abort_checksums,
-        )
-    return dict(notes)
