@@ -20,7 +20,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from pipeline.cluster.client import Answers, Client
 from pipeline.cluster.messages import (
@@ -28,6 +28,7 @@ from pipeline.cluster.messages import (
     EARLIEST,
     LATEST,
     ActiveProducer,
+    EpochOffset,
     Metadata,
     PartitionInfo,
     Refusal,
@@ -94,12 +95,7 @@ def visit_cluster(
         hidden = check_names(requests, listing, topics or "*")
         partitions = {**hidden.partitions, **listing.partitions}
         visitor = _Visitor(requests, listing._replace(partitions=partitions), is_topic_scope)
-        keys = [
-            key
-            for key in sorted(partitions)
-            if (key.topic == OFFSETS_TOPIC and not is_topic_scope)
-            or (key.topic not in INTERNAL_TOPICS and fits(key.topic, topics or "*"))
-        ]
+        keys = _choose_partitions(partitions, topics or "*", is_topic_scope=is_topic_scope)
         visitor.examine(keys)
         examined_keys = [key for key in keys if key not in visitor.unexamined]
         replicated = [key for key in examined_keys if len(partitions[key].replicas) > 1]
@@ -109,11 +105,8 @@ def visit_cluster(
     for key in examined_keys:
         examined[key.topic][key.partition] = (ends or {}).get(key, 0)
     unexamined = {key: cause for key, cause in visitor.unexamined.items() if key not in unfetched}
-    dead_coordinators = {
-        key: "the partition has no leader, so its transactional ids have no coordinator"
-        for key, partition in visitor.metadata.partitions.items()
-        if key.topic == TXN_TOPIC and partition.leader is None and not is_topic_scope
-    }
+    if not is_topic_scope:
+        unexamined |= _find_dead_coordinators(visitor.metadata)
     visit = Visit(
         cluster_id=visitor.metadata.cluster_id,
         brokers=tuple(sorted(visitor.metadata.brokers)),
@@ -132,12 +125,31 @@ def visit_cluster(
     return visit.with_doubts(
         [
             *describe_follower_transactions(followers.transactions),
-            *_describe_unexamined(unexamined | dead_coordinators),
+            *_describe_unexamined(unexamined),
             *_describe_unexamined(followers.unexamined),
             *map(VisitDoubt, hidden.doubts),
             *groups.doubts,
         ]
     )
+
+
+def _choose_partitions(
+    keys: Iterable[TopicPartition], patterns: str, *, is_topic_scope: bool
+) -> list[TopicPartition]:
+    return [
+        key
+        for key in sorted(keys)
+        if (key.topic == OFFSETS_TOPIC and not is_topic_scope)
+        or (key.topic not in INTERNAL_TOPICS and fits(key.topic, patterns))
+    ]
+
+
+def _find_dead_coordinators(metadata: Metadata) -> dict[TopicPartition, str]:
+    return {
+        key: "the partition has no leader, so its transactional ids have no coordinator"
+        for key, partition in metadata.partitions.items()
+        if key.topic == TXN_TOPIC and partition.leader is None
+    }
 
 
 def _describe_unexamined(causes: Mapping[TopicPartition, str]) -> Iterator[VisitDoubt]:
@@ -150,6 +162,31 @@ def _describe_unexamined(causes: Mapping[TopicPartition, str]) -> Iterator[Visit
         yield VisitDoubt(
             f"{', '.join(map(str, keys[:_NAMED_PARTITIONS]))}{rest}: {cause}", tuple(keys)
         )
+
+
+class _RoundAnswers(NamedTuple):
+    """What the brokers have said in one round.
+
+    Attributes:
+        before, after: The open transactions in steps 1 and 3.
+        no_owner_obstacle: Why a producer id that no coordinator lists may still have an owner.
+        starts: It has only the partitions whose leader has answered every request.
+        later: The coordinators at the end of the round.
+    """
+
+    before: Mapping[TopicPartition, list[ActiveProducer]]
+    owners: Owners
+    no_owner_obstacle: VisitObstacle | None
+    after: Mapping[TopicPartition, list[ActiveProducer]]
+    ends: Mapping[TopicPartition, EpochOffset]
+    starts: Mapping[TopicPartition, EpochOffset]
+    later: Metadata
+
+    @property
+    def may_hide_owners(self) -> bool:
+        """Only a missing permission outlasts the rounds."""
+        obstacle = self.no_owner_obstacle
+        return obstacle is not None and not obstacle.may_pass and not self.owners.failure
 
 
 class _Visitor:
@@ -178,7 +215,9 @@ class _Visitor:
             if number:
                 self.metadata = self._read_metadata(keys)
             self._again = set()
-            self._run_round(keys)
+            answers = self._ask_round(keys)
+            for key in answers.starts:
+                self._note_partition(key, answers)
             keys = self._again
             unreachable = self._requests.unreachable
             if not self._requests.has_reached_any and unreachable.keys() >= set(
@@ -192,7 +231,7 @@ class _Visitor:
     def _read_metadata(self, keys: Iterable[TopicPartition]) -> Metadata:
         return self._client.read_metadata({TXN_TOPIC, *(key.topic for key in keys)})
 
-    def _run_round(self, keys: Collection[TopicPartition]) -> None:
+    def _ask_round(self, keys: Collection[TopicPartition]) -> _RoundAnswers:
         client = self._client
         before = self._ask_for_watched(keys)
         busy = [key for key, producers in before.items() if producers]
@@ -208,33 +247,46 @@ class _Visitor:
             [*ends, *(before.keys() - busy)], partial(client.list_offsets, timestamp_ms=EARLIEST)
         )
         later = self._read_metadata(()) if busy else self.metadata
-        # Only a missing permission outlasts the rounds.
-        may_be_hidden = no_owner_obstacle and not no_owner_obstacle.may_pass and not owners.failure
-        for key, start in starts.items():
-            self.unexamined.pop(key, None)
-            self.open[key] = []
-            epochs = {producer.first_offset: producer.producer_epoch for producer in before[key]}
-            for producer in sorted(after.get(key, ()), key=lambda producer: producer.first_offset):
-                if producer.first_offset not in epochs:
-                    continue
-                owner, obstacle = self._choose_owner(key, producer, owners, later)
-                if owner is None:
-                    obstacle = owners.failure or no_owner_obstacle
-                if epochs[producer.first_offset] != producer.producer_epoch:
-                    obstacle = _MOVED
-                transaction = OpenTransaction(
-                    topic=key.topic,
-                    partition=key.partition,
-                    broker=self.metadata.partitions[key].leader or 0,
-                    log_start_offset=start.offset,
-                    high_watermark=ends[key].offset,
-                    owner=owner,
-                    **producer._asdict(),
-                )
-                if self._is_topic_scope and may_be_hidden and owner is None:
-                    now_ms = time.time_ns() // 1_000_000
-                    transaction = replace(transaction, hidden_since_ms=now_ms)
-                self._note(key, transaction, obstacle)
+        return _RoundAnswers(
+            before=before,
+            owners=owners,
+            no_owner_obstacle=no_owner_obstacle,
+            after=after,
+            ends=ends,
+            starts=starts,
+            later=later,
+        )
+
+    def _note_partition(self, key: TopicPartition, answers: _RoundAnswers) -> None:
+        """Keeps the transactions that were open at the same offset in steps 1 and 3."""
+        self.unexamined.pop(key, None)
+        self.open[key] = []
+        epochs = {
+            producer.first_offset: producer.producer_epoch for producer in answers.before[key]
+        }
+        for producer in sorted(
+            answers.after.get(key, ()), key=lambda producer: producer.first_offset
+        ):
+            if producer.first_offset not in epochs:
+                continue
+            owner, obstacle = self._choose_owner(key, producer, answers.owners, answers.later)
+            if owner is None:
+                obstacle = answers.owners.failure or answers.no_owner_obstacle
+            if epochs[producer.first_offset] != producer.producer_epoch:
+                obstacle = _MOVED
+            transaction = OpenTransaction(
+                topic=key.topic,
+                partition=key.partition,
+                broker=self.metadata.partitions[key].leader or 0,
+                log_start_offset=answers.starts[key].offset,
+                high_watermark=answers.ends[key].offset,
+                owner=owner,
+                **producer._asdict(),
+            )
+            if self._is_topic_scope and answers.may_hide_owners and owner is None:
+                now_ms = time.time_ns() // 1_000_000
+                transaction = replace(transaction, hidden_since_ms=now_ms)
+            self._note(key, transaction, obstacle)
 
     def _ask_for_watched(
         self, keys: Collection[TopicPartition]
