@@ -98,7 +98,7 @@ The setting `suppressions` names a file of findings that you have accepted.
 `finding_id` and `findings`. The last maps 12-character ids to their largest accepted `extent` (`null` if they have
 none), and covers no consequences. Two further keys of an entry are optional:
 
-* `max_extent` accepts a finding only [up to a size](../concepts/proofs.md#pass-again-after-a-repair).
+* `max_extent` accepts a finding only [up to a size](gate.md#pass-again-after-a-repair).
 * `skips_on_purpose` accepts [all skips of a group](../reference/gate.md#accept-a-group-that-skips-on-purpose).
 """
 
