@@ -37,7 +37,8 @@ To find out what happened in your case, audit [the running cluster](../guides/fe
 
 If an error can come from a write, **Records written** says `yes`, `no` or `unknown`. Aborted records count as not
 written. Most errors leave it unknown, because a client retries by itself and reports only its last attempt.
-An empty cell does not mean that the error is harmless: a consumer's error can skip or repeat records too.
+`yes` does not always mean committed, and `explain` gives the exceptions to a `no`. An error with an empty cell can
+still make an application skip or repeat records.
 
 **Send records again only by the steps that `explain` prints for your error.** The records may already be in the log, or
 your client or framework may repeat them. Sending them yourself then writes duplicates, even with

@@ -42,7 +42,7 @@ _READ_AS = {
 _HEAD = """\
 # Settings
 
-This page lists every setting of the audit, with its default. If an option overrides a setting, it stands in brackets.
+This page lists every setting of the audit, with its default. Below a setting's name is the option that overrides it, if there is one.
 
 To change settings, write them into a YAML file, and give that file with `--conf`. A dot in the name of a setting stands
 for a level in the file. So you write `gate.severity` like this:
@@ -134,7 +134,7 @@ def _render_table(prefix: str, model: type[BaseModel], fields: dict[str, FieldIn
         full_name = f"{prefix}.{field.alias or name}" if prefix else name
         label = f"`{full_name}`"
         if option := options_by_setting.get(full_name.replace(".", "__")):
-            label += f" (`{option.opts[0]}`)"
+            label += f"<br>`{option.opts[0]}`"
         lines.append(
             f"| {label} | {_describe_values(field)} | {_describe_default(field)} | {meanings[name]} |"
         )
