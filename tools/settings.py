@@ -42,7 +42,8 @@ _READ_AS = {
 _HEAD = """\
 # Settings
 
-This page lists every setting of the audit, with its default. Below a setting's name is the option that overrides it, if there is one.
+This page lists every setting of the audit, with its default.
+Below a setting's name is the option that overrides it, if there is one.
 
 To change settings, write them into a YAML file, and give that file with `--conf`. A dot in the name of a setting stands
 for a level in the file. So you write `gate.severity` like this:
