@@ -92,6 +92,14 @@ def _list_partition_doubts(result: PairResult) -> Iterator[str]:
         yield "a copy ends below its high watermark, so it lacks records"
     if result.is_overtaken:
         yield "the source has deleted records that were lag in the previous run, and the target has not got all of them"
+    yield from _list_unmatched_record_doubts(result)
+    for group_id, resume in result.resumes.items():
+        if resume.placement is Placement.UNKNOWN:
+            yield f"the offset of group {group_id} on the source is not known, or lies beyond the end of the log"
+
+
+def _list_unmatched_record_doubts(result: PairResult) -> Iterator[str]:
+    """Says where a record that only one side has may be a fault, although it is no finding."""
     if result.pair.is_reversed:
         if result.source_counts[CopyState.LOST]:
             yield "it has records that its original on the target lacks"
@@ -105,9 +113,6 @@ def _list_partition_doubts(result: PairResult) -> Iterator[str]:
         yield "each side begins with records that the other lacks, so the mirror may have lost those of the source"
     if any(result.ranges.get(CopyState.REPEATED, {})) and result.source_counts[CopyState.LAG]:
         yield "among identical records, what looks like repeats and lag can also be a loss"
-    for group_id, resume in result.resumes.items():
-        if resume.placement is Placement.UNKNOWN:
-            yield f"the offset of group {group_id} on the source is not known, or lies beyond the end of the log"
 
 
 def list_limits(comparison: MirrorComparison) -> Iterator[str]:
@@ -142,19 +147,7 @@ def list_limits(comparison: MirrorComparison) -> Iterator[str]:
 
 def _list_partition_limits(result: PairResult) -> Iterator[str]:
     source, target, *_ = result.pair
-    if result.pair.can_read_earlier:
-        yield "because of --since, faults and records of other writers before that time may be missing"
-    elif source.has_unread_start or target.has_unread_start:
-        yield "the start of a log was not read. If it is in tiered storage, add --tiered-storage"
-    elif result.source_offsets.start:
-        yield "the source has deleted its oldest records, so a loss among them cannot be seen"
-    for group_id, offsets in result.pair.groups.items():
-        if (
-            offsets.is_committed
-            and offsets.source is not None
-            and offsets.source < result.source_offsets.start
-        ):
-            yield f"group {group_id} is before the start of the source, so it may skip more and repeat less"
+    yield from _list_log_start_limits(result)
     if result.pair.is_reversed:
         yield "the target has the original. To check that mirror, swap the two sides"
     if result.has_ignored_headers and result.has_match:
@@ -173,6 +166,24 @@ def _list_partition_limits(result: PairResult) -> Iterator[str]:
         yield "the target has records whose transaction is still open on the source"
     if result.is_lag_undated:
         yield "no broker's time shows the age of the lag. A later run can tell whether the mirror has stopped"
+
+
+def _list_log_start_limits(result: PairResult) -> Iterator[str]:
+    """Says what is unknown because the oldest records were deleted or not read."""
+    source, target, *_ = result.pair
+    if result.pair.can_read_earlier:
+        yield "because of --since, faults and records of other writers before that time may be missing"
+    elif source.has_unread_start or target.has_unread_start:
+        yield "the start of a log was not read. If it is in tiered storage, add --tiered-storage"
+    elif result.source_offsets.start:
+        yield "the source has deleted its oldest records, so a loss among them cannot be seen"
+    for group_id, offsets in result.pair.groups.items():
+        if (
+            offsets.is_committed
+            and offsets.source is not None
+            and offsets.source < result.source_offsets.start
+        ):
+            yield f"group {group_id} is before the start of the source, so it may skip more and repeat less"
 
 
 def _is_all_replaced(result: PairResult) -> bool:
