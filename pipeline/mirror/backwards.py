@@ -37,8 +37,8 @@ class BackwardMatching(Matching):
         self.is_guessed = forward.is_guessed
         self.is_complete = forward.is_complete
 
-    def translate(self, position: int) -> tuple[int, Placement]:
-        return self._forward.translate_back(position)
+    def translate(self, source_position: int) -> tuple[int, Placement]:
+        return self._forward.translate_back(source_position)
 
 
 def _rename(states: Array, changes: Mapping[CopyState, CopyState]) -> Array:

@@ -194,32 +194,36 @@ class KeyMatching(ForwardMatching):
         )
         return Weighed(assumes, is_exact=True)
 
-    def translate(self, position: int) -> tuple[int, Placement]:
-        """In the tail, the place follows from the order. Before it, any record that may be needed counts."""
+    def translate(self, source_position: int) -> tuple[int, Placement]:
+        """In the tail, the position follows from the order. Before it, any record that may be needed counts."""
         if len(self.target) and not self._newer_from:
             return 0, Placement.COMPACTED
         tail = self._tail
         view = self.source.unaborted
         hashes = self.target.hashes.values
-        is_in_tail = tail.length > 0 and position >= tail.origins[0]
-        in_tail = tail.target_at + int(tail.origins.searchsorted(position))
+        is_in_tail = tail.length > 0 and source_position >= tail.origins[0]
+        in_tail = tail.target_at + int(tail.origins.searchsorted(source_position))
         # After an older copy of the source, unprocessed records may follow that equal its last ones.
-        after_tail = max(position, self.reached) if self.is_source_current else self.reached
-        needed_from = view.locate(after_tail if is_in_tail else position)
-        place = find_first(lambda block: view.hashes.contains(hashes[block], needed_from), in_tail)
-        if is_in_tail and place == in_tail and position > tail.origins[0]:
-            return place, Placement.EXACT
+        after_tail = max(source_position, self.reached) if self.is_source_current else self.reached
+        needed_from = view.locate(after_tail if is_in_tail else source_position)
+        target_position = find_first(
+            lambda block: view.hashes.contains(hashes[block], needed_from), in_tail
+        )
+        if is_in_tail and target_position == in_tail and source_position > tail.origins[0]:
+            return target_position, Placement.EXACT
         # A record without an origin may be an unprocessed one that only the source has cleaned.
         if self.source.has_holes:
-            place = find_last(lambda block: self.origins[block] != ABSENT, place) + 1
-        is_exact = not len(self.target) or (is_in_tail and place == in_tail)
-        return place, Placement.EXACT if is_exact else Placement.COMPACTED
+            target_position = (
+                find_last(lambda block: self.origins[block] != ABSENT, target_position) + 1
+            )
+        is_exact = not len(self.target) or (is_in_tail and target_position == in_tail)
+        return target_position, Placement.EXACT if is_exact else Placement.COMPACTED
 
     def find_first_copies(self) -> Array:
         hashes = self.source.hashes.values
         return spill(self.target.hashes.find(hashes[block]) for block in split(len(hashes)))
 
-    def translate_back(self, place: int) -> tuple[int, Placement]:
+    def translate_back(self, target_position: int) -> tuple[int, Placement]:
         """Without a telling tail, a processed record may just equal a later one. Then only the start is safe."""
         tail = self._tail
         source = self.source
@@ -228,12 +232,18 @@ class KeyMatching(ForwardMatching):
             return 0, Placement.COMPACTED
 
         def is_processed(block: slice) -> Array:
-            return np.asarray(self._is_only_original(block) & (self.last_copies[block] < place))
+            return np.asarray(
+                self._is_only_original(block) & (self.last_copies[block] < target_position)
+            )
 
-        first_needed = find_first(lambda block: self.last_copies[block] >= place, self.reached)
-        position = find_last(is_processed, first_needed) + 1
-        is_exact = position > 0 and self.last_copies[position - 1] == place - 1
-        return position, Placement.EXACT if is_exact else Placement.COMPACTED
+        first_needed = find_first(
+            lambda block: self.last_copies[block] >= target_position, self.reached
+        )
+        source_position = find_last(is_processed, first_needed) + 1
+        is_exact = (
+            source_position > 0 and self.last_copies[source_position - 1] == target_position - 1
+        )
+        return source_position, Placement.EXACT if is_exact else Placement.COMPACTED
 
 
 def _take(values: Array, positions: Array) -> Array:

@@ -183,39 +183,48 @@ class OrderMatching(ForwardMatching):
         copy_count = self._count_in_target(value, self._stretches[0].target_at, len(self.target))
         return copy_count > self._count_in_source(value, 0, len(self.source))
 
-    def translate(self, position: int) -> tuple[int, Placement]:
+    def translate(self, source_position: int) -> tuple[int, Placement]:
         """After a restart of the mirror, the last copies repeat the least. But they must come in order."""
         if not self.is_source_current and not self._is_anchored:
             return 0, Placement.IDENTICAL_RECORDS
         if self.is_guessed:
             hashes = self.target.hashes.values
-            place = find_first(
-                lambda at: self.source.hashes.contains(hashes[at], position), len(hashes)
+            target_position = find_first(
+                lambda at: self.source.hashes.contains(hashes[at], source_position), len(hashes)
             )
-            return place, Placement.IDENTICAL_RECORDS
+            return target_position, Placement.IDENTICAL_RECORDS
         view = self.source.unaborted
-        needed = view.positions[view.locate(max(position, self._lowest)) :]
-        place = self._find_earliest(self.last_copies, needed)
-        first_place = self._find_earliest(self._first_copies, needed)
-        if place != first_place and self.origins[place] != self.origins[first_place]:
-            place = first_place
+        needed = view.positions[view.locate(max(source_position, self._lowest)) :]
+        target_position = self._find_earliest(self.last_copies, needed)
+        first_copy_position = self._find_earliest(self._first_copies, needed)
+        if (
+            target_position != first_copy_position
+            and self.origins[target_position] != self.origins[first_copy_position]
+        ):
+            target_position = first_copy_position
         if not len(needed) or needed[0] >= self.reached:
             # What follows the last match can be newer than the copy of the source.
             states = self.target_states
-            place = find_first(lambda block: states[block] == CopyState.UNCHECKED, place)
-        safe_place = self._step_back(place, position, needed)
-        is_at_edge = place == len(self.target) or not (position or self.source.start_offset)
-        is_exact = safe_place == place and (is_at_edge or self._is_fixed(place))
-        return safe_place, Placement.EXACT if is_exact else Placement.IDENTICAL_RECORDS
+            target_position = find_first(
+                lambda block: states[block] == CopyState.UNCHECKED, target_position
+            )
+        safe_position = self._step_back(target_position, source_position, needed)
+        is_at_edge = target_position == len(self.target) or not (
+            source_position or self.source.start_offset
+        )
+        is_exact = safe_position == target_position and (
+            is_at_edge or self._is_fixed(target_position)
+        )
+        return safe_position, Placement.EXACT if is_exact else Placement.IDENTICAL_RECORDS
 
-    def _is_fixed(self, place: int) -> bool:
-        """Whether the record before a place, or a later one of its stretch, can have only one origin.
+    def _is_fixed(self, target_position: int) -> bool:
+        """Whether the record before a position, or a later one of its stretch, can have only one origin.
 
-        Otherwise the mirror may have repeated identical records before the place, and lag by as many.
+        Otherwise the mirror may have repeated identical records before that position, and lag by as many.
         """
         for stretch in self._stretches:
-            if stretch.target_at <= place <= stretch.target_end:
-                skipped = max(place - 1 - stretch.target_at, 0)
+            if stretch.target_at <= target_position <= stretch.target_end:
+                skipped = max(target_position - 1 - stretch.target_at, 0)
                 rest = stretch._replace(
                     view_at=stretch.view_at + skipped, length=stretch.length - skipped
                 )
@@ -226,7 +235,7 @@ class OrderMatching(ForwardMatching):
     def find_first_copies(self) -> Array:
         return self._first_copies
 
-    def translate_back(self, place: int) -> tuple[int, Placement]:
+    def translate_back(self, target_position: int) -> tuple[int, Placement]:
         source = self.source
         if (
             self.is_guessed
@@ -239,19 +248,20 @@ class OrderMatching(ForwardMatching):
             copies = self._first_copies[block]
             is_uncopied = (copies == ABSENT) & (number(block) >= self._begun)
             return np.asarray(
-                (source.outcomes[block] != Outcome.ABORTED) & (is_uncopied | (copies >= place))
+                (source.outcomes[block] != Outcome.ABORTED)
+                & (is_uncopied | (copies >= target_position))
             )
 
         def is_distinct(block: slice) -> Array:
             is_unique = source.hashes.is_unique(source.hashes.values[block])
             return np.asarray(is_unique & (source.outcomes[block] != Outcome.ABORTED))
 
-        position = find_first(is_needed, len(source))
-        if len(self._stretches) == 1 and self._is_fixed(place):
-            return position, Placement.EXACT
-        safe_position = find_last(is_distinct, position) + 1
-        if source.unaborted.locate(safe_position) == source.unaborted.locate(position):
-            return position, Placement.EXACT
+        source_position = find_first(is_needed, len(source))
+        if len(self._stretches) == 1 and self._is_fixed(target_position):
+            return source_position, Placement.EXACT
+        safe_position = find_last(is_distinct, source_position) + 1
+        if source.unaborted.locate(safe_position) == source.unaborted.locate(source_position):
+            return source_position, Placement.EXACT
         return safe_position, Placement.IDENTICAL_RECORDS
 
     def _find_earliest(self, copies: Array, needed: Array) -> int:
@@ -261,8 +271,8 @@ class OrderMatching(ForwardMatching):
             earliest = int(copy_positions[copy_positions != ABSENT].min(initial=earliest))
         return earliest
 
-    def _step_back(self, place: int, position: int, needed: Array) -> int:
-        """Moves a place before the records that may be copies of needed ones.
+    def _step_back(self, target_position: int, source_position: int, needed: Array) -> int:
+        """Moves a target position before the records that may be copies of needed ones.
 
         That can only be so if a needed record seems to have no copy, and nothing before it fixes the alignment.
         """
@@ -272,23 +282,26 @@ class OrderMatching(ForwardMatching):
             lambda block: self.last_copies[needed[block]] == ABSENT, len(needed)
         )
         if first_uncopied == len(needed):
-            return place
+            return target_position
         missing = int(needed[first_uncopied])
         last_distinct = find_last(
             lambda block: ~source.contains(source.values[needed[block]], missing), first_uncopied
         )
         if last_distinct != ABSENT:
-            return place
-        if (
-            missing < self.reached
-        ):  # What looks like an earlier copy of its neighbour may be its own.
-            place = min(place, self._find_earliest(self._first_copies, needed))
+            return target_position
+        if missing < self.reached:
+            # What looks like an earlier copy of its neighbour may be its own.
+            target_position = min(target_position, self._find_earliest(self._first_copies, needed))
 
         def may_be_needed(block: slice) -> Array:
-            return source.contains(target[block], position)
+            return source.contains(target[block], source_position)
 
-        processed = find_last(lambda at: source.contains(target[at]) & ~may_be_needed(at), place)
-        return find_first(may_be_needed, place, max(processed, self._find_telling_copy(missing)))
+        processed = find_last(
+            lambda at: source.contains(target[at]) & ~may_be_needed(at), target_position
+        )
+        return find_first(
+            may_be_needed, target_position, max(processed, self._find_telling_copy(missing))
+        )
 
     def _find_telling_copy(self, missing: int) -> int:
         """Returns where the target has the records before a missing one, if their sequence never recurs. Else 0."""

@@ -107,7 +107,7 @@ class Matching(ABC):
         return self.first_foreign < self.copied.stop
 
     @abstractmethod
-    def translate(self, position: int) -> tuple[int, Placement]:
+    def translate(self, source_position: int) -> tuple[int, Placement]:
         """Returns where a consumer of the target gets each copied record from a source position on."""
 
 
@@ -119,7 +119,7 @@ class ForwardMatching(Matching):
         """Takes consecutive source records that are lost, or target records that are repeated or aborted."""
 
     @abstractmethod
-    def translate_back(self, place: int) -> tuple[int, Placement]:
+    def translate_back(self, target_position: int) -> tuple[int, Placement]:
         """Returns where a consumer of the source gets each record that has no copy before a target position."""
 
     @abstractmethod

@@ -1,4 +1,29 @@
-"""Finds where a group resumes in one partition of the target, and what it skips and repeats there."""
+"""Finds where a group resumes in one partition of the target, and what it skips and repeats there.
+
+The numbers have two units, and each belongs to one side. An *offset* is Kafka's. A *position* counts the records that
+were read of a log, from 0 and without gaps, and is the index into the arrays of `Matching`.
+
+In this example, x was aborted, and the mirror has copied b and c twice:
+
+    source   record     a   x   b   c   d          target   record     a   b   c   b   c   d
+             offset    10  11  12  13  14                   offset    20  21  22  23  24  25
+             position   0   1   2   3   4                   position   0   1   2   3   4   5
+
+A group has processed a and b, so it needs c next:
+
+    source_offset       13   what it has committed on the source
+    source_position      3   source.locate(13)
+    target_position      4   matching.translate(3), the last copy of c
+    translated_offset   24   target.get_offset(4)
+    resume_offset       24   for its file; earlier if records of another writer may lie before it
+
+Without that file, it continues at the offset that it has on the target now:
+
+    present_offset   gets      repeats   skips
+    22               c b c d   2         0
+    24               c d       0         0
+    25               d         0         1
+"""
 
 from __future__ import annotations
 
@@ -56,6 +81,8 @@ class Resume:
         offset, repeats: For its resume file. None if no offset is safe.
         present_repeats: From its offset on the target. None if that is not valid, or if the group has moved.
         skipped_count, unavailable_count: See `gold.mirror_offset`.
+        skipped: The source offsets of the unprocessed records whose copies all lie before its offset on the target.
+        older: The source offsets of the unprocessed records that are older than the first record that both sides have.
     """
 
     placement: Placement = Placement.UNKNOWN
@@ -85,13 +112,17 @@ def find_resume(matching: Matching, offsets: GroupOffsets, max_ranges: int) -> R
 
 
 class _GroupPlace:
+    """Translates the source offset of a group, and counts what the group gets from an offset of the target on."""
+
     def __init__(self, matching: Matching, offsets: GroupOffsets, source_offset: int) -> None:
         self._matching = matching
         self._offsets = offsets
         self._source_offset = source_offset
-        self._position = matching.source.locate(source_offset)
+        self._source_position = matching.source.locate(source_offset)
         states = matching.source_states
-        self._older = select(lambda at: states[at] == CopyState.OLDER, len(states), self._position)
+        self._older_positions = select(
+            lambda at: states[at] == CopyState.OLDER, start=self._source_position, stop=len(states)
+        )
         self._are_older_processed = (
             source_offset >= matching.source.start_offset
             and (matching.reached > 0 or self._is_purged())
@@ -100,10 +131,10 @@ class _GroupPlace:
         # The group has processed these records, and their copies may still come.
         self._awaited_count = max(source_offset - matching.source.end_offset, 0) + count_wanted(
             lambda at: np.isin(states[at], [CopyState.LAG, CopyState.UNCHECKED]),
-            self._position,
-            matching.reached,
+            start=matching.reached,
+            stop=self._source_position,
         )
-        self._offset, self._placement = self._translate()
+        self._translated_offset, self._placement = self._translate()
 
     def _is_purged(self) -> bool:
         """Whether the target can only have records that the application has processed and purged on the source.
@@ -127,7 +158,7 @@ class _GroupPlace:
         source = matching.source
         target = matching.target
         start_offset = target.log.deleted_below
-        if self._source_offset < source.start_offset or len(self._older):
+        if self._source_offset < source.start_offset or len(self._older_positions):
             return start_offset, Placement.BEFORE_START
         if target.is_emptied:
             return (
@@ -138,35 +169,38 @@ class _GroupPlace:
             if self._is_purged():
                 return target.end_offset, Placement.EXACT
             return start_offset, Placement.SOURCE_EMPTY if source.end_offset else Placement.EXACT
-        place, placement = matching.translate(self._position)
-        if not place and placement is not Placement.EXACT and target.log.has_unread_start:
+        target_position, placement = matching.translate(self._source_position)
+        may_be_earlier = target_position == 0 and placement is not Placement.EXACT
+        if may_be_earlier and target.log.has_unread_start:
             return start_offset, placement
-        return target.get_offset(place), placement
+        return target.get_offset(target_position), placement
 
     def _find_foreign_offset(self) -> int:
         """Returns from where the target may have records of other writers. The group has processed none of them."""
         matching = self._matching
         if matching.has_foreign_among_copies and matching.source.start_offset:
-            return (
-                matching.target.log.deleted_below
-            )  # Some may be among the records that look older than the source.
+            # Some may be among the records that look older than the source.
+            return matching.target.log.deleted_below
         return matching.target.get_offset(matching.first_foreign)
 
     def describe_file(self) -> Resume:
-        offset = min(self._offset, self._find_foreign_offset())
-        repeats = self._count_repeats(offset)
-        most_after_run = self._count_repeats_after_run(offset)
+        """Chooses the offset for the resume file. The placement names the first cause of repeats that applies."""
+        resume_offset = min(self._translated_offset, self._find_foreign_offset())
+        repeats = self._count_repeats(resume_offset)
+        most_after_run = self._count_repeats_after_run(resume_offset)
         placement = self._placement
         if most_after_run > repeats.most:
             placement = Placement.RAN_ON_TARGET
             repeats = repeats._replace(most=most_after_run)
-        elif offset < self._offset and repeats.most:
+        elif resume_offset < self._translated_offset and repeats.most:
             placement = Placement.FOREIGN_RECORDS
         elif self._awaited_count and not (self._matching.is_guessed or self._matching.is_unmatched):
             placement = Placement.NOT_REACHED
         elif repeats.least and placement is Placement.EXACT:
             placement = Placement.REPEATED_RECORDS
-        return Resume(placement, offset, repeats, unavailable_count=self._count_unavailable())
+        return Resume(
+            placement, resume_offset, repeats, unavailable_count=self._count_unavailable()
+        )
 
     def _count_unavailable(self) -> int:
         target = self._matching.target
@@ -177,34 +211,37 @@ class _GroupPlace:
         if target.is_emptied:
             unavailable.append(CopyState.UNCHECKED)
         return count_wanted(
-            lambda at: np.isin(states[at], unavailable), len(states), self._position
+            lambda at: np.isin(states[at], unavailable),
+            start=self._source_position,
+            stop=len(states),
         )
 
-    def _count_repeats_after_run(self, offset: int) -> int:
+    def _count_repeats_after_run(self, resume_offset: int) -> int:
         """A group that has run on the target may have processed all records before its offset there."""
         present_offset = self._offsets.target
         if (
             self._offsets.has_run_on_target is False
             or present_offset is None
-            or present_offset <= offset
+            or present_offset <= resume_offset
         ):
             return 0
-        passed_count = self._count_following(offset) - self._count_following(present_offset)
+        passed_count = self._count_following(resume_offset) - self._count_following(present_offset)
         return passed_count + self._count_repeats(present_offset).most
 
-    def _count_unread(self, offset: int) -> int:
-        return max(self._matching.target.start_offset - offset, 0)
+    def _count_unread(self, target_offset: int) -> int:
+        return max(self._matching.target.start_offset - target_offset, 0)
 
-    def _count_following(self, offset: int) -> int:
+    def _count_following(self, target_offset: int) -> int:
         target = self._matching.target
         view = target.unaborted
-        return self._count_unread(offset) + len(view.hashes) - view.locate(target.locate(offset))
+        earlier_count = view.locate(target.locate(target_offset))
+        return self._count_unread(target_offset) + len(view.hashes) - earlier_count
 
-    def _count_repeats(self, offset: int) -> Repeats:
+    def _count_repeats(self, target_offset: int) -> Repeats:
         """Counts the target records from an offset on that the group has processed, or gets once more later."""
         target = self._matching.target
-        place = target.locate(offset)
-        least = count_wanted(self._is_repeated, len(target), place)
+        target_position = target.locate(target_offset)
+        least = count_wanted(self._is_repeated, start=target_position, stop=len(target))
         if self._placement is Placement.IDENTICAL_RECORDS:
             least = 0
         is_uncertain = self._placement in (Placement.IDENTICAL_RECORDS, Placement.COMPACTED)
@@ -213,27 +250,29 @@ class _GroupPlace:
             is_uncertain |= least > 0 or self._placement is Placement.BEFORE_START
         # Since an older copy of the source, the group may have processed any record.
         if is_uncertain or not self._matching.is_source_current:
-            most = self._count_following(offset)
+            most = self._count_following(target_offset)
         else:
-            most = self._count_unread(offset) + count_wanted(
-                self._may_be_repeated, len(target), place
+            most = self._count_unread(target_offset) + count_wanted(
+                self._may_be_repeated, start=target_position, stop=len(target)
             )
         return Repeats(least, most + self._awaited_count)
 
     def _is_repeated(self, block: slice) -> Array:
+        """Takes target positions, and says which of them count for `Repeats.least`."""
         matching = self._matching
         repeats: Array = (
             matching.target_states[block] == CopyState.OLDER
         ) & self._are_older_processed
         has_origin = matching.origins[block] != ABSENT
         origins = matching.origins[block][has_origin]
-        is_again = origins < self._position
+        is_again = origins < self._source_position
         if isinstance(matching, OrderMatching):
             is_again |= matching.last_copies[origins] != number(block)[has_origin]
         repeats[has_origin] = is_again & (matching.source.outcomes[origins] == Outcome.COMMITTED)
         return np.asarray(repeats & (matching.target.outcomes[block] == Outcome.COMMITTED))
 
     def _may_be_repeated(self, block: slice) -> Array:
+        """Takes target positions, and says which of them count for `Repeats.most`."""
         matching = self._matching
         source = matching.source
         is_uncertain = ~self._is_new(block)
@@ -259,61 +298,71 @@ class _GroupPlace:
         """Adds what the group would skip and repeat without its file."""
         matching = self._matching
         target = matching.target
-        offset = self._offsets.target
+        present_offset = self._offsets.target
         if not target.log.has_unread_start:
-            resume.older = to_ranges(matching.source, self._older, Effect.AT_RISK, max_ranges)
-        if offset is None or offset < target.log.deleted_below:
+            resume.older = to_ranges(
+                matching.source, self._older_positions, Effect.AT_RISK, max_ranges
+            )
+        if present_offset is None or present_offset < target.log.deleted_below:
             return
-        place = target.locate(offset)
-        skipped = self._list_skipped(place)
-        is_in_range = offset <= (target.log.fetched_end or target.end_offset)
-        if not (is_in_range or len(skipped)):
+        target_position = target.locate(present_offset)
+        skipped_positions = self._list_skipped(target_position)
+        is_in_range = present_offset <= (target.log.fetched_end or target.end_offset)
+        if not (is_in_range or len(skipped_positions)):
             return
-        resume.present_repeats = self._count_repeats(offset)
-        states = matching.target_states
-        foreign_count = count_wanted(
-            lambda at: states[at] == CopyState.FOREIGN, place, matching.first_foreign
-        )
-        resume.skipped_count = len(skipped) + (
-            0 if self._offsets.has_run_on_target else foreign_count
-        )
-        is_unmatched = (
-            not self._are_older_processed or self._placement is Placement.IDENTICAL_RECORDS
-        )
-        if is_unmatched and offset > self._offset and not resume.skipped_count:
-            resume.skipped_count = None
-        if len(skipped):
-            is_proven = self._is_skip_proven(skipped, place)
+        resume.present_repeats = self._count_repeats(present_offset)
+        resume.skipped_count = self._count_skipped(present_offset, len(skipped_positions))
+        if len(skipped_positions):
+            is_proven = self._is_skip_proven(skipped_positions, target_position)
             assumes = (
                 *Assumption.COPIES_ARE_TOLD_APART.unless(is_proven),
                 *Assumption.RESETS_TO_LATEST.unless(is_in_range),
             )
             resume.skipped = {
-                assumes: to_ranges(matching.source, skipped, Effect.AT_RISK, max_ranges)
+                assumes: to_ranges(matching.source, skipped_positions, Effect.AT_RISK, max_ranges)
             }
 
-    def _list_skipped(self, place: int) -> Array:
-        """Returns the unprocessed records whose copies all lie before a place."""
+    def _count_skipped(self, present_offset: int, mirrored_count: int) -> int | None:
+        """Adds the skipped records of other writers to the mirrored ones. Returns None if a skip may be unseen."""
+        matching = self._matching
+        count = mirrored_count
+        if not self._offsets.has_run_on_target:
+            count += count_wanted(
+                lambda at: matching.target_states[at] == CopyState.FOREIGN,
+                start=matching.first_foreign,
+                stop=matching.target.locate(present_offset),
+            )
+        is_unmatched = (
+            not self._are_older_processed or self._placement is Placement.IDENTICAL_RECORDS
+        )
+        if is_unmatched and present_offset > self._translated_offset and not count:
+            return None
+        return count
+
+    def _list_skipped(self, target_position: int) -> Array:
+        """Returns the source positions of the unprocessed records whose copies all lie before a target position."""
         matching = self._matching
 
         def is_skipped(block: slice) -> Array:
             copies = matching.last_copies[block]
             is_mirrored = matching.source_states[block] == CopyState.MIRRORED
-            return np.asarray(is_mirrored & (copies != ABSENT) & (copies < place))
+            return np.asarray(is_mirrored & (copies != ABSENT) & (copies < target_position))
 
-        return select(is_skipped, matching.reached, self._position)
+        return select(is_skipped, start=self._source_position, stop=matching.reached)
 
-    def _is_skip_proven(self, skipped: Array, place: int) -> bool:
+    def _is_skip_proven(self, skipped_positions: Array, target_position: int) -> bool:
         source = self._matching.source
         target = self._matching.target
         is_exact = (
-            self._placement is Placement.EXACT and not self._count_repeats(self._offset).least
+            self._placement is Placement.EXACT
+            and not self._count_repeats(self._translated_offset).least
         )
 
         def is_certain(block: slice) -> Array:
             """What looks like the copy of a retry can be that of its aborted attempt."""
-            hashes = source.hashes.values[skipped[block]]
-            is_missed = is_exact | ~target.hashes.contains(hashes, place)
+            hashes = source.hashes.values[skipped_positions[block]]
+            is_missed = is_exact | ~target.hashes.contains(hashes, target_position)
             return np.asarray(is_missed & ~source.aborted.contains(hashes))
 
-        return not self._matching.is_guessed and find_first(is_certain, len(skipped)) < len(skipped)
+        count = len(skipped_positions)
+        return not self._matching.is_guessed and find_first(is_certain, count) < count

@@ -8,6 +8,7 @@ import pytest
 from pipeline.cluster.messages import ListedGroup, Refusal
 from pipeline.mirror import group_texts
 from schemas.codes import OFFSETS_TOPIC
+from schemas.mirror import MIRROR_OFFSET
 from tests.mirror.clusters import HidingCluster
 from tests.support import builders
 from tests.support.archives import unpack_archive
@@ -18,6 +19,19 @@ pytestmark = pytest.mark.slow
 def count_file_repeats(world):
     counts = world.group["counts"]
     return counts["resume_repeated_count"], counts["resume_max_repeated_count"]
+
+
+def test_the_worked_example_of_the_module_resumes(world):
+    world.east.write("pay", "old " * 10 + "| a -x b c d")
+    world.west.write("east.pay", "old " * 20 + "| a b c b c d")
+    for present_offset in (22, 24, 25):
+        world.east.commit(f"at-{present_offset}", "pay", 13)
+        world.west.commit(f"at-{present_offset}", "east.pay", present_offset)
+    world.compare("--topics", "pay")
+    assert {
+        row["group_id"]: (row["resume_offset"], row["repeated_count"], row["skipped_count"])
+        for row in world.run.read(MIRROR_OFFSET)
+    } == {"at-22": (24, 2, 0), "at-24": (24, 0, 0), "at-25": (24, 0, 1)}
 
 
 def test_a_two_way_mirror_places_the_group_in_the_original(world):
