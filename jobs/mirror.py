@@ -12,7 +12,7 @@ from jobs import failures, lock
 from jobs import run as audit_job
 from jobs.messages import print_message
 from jobs.progress import StageCallback, show_progress
-from pipeline.mirror import terminal
+from pipeline.mirror.report import terminal
 from pipeline.mirror.stored_runs import StoredMirrorRun, open_stored_run
 from pipeline.model.errors import UsageError
 from pipeline.report.screen import make_console
@@ -26,7 +26,7 @@ from schemas.mirror import WRITTEN_TABLES
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from pipeline.mirror.opening import OpenedSides
+    from pipeline.mirror.clusters.opening import OpenedSides
 
 
 def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
@@ -43,7 +43,8 @@ def execute(
     config: Config, wait_s: float, spark: SparkSession | Sequence[str], *, with_ui: bool = False
 ) -> StoredMirrorRun:
     """Compares the sides under the output's lock. `spark` is a session, or options for spark-submit."""
-    from pipeline.mirror.opening import open_sides  # `show` needs neither Spark nor Kafka's client.
+    # `show` needs neither Spark nor Kafka's client.
+    from pipeline.mirror.clusters.opening import open_sides
     from pipeline.run.start import check_same_cluster
 
     _check_settings(config)

@@ -11,7 +11,8 @@ import pyarrow as pa
 from jobs import mirror as mirror_job
 from kafka_transaction_audit.results import Answer, Rows, convert_rows, render
 from kafka_transaction_audit.runs import Place, build_config, resolve_place
-from pipeline.mirror import resume_files, terminal
+from pipeline.mirror.report import terminal
+from pipeline.mirror.results import resume_files
 from pipeline.mirror.stored_runs import StoredMirrorRun
 from pipeline.model.errors import UsageError
 from pipeline.model.verdict import Verdict

@@ -11,15 +11,15 @@ from operator import itemgetter
 from pipeline.detect.mirror import CODE
 from pipeline.gate.policy import is_failing, suppress
 from pipeline.gate.unproven import fails_if_proven
-from pipeline.mirror import findings as rules
-from pipeline.mirror import limits, resume_files, summary
-from pipeline.mirror.comparison import MirrorComparison, compare_sides
-from pipeline.mirror.group_summary import summarise_groups
-from pipeline.mirror.metrics import format_mirror_metrics
-from pipeline.mirror.opening import SCRATCH, BeginStage, OpenedSides, fetch_sides
-from pipeline.mirror.page import render_page_files
-from pipeline.mirror.previous_run import note_changes
-from pipeline.mirror.rows import list_offset_rows, to_partition_row
+from pipeline.mirror.clusters.opening import SCRATCH, BeginStage, OpenedSides, fetch_sides
+from pipeline.mirror.compare.comparison import MirrorComparison, compare_sides
+from pipeline.mirror.compare.previous_run import note_changes
+from pipeline.mirror.report.metrics import format_mirror_metrics
+from pipeline.mirror.report.page import render_page_files
+from pipeline.mirror.results import findings as rules
+from pipeline.mirror.results import limits, resume_files, summary
+from pipeline.mirror.results.group_summary import summarise_groups
+from pipeline.mirror.results.rows import list_offset_rows, to_partition_row
 from pipeline.mirror.stored_runs import StoredMirrorRun, list_stored_runs
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows

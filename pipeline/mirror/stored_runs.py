@@ -22,7 +22,7 @@ from schemas.mirror import Placement
 from schemas.table import Table
 
 if TYPE_CHECKING:
-    from pipeline.mirror.summary import MirrorSummary
+    from pipeline.mirror.results.summary import MirrorSummary
 
 
 @dataclass(frozen=True)

@@ -13,8 +13,8 @@ from jobs import mirror as mirror_job
 from pipeline.cluster.fetch import audit_input, plan
 from pipeline.cluster.fetch import cluster as fetch
 from pipeline.cluster.messages import ListedGroup, Refusal, TopicPartition, Unreachable
-from pipeline.mirror import live_logs
 from pipeline.mirror.audit import audit_mirror
+from pipeline.mirror.records import live_logs
 from pipeline.wire.sidecars.visit_file import Visit
 from schemas.codes import OFFSETS_TOPIC
 from tests.fetch.served import Log, Served

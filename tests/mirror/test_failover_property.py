@@ -7,8 +7,8 @@ from unittest import mock
 import pytest
 
 import kafka_transaction_audit as kta
-from pipeline.mirror import pairs
-from pipeline.mirror.group_texts import describe_file
+from pipeline.mirror.compare import pairs
+from pipeline.mirror.report.group_texts import describe_file
 from tests.mirror.clusters import TextCluster, copy_both, run_tasks_here, serve
 from tests.mirror.model import DISTINCT, Migration
 from tests.support import builders

@@ -7,7 +7,8 @@ import numpy as np
 import pytest
 
 import kafka_transaction_audit as kta
-from pipeline.mirror import by_order, sequences
+from pipeline.mirror.align import by_order
+from pipeline.mirror.records import sequences
 from tests.mirror.clusters import TextCluster, copy_both, run_tasks_here
 
 _BITS = random.Random(1).choices("01", k=300)

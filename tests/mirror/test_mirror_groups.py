@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from pipeline.cluster.messages import ListedGroup, Refusal
-from pipeline.mirror import group_texts
+from pipeline.mirror.report import group_texts
 from schemas.codes import OFFSETS_TOPIC
 from schemas.mirror import MIRROR_OFFSET
 from tests.mirror.clusters import HidingCluster

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 import pytest
 
 import kafka_transaction_audit as kta
-from pipeline.mirror.rows import COUNTS
+from pipeline.mirror.results.rows import COUNTS
 from tests.mirror.clusters import TextCluster, copy_both
 from tests.mirror.model import DISTINCT, Case
 from tests.support.counts import choose_count

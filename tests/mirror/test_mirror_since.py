@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.mirror import pairs
+from pipeline.mirror.compare import pairs
 from tests.support import builders
 
 pytestmark = pytest.mark.slow

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 
-from pipeline.mirror.comparison import MirrorComparison, is_source_current
-from pipeline.mirror.matching import CopyState
-from pipeline.mirror.partitions import PairResult
+from pipeline.mirror.align.matching import CopyState
+from pipeline.mirror.compare.comparison import MirrorComparison, is_source_current
+from pipeline.mirror.compare.partitions import PairResult
 from pipeline.model.finding import MINOR, Finding
 from pipeline.model.text import format_count
 from pipeline.report.words import join_some

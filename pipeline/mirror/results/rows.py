@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pipeline.mirror.comparison import MirrorComparison
-from pipeline.mirror.matching import CopyState
-from pipeline.mirror.partitions import PairResult
+from pipeline.mirror.align.matching import CopyState
+from pipeline.mirror.compare.comparison import MirrorComparison
+from pipeline.mirror.compare.partitions import PairResult
 from pipeline.report.words import Row
 from schemas.mirror import PairStatus
 

@@ -8,10 +8,18 @@ from __future__ import annotations
 
 import numpy as np
 
-from pipeline.mirror.alignment import CopiedStretch
-from pipeline.mirror.logs import HashedLog, Outcome
-from pipeline.mirror.matching import CopyState, ForwardMatching, Weighed
-from pipeline.mirror.sequences import ABSENT, Hashes, find_first, find_last, number, spill, split
+from pipeline.mirror.align.alignment import CopiedStretch
+from pipeline.mirror.align.matching import CopyState, ForwardMatching, Weighed
+from pipeline.mirror.records.logs import HashedLog, Outcome
+from pipeline.mirror.records.sequences import (
+    ABSENT,
+    Hashes,
+    find_first,
+    find_last,
+    number,
+    spill,
+    split,
+)
 from pipeline.model.assumptions import Assumption
 from pipeline.wire.arrays import Array
 from schemas.mirror import Placement

@@ -21,10 +21,15 @@ from pipeline.cluster.messages import Unreachable
 from pipeline.inputs.fetch_rate import count_payload_tasks, count_readers
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER
 from pipeline.inputs.plan import build_plan
-from pipeline.mirror.asked_groups import AskedGroups, ask_groups, list_groups, shows_offsets_topic
-from pipeline.mirror.live_logs import LiveLog
-from pipeline.mirror.sides import MirrorSide
-from pipeline.mirror.topics import TopicPairs, pair_topics
+from pipeline.mirror.clusters.asked_groups import (
+    AskedGroups,
+    ask_groups,
+    list_groups,
+    shows_offsets_topic,
+)
+from pipeline.mirror.clusters.sides import MirrorSide
+from pipeline.mirror.clusters.topics import TopicPairs, pair_topics
+from pipeline.mirror.records.live_logs import LiveLog
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster, Selection

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import TypedDict
 
-from pipeline.mirror.comparison import MirrorComparison
-from pipeline.mirror.group_summary import GroupSummary
-from pipeline.mirror.matching import CopyState
-from pipeline.mirror.rows import COUNTS, Counts, add_up
-from pipeline.mirror.sides import MirrorSide
+from pipeline.mirror.align.matching import CopyState
+from pipeline.mirror.clusters.sides import MirrorSide
+from pipeline.mirror.compare.comparison import MirrorComparison
+from pipeline.mirror.results.group_summary import GroupSummary
+from pipeline.mirror.results.rows import COUNTS, Counts, add_up
 from pipeline.model.grouping import group_rows
 from pipeline.model.summary import SuppressionUsage
 from pipeline.report.words import Row

@@ -8,10 +8,10 @@ from dataclasses import replace
 from pipeline.detect import mirror as classes
 from pipeline.gold.finding_lists import sort_by_severity
 from pipeline.gold.findings import complete_finding
-from pipeline.mirror.comparison import MirrorComparison, is_source_current
-from pipeline.mirror.matching import CopyState
-from pipeline.mirror.partitions import PairResult
-from pipeline.mirror.ranges import RangesByAssumptions
+from pipeline.mirror.align.matching import CopyState
+from pipeline.mirror.align.ranges import RangesByAssumptions
+from pipeline.mirror.compare.comparison import MirrorComparison, is_source_current
+from pipeline.mirror.compare.partitions import PairResult
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, MAJOR, MINOR, Finding

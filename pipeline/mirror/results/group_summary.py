@@ -7,11 +7,11 @@ from operator import itemgetter
 from typing import NamedTuple, TypedDict
 
 from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
-from pipeline.mirror import resume_files
-from pipeline.mirror.comparison import MirrorComparison, is_source_current
-from pipeline.mirror.matching import CopyState
-from pipeline.mirror.partitions import PairResult
-from pipeline.mirror.rows import Counts, add_up
+from pipeline.mirror.align.matching import CopyState
+from pipeline.mirror.compare.comparison import MirrorComparison, is_source_current
+from pipeline.mirror.compare.partitions import PairResult
+from pipeline.mirror.results import resume_files
+from pipeline.mirror.results.rows import Counts, add_up
 from pipeline.model.grouping import group_rows
 from pipeline.replay.application import has_repartition_name
 from pipeline.report.words import Row, join_some

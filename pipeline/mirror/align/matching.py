@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.mirror.logs import HashedLog
-from pipeline.mirror.sequences import ABSENT, find_first, find_last
+from pipeline.mirror.records.logs import HashedLog
+from pipeline.mirror.records.sequences import ABSENT, find_first, find_last
 from pipeline.model.assumptions import Assumption
 from pipeline.wire.arrays import Array
 from schemas.mirror import Placement

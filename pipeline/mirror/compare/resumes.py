@@ -32,11 +32,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.mirror.by_order import OrderMatching
-from pipeline.mirror.logs import Outcome
-from pipeline.mirror.matching import CopyState, ForwardMatching, Matching
-from pipeline.mirror.ranges import RangesByAssumptions, to_ranges
-from pipeline.mirror.sequences import ABSENT, count_wanted, find_first, number, select
+from pipeline.mirror.align.by_order import OrderMatching
+from pipeline.mirror.align.matching import CopyState, ForwardMatching, Matching
+from pipeline.mirror.align.ranges import RangesByAssumptions, to_ranges
+from pipeline.mirror.records.logs import Outcome
+from pipeline.mirror.records.sequences import ABSENT, count_wanted, find_first, number, select
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.wire.arrays import Array

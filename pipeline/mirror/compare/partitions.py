@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from pipeline.mirror.matching import CopyState, ForwardMatching, Matching
-from pipeline.mirror.pairs import LogPair, PairOptions, match_pair
-from pipeline.mirror.ranges import EFFECTS, RangesByAssumptions, list_faults
-from pipeline.mirror.resumes import Resume, find_resume
-from pipeline.mirror.sequences import split
+from pipeline.mirror.align.matching import CopyState, ForwardMatching, Matching
+from pipeline.mirror.align.ranges import EFFECTS, RangesByAssumptions, list_faults
+from pipeline.mirror.compare.pairs import LogPair, PairOptions, match_pair
+from pipeline.mirror.compare.resumes import Resume, find_resume
+from pipeline.mirror.records.sequences import split
 from pipeline.model.errors import AuditError
 from pipeline.wire.arrays import Array
 from schemas.mirror import PairStatus

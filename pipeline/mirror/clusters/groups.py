@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 
 from pipeline.coverage.fetches.fetched_copies import list_notes
 from pipeline.inputs.served_offsets import NO_OFFSET
-from pipeline.mirror.asked_groups import AskedGroups
-from pipeline.mirror.logs import MirrorLog, Outcome, UnreadableLog
-from pipeline.mirror.reader import LogReader
-from pipeline.mirror.sides import MirrorSide
+from pipeline.mirror.clusters.asked_groups import AskedGroups
+from pipeline.mirror.clusters.sides import MirrorSide
+from pipeline.mirror.records.logs import MirrorLog, Outcome, UnreadableLog
+from pipeline.mirror.records.reader import LogReader
 from pipeline.mirror.tasks import run_balanced
 from pipeline.settings.patterns import fits
 from pipeline.wire.errors import WireError

@@ -9,10 +9,10 @@ from operator import attrgetter
 
 import numpy as np
 
-from pipeline.mirror.alignment import CopiedStretch, list_stretches
-from pipeline.mirror.logs import HashedLog, Outcome
-from pipeline.mirror.matching import CopyState, ForwardMatching, Weighed
-from pipeline.mirror.sequences import (
+from pipeline.mirror.align.alignment import CopiedStretch, list_stretches
+from pipeline.mirror.align.matching import CopyState, ForwardMatching, Weighed
+from pipeline.mirror.records.logs import HashedLog, Outcome
+from pipeline.mirror.records.sequences import (
     ABSENT,
     Hashes,
     fill,

@@ -11,15 +11,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 
-from pipeline.mirror.groups import SideGroups, read_side_groups
-from pipeline.mirror.logs import MirrorLog
-from pipeline.mirror.matching import CopyState
-from pipeline.mirror.pairs import LogPair, PairOptions
-from pipeline.mirror.partitions import PairResult, compare_pair
-from pipeline.mirror.resumes import GroupOffsets
-from pipeline.mirror.sides import MirrorSide
+from pipeline.mirror.align.matching import CopyState
+from pipeline.mirror.clusters.groups import SideGroups, read_side_groups
+from pipeline.mirror.clusters.sides import MirrorSide
+from pipeline.mirror.clusters.topics import TopicPairs
+from pipeline.mirror.compare.pairs import LogPair, PairOptions
+from pipeline.mirror.compare.partitions import PairResult, compare_pair
+from pipeline.mirror.compare.resumes import GroupOffsets
+from pipeline.mirror.records.logs import MirrorLog
 from pipeline.mirror.tasks import run_balanced
-from pipeline.mirror.topics import TopicPairs
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise
 from pipeline.replay.application import has_repartition_name

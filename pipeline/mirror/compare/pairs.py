@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from pipeline.mirror.backwards import BackwardMatching
-from pipeline.mirror.by_key import KeyMatching
-from pipeline.mirror.by_order import OrderMatching
-from pipeline.mirror.hashing import RecordHasher, prefer_timestamps
-from pipeline.mirror.logs import HashedLog, MirrorLog
-from pipeline.mirror.matching import CopyState, ForwardMatching, Matching
-from pipeline.mirror.reader import LogReader, read_later_keys
-from pipeline.mirror.resumes import GroupOffsets
-from pipeline.mirror.sequences import find_first
+from pipeline.mirror.align.backwards import BackwardMatching
+from pipeline.mirror.align.by_key import KeyMatching
+from pipeline.mirror.align.by_order import OrderMatching
+from pipeline.mirror.align.matching import CopyState, ForwardMatching, Matching
+from pipeline.mirror.compare.resumes import GroupOffsets
+from pipeline.mirror.records.hashing import RecordHasher, prefer_timestamps
+from pipeline.mirror.records.logs import HashedLog, MirrorLog
+from pipeline.mirror.records.reader import LogReader, read_later_keys
+from pipeline.mirror.records.sequences import find_first
 from pipeline.wire.arrays import Array
 
 CONTEXT_OFFSETS = 100

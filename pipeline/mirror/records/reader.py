@@ -12,9 +12,9 @@ import numpy as np
 import pyarrow as pa
 
 from pipeline.ingest.read_file import scan_part
-from pipeline.mirror.hashing import RecordHasher, add_timestamps
-from pipeline.mirror.logs import HashedLog, MirrorLog, Outcome, UnreadableLog
-from pipeline.mirror.sequences import Hashes, map_file, spill
+from pipeline.mirror.records.hashing import RecordHasher, add_timestamps
+from pipeline.mirror.records.logs import HashedLog, MirrorLog, Outcome, UnreadableLog
+from pipeline.mirror.records.sequences import Hashes, map_file, spill
 from pipeline.records.events import Uncommitted
 from pipeline.replay.next_marker import UNKNOWN, BatchHeaders, BatchOutcomes, OutcomeTracker
 from pipeline.silver.record_reader import read_chunks

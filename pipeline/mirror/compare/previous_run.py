@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pipeline.mirror.comparison import MirrorComparison
-from pipeline.mirror.partitions import PairResult
+from pipeline.mirror.compare.comparison import MirrorComparison
+from pipeline.mirror.compare.partitions import PairResult
 from pipeline.report.words import Row
 from schemas.mirror import PairStatus
 

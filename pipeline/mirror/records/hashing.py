@@ -9,8 +9,8 @@ import numpy as np
 import pyarrow as pa
 from pandas.util import hash_array
 
-from pipeline.mirror.logs import HashedLog
-from pipeline.mirror.sequences import ABSENT, Hashes, count_equal, find_first, find_last
+from pipeline.mirror.records.logs import HashedLog
+from pipeline.mirror.records.sequences import ABSENT, Hashes, count_equal, find_first, find_last
 from pipeline.wire.arrays import Array
 from pipeline.wire.record_arrays import RecordArrays, locate_headers
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rich.cells import cell_len, chop_cells
 from rich.console import Console
 
-from pipeline.mirror import group_texts, texts
+from pipeline.mirror.report import group_texts, texts
 from pipeline.mirror.stored_runs import StoredMirrorRun
 from pipeline.model.advice import Step
 from pipeline.model.errors import UsageError
@@ -24,7 +24,7 @@ from pipeline.storage import store
 from schemas.mirror import MIRROR_OFFSET, MIRROR_PARTITION
 
 if TYPE_CHECKING:
-    from pipeline.mirror.group_summary import GroupSummary
+    from pipeline.mirror.results.group_summary import GroupSummary
 
 MAX_ROWS = 6
 _MIN_ID_LENGTH = 6

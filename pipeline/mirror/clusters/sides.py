@@ -12,9 +12,9 @@ from pipeline.coverage.copied_log import find_planned_start
 from pipeline.coverage.fetches.fetched_copies import find_partition_counts, list_notes
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan, Replica
-from pipeline.mirror.asked_groups import AskedGroups
-from pipeline.mirror.live_logs import LiveLog
-from pipeline.mirror.logs import MirrorLog
+from pipeline.mirror.clusters.asked_groups import AskedGroups
+from pipeline.mirror.records.live_logs import LiveLog
+from pipeline.mirror.records.logs import MirrorLog
 from pipeline.model.grouping import group_rows
 
 _POLICY = "cleanup.policy"

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from pipeline.mirror.matching import CopyState, ForwardMatching, Matching
-from pipeline.mirror.sequences import spill, split
+from pipeline.mirror.align.matching import CopyState, ForwardMatching, Matching
+from pipeline.mirror.records.sequences import spill, split
 from pipeline.wire.arrays import Array
 from schemas.mirror import Placement
 

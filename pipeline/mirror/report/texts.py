@@ -12,8 +12,8 @@ from schemas.gold import CURRENT
 from schemas.mirror import PairStatus, Placement
 
 if TYPE_CHECKING:
-    from pipeline.mirror.group_summary import GroupSummary
-    from pipeline.mirror.summary import MirrorSummary
+    from pipeline.mirror.results.group_summary import GroupSummary
+    from pipeline.mirror.results.summary import MirrorSummary
 
 _TOPIC_COLUMNS = {
     "Mirrored": "mirrored_count",

@@ -6,9 +6,9 @@ from collections import defaultdict
 
 import numpy as np
 
-from pipeline.mirror.logs import HashedLog
-from pipeline.mirror.matching import CopyState, ForwardMatching, Weighed
-from pipeline.mirror.sequences import select
+from pipeline.mirror.align.matching import CopyState, ForwardMatching, Weighed
+from pipeline.mirror.records.logs import HashedLog
+from pipeline.mirror.records.sequences import select
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.wire.arrays import Array

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from pipeline.mirror.resume_files import ADMIN_LOGIN, FOLDER
+from pipeline.mirror.report.texts import Grid, format_counts
+from pipeline.mirror.results.resume_files import ADMIN_LOGIN, FOLDER
 from pipeline.mirror.stored_runs import StoredMirrorRun
-from pipeline.mirror.texts import Grid, format_counts
 from pipeline.model.advice import Step, number_steps
 from pipeline.model.text import format_count
 from pipeline.report.words import Row, join_some, spell_out
@@ -15,8 +15,8 @@ from pipeline.storage import store
 from schemas.mirror import Placement
 
 if TYPE_CHECKING:
-    from pipeline.mirror.group_summary import GroupSummary
-    from pipeline.mirror.summary import MirrorSummary
+    from pipeline.mirror.results.group_summary import GroupSummary
+    from pipeline.mirror.results.summary import MirrorSummary
 
 PLACEMENTS = {
     Placement.REPEATED_RECORDS: "The mirror has repeated or reordered records after its place, so it gets some again.",

@@ -6,7 +6,7 @@ from operator import itemgetter
 
 from markupsafe import Markup
 
-from pipeline.mirror import group_texts, texts
+from pipeline.mirror.report import group_texts, texts
 from pipeline.mirror.stored_runs import StoredMirrorRun
 from pipeline.model.grouping import group_rows
 from pipeline.report.examples import pick_examples

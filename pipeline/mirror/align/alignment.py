@@ -16,8 +16,8 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.mirror.logs import HashedLog, LogView
-from pipeline.mirror.sequences import count_equal, find_first
+from pipeline.mirror.records.logs import HashedLog, LogView
+from pipeline.mirror.records.sequences import count_equal, find_first
 from pipeline.wire.arrays import Array
 
 _get_length = attrgetter("length")

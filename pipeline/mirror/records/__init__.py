@@ -1,0 +1,1 @@
+"""Reads one partition of one side into arrays of hashes. Begin to read at `logs.py`."""

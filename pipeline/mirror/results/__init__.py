@@ -1,0 +1,1 @@
+"""Turns a comparison into findings, doubts, rows, the summary and the resume files."""
