@@ -9,6 +9,9 @@ first marker that is left and fits. If that leaves one without a marker, no othe
     C 0.0   A 30    C 60         C 0.1   C 60          the abort has no marker, which needs no clock
     C 0.0   C 0.5   C 0.9        C 0.1   C 0.6         a marker is missing, but it is not known whose
     C 0.0   C 30    C 60         C 0.1   C 0.2   C 60  the second has no marker, unless a clock was wrong
+
+A transaction that is left without a marker is *unserved*. That alone proves nothing: its marker may still be on its
+way, or an earlier transaction may have taken it. So the count tells missing markers from suspected ones (`_Shortage`).
 """
 
 from __future__ import annotations
@@ -28,13 +31,35 @@ from pipeline.replay.markers.labels import MarkerStatus, MissingSign
 from pipeline.replay.markers.partition import PartitionHistory
 
 
+class _Shortage(NamedTuple):
+    """The result for one producer, as rows of `partition.expected`. No transaction is in both sets.
+
+    Attributes:
+        missing: The count proves that these transactions have no marker.
+        suspected: The markers are too few or in another order, and these transactions may be the ones without any.
+    """
+
+    missing: set[int]
+    suspected: set[int]
+
+
 def count_markers(partition: PartitionHistory) -> None:
-    """Sets the status or a sign for each transaction for which no marker is left."""
-    markers = partition.markers
+    """Sets the status or a sign for each transaction for which no marker is left. No other step changes anything."""
     is_questioned = _find_questioned(partition)
     if not is_questioned.any():
         return
-    is_counted = is_questioned | _find_timely_matches(partition)
+    for producer in _list_producers(partition, is_questioned):
+        shortage = producer.find_shortage()
+        for row in shortage.missing:
+            partition.is_doubtful[row] = False
+            partition.set_status(row, producer.make_judge(row))
+        for row in shortage.suspected:
+            partition.signs[row] = MissingSign.MARKER_COUNT
+
+
+def _list_producers(partition: PartitionHistory, is_questioned: Mask) -> Iterator[_ProducerCount]:
+    """Yields the producers with markers and a questioned transaction, unless one of their markers is unreadable."""
+    markers = partition.markers
     is_unreadable = (markers.type == NONE) & (
         markers.offset >= partition.coverage.history_start_offset
     )
@@ -42,13 +67,20 @@ def count_markers(partition: PartitionHistory) -> None:
         partition.expected.producer_id[is_questioned], markers.producer_id[is_unreadable]
     )
     involved = np.flatnonzero(np.isin(markers.producer_id, producer_ids))
-    make_judge = partition.prepare_judges()
+    is_counted = is_questioned | _find_timely_matches(partition)
+    is_untimed = partition.alignment.is_untimed | (markers.ms == NONE)
     do_clocks_agree = not partition.is_off_clock.any()
+    make_judge = partition.prepare_judges()
     for group in group_row_numbers(markers.producer_id[involved]):
         own = involved[group]
         rows = partition.select_by_producer(markers.producer_id[own[0]])
-        _Count(partition, own, rows[is_counted[rows]], is_questioned, make_judge).check(
-            do_clocks_agree=do_clocks_agree
+        yield _ProducerCount(
+            alignment=partition.alignment,
+            markers=own,
+            rows=rows[is_counted[rows]],
+            questioned=rows[is_questioned[rows]],
+            has_clock=do_clocks_agree and not is_untimed[own].any(),
+            make_judge=make_judge,
         )
 
 
@@ -87,65 +119,76 @@ def _find_timely_matches(partition: PartitionHistory) -> Mask:
     return is_timely
 
 
-class _Count(NamedTuple):
-    """All markers of one producer, and the transactions that need them, both in order."""
+class _ProducerCount(NamedTuple):
+    """The markers and transactions of one producer, as row numbers in the order of their logs.
 
-    partition: PartitionHistory
+    Attributes:
+        rows: The transactions that need a marker.
+        questioned: Those of `rows` whose marker is neither found nor missing. The others have a timely match.
+        has_clock: The times of all markers can be compared with those of the coordinator.
+    """
+
+    alignment: Alignment
     markers: Longs
     rows: Longs
-    is_questioned: Mask
+    questioned: Longs
+    has_clock: bool
     make_judge: Callable[[int], MarkerJudge]
 
-    def check(self, *, do_clocks_agree: bool) -> None:
-        partition = self.partition
-        alignment = partition.alignment
-        is_untimed = alignment.is_untimed[self.markers] | (
-            partition.markers.ms[self.markers] == NONE
-        )
-        has_clock = do_clocks_agree and not is_untimed.any()
-        earliest = assign_markers(alignment, self.markers, self.rows, has_clock=has_clock)
-        unserved = self.rows[earliest < 0].tolist()
-        due = [row for row in unserved if self.make_judge(row).is_due()]
-        proven = set(self._select_proven(due, has_clock=has_clock)) if due else set()
-        for row in proven:
-            partition.is_doubtful[row] = False
-            partition.set_status(row, self.make_judge(row))
-        overtaken = [row for row in unserved[:1] if has_clock and self._is_overtaken(row)]
-        questioned = self.rows[self.is_questioned[self.rows]]
-        offsets = partition.expected.transaction_offset
-        for row in {*due, *overtaken} - proven:
-            # If it has a match, a questioned transaction before it has taken its marker.
-            count = bisect_right(questioned, offsets[row], key=offsets.item)
-            if count and questioned[count - 1] not in proven:
-                partition.signs[questioned[count - 1]] = MissingSign.MARKER_COUNT
+    def find_shortage(self) -> _Shortage:
+        assigned = assign_markers(self.alignment, self.markers, self.rows, has_clock=self.has_clock)
+        unserved = self.rows[assigned < 0].tolist()
+        if not unserved:
+            return _Shortage(missing=set(), suspected=set())
+        overdue = self._select_due(unserved)
+        missing = self._select_proven(overdue)
+        unproven = set(overdue) - missing
+        # A marker that is not due yet can only be suspected.
+        if unserved[0] not in overdue and self.has_clock and self._is_overtaken(unserved[0]):
+            unproven.add(unserved[0])
+        return _Shortage(missing, suspected=self._find_suspects(unproven) - missing)
 
-    def _select_proven(self, unserved: list[int], *, has_clock: bool) -> Iterator[int]:
+    def _select_due(self, rows: list[int]) -> list[int]:
+        """Returns the transactions whose markers have to be among those that were read."""
+        return [row for row in rows if self.make_judge(row).is_due()]
+
+    def _select_proven(self, overdue: list[int]) -> set[int]:
         """The number of markers has to prove that so many are missing. The times only say whose they are."""
-        alignment = self.partition.alignment
-        due = np.array([row for row in self.rows.tolist() if self.make_judge(row).is_due()])
-        keys = dict(zip(due.tolist(), zip(*alignment.expected.get_keys(due))))
+        if not overdue:
+            return set()
+        alignment = self.alignment
+        due = self._select_due(self.rows.tolist())
+        keys = dict(zip(due, zip(*alignment.expected.get_keys(np.array(due)))))
         marker_counts = Counter(zip(*alignment.markers.get_keys(self.markers)))
         lacking_counts = Counter(keys.values()) - marker_counts
-        unserved_counts = Counter(keys[row] for row in unserved)
-        has_marker_in_time = alignment.pair(self.markers, np.array(unserved)).has_marker(
+        overdue_counts = Counter(keys[row] for row in overdue)
+        has_marker_in_time = alignment.pair(self.markers, np.array(overdue)).has_marker(
             any_outcome=True
         )
-        for row, has_candidate in zip(unserved, has_marker_in_time, strict=True):
+        proven = set()
+        for row, has_candidate in zip(overdue, has_marker_in_time, strict=True):
             key = keys[row]
-            is_located = (has_clock and not has_candidate) or not marker_counts[key]
-            if (
-                is_located
-                and unserved_counts[key] <= lacking_counts[key]
-                and alignment.first_marker[row] < 0
-            ):
-                yield row
+            are_so_many_lacking = overdue_counts[key] <= lacking_counts[key]
+            is_located = (self.has_clock and not has_candidate) or not marker_counts[key]
+            if are_so_many_lacking and is_located and alignment.first_marker[row] < 0:
+                proven.add(row)
+        return proven
+
+    def _find_suspects(self, unserved: set[int]) -> set[int]:
+        """Returns the last questioned transaction at or before each unserved one.
+
+        If an unserved transaction has a timely match, a questioned transaction before it has taken that marker.
+        """
+        offsets = self.alignment.expected.transaction_offset
+        counts = (bisect_right(self.questioned, offsets[row], key=offsets.item) for row in unserved)
+        return {self.questioned.item(count - 1) for count in counts if count}
 
     def _is_overtaken(self, row: int) -> bool:
         """Whether a later transaction has its marker, so that this one's cannot still be on its way.
 
         A later marker with its own epoch and outcome may be its own, on a clock that has jumped.
         """
-        alignment = self.partition.alignment
+        alignment = self.alignment
         markers, expected = alignment.markers, alignment.expected
         later = self.markers[markers.ms[self.markers] >= expected.prepare_ms[row]]
         if not len(later):
