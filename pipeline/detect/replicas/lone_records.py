@@ -15,6 +15,7 @@ from pipeline.detect.replicas.pairs import LOGS, PAIRS, ComparedLog, LogPair, li
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
 from pipeline.replay.cluster_history import PartitionState
+from pipeline.replay.next_marker import format_next_marker
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -74,14 +75,15 @@ _KEPT_BY_CLEANER = _build_query(
 
 _LAST_OF_KEY = _build_query(
     {
-        "commits": """SELECT *,
-            min(marker) OVER (PARTITION BY replica_id, producer_id ORDER BY base_offset DESC) AS ending
+        # This asks what a replica serves, so the markers that a cleaner has emptied are left out.
+        "commits": f"""SELECT *,
+            {format_next_marker("replica_id", "marker")} AS ending
         FROM (
             SELECT replica_id, producer_id, base_offset, array(group_id, topic, string(partition)) AS key,
                 value_version, is_transactional, NULL AS marker
-            FROM {offset_commit}
+            FROM {{offset_commit}}
             UNION ALL SELECT replica_id, producer_id, base_offset, NULL, NULL, true, struct(base_offset, control_type)
-            FROM {batch} WHERE control_type IS NOT NULL
+            FROM {{batch}} WHERE control_type IS NOT NULL
         ) WHERE :logs""",
         "newest": f"""SELECT replica_id, key, max(base_offset) AS any_offset,
             max(if(counts, struct(base_offset, base_offset AS last_offset, value_version), NULL)) AS own
