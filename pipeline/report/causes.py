@@ -6,7 +6,7 @@ Each finding keeps its own id. Reports begin with the one whose advice removes t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import Any
 
 from pipeline.detect import delivery, get_class, get_detector, hanging_transaction
@@ -19,46 +19,18 @@ from pipeline.detect.replicas.classes import (
     TRUNCATED_LOG,
 )
 from pipeline.detect.served_offset import POSSIBLY_USED, STILL_SERVED
-from pipeline.model.finding import MAJOR, MINOR, Finding
+from pipeline.model.finding import MAJOR, MINOR, ClassName, Finding
 from schemas.gold import CURRENT, SEVERITIES
+
+_WithCause = tuple[Finding, Finding | None]
 
 
 def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
     """Maps the id of each current finding that has a cause to the id of its root cause, whatever their certainties."""
     first_by_key: dict[Hashable, Finding] = {}
     root_by_effect: dict[str, str] = {}
-    damage_by_group: dict[str | None, Finding] = {}
     truncations: set[Hashable] = set()
-    pairs = list(_pair_with_causes(findings))
-    repeat_by_group = {
-        finding.group_id: finding
-        for finding, _ in reversed(pairs)
-        if finding.is_of(REPEATED_OUTPUT, EXTRA_OUTPUT, delivery.REPEATED)
-        and finding.severity == MAJOR
-    }
-    declared_repeat_by_group = {
-        finding.group_id: finding
-        for finding, _ in reversed(pairs)
-        if finding.is_of(EXTRA_OUTPUT, delivery.REPEATED) and finding.severity == MAJOR
-    }
-    mixed_by_writer = {
-        (finding.partition_name, finding.producer_id): finding
-        for finding, _ in pairs
-        if finding.is_of(SHARED_MARKER)
-    }
-    for finding, cause in pairs:
-        if get_detector(finding.code).is_about_applications and finding.severity == MAJOR:
-            damage_by_group.setdefault(finding.group_id, finding)
-            if finding.is_of(WITHOUT_PLUS_ONE):  # The declaration's check counts the same repeats.
-                cause = cause or declared_repeat_by_group.get(finding.group_id)
-        elif finding.is_of(POSSIBLY_USED):  # Its `cause_rank` puts it after these.
-            cause = damage_by_group.get(finding.group_id)
-        elif finding.is_of(REGRESSED) and finding.severity == MINOR:
-            # A transaction that goes back repeats records, and the other finding counts them.
-            cause = cause or repeat_by_group.get(finding.group_id)
-        elif finding.is_of(TORN, MISSING) and finding.assumes:
-            # It suggests the outcome that the other finding leaves open. Two problems would get two repairs.
-            cause = cause or mixed_by_writer.get((finding.partition_name, finding.producer_id))
+    for finding, cause in _add_related_causes(list(_pair_with_causes(findings))):
         key = get_cause_key(finding)
         if finding.is_of(TRUNCATED_LOG):
             if key in truncations:  # Another leader has truncated the log to the same offset.
@@ -111,7 +83,7 @@ def find_consequences(findings: Iterable[Finding]) -> dict[str, str]:
     }
 
 
-def _pair_with_causes(findings: Iterable[Finding]) -> Iterator[tuple[Finding, Finding | None]]:
+def _pair_with_causes(findings: Iterable[Finding]) -> Iterator[_WithCause]:
     """Yields the current findings, causes first, each with the finding of another detector that causes it."""
     by_place: dict[tuple[Any, ...], list[Finding]] = defaultdict(list)
     by_producer: dict[tuple[str, int | None], list[Finding]] = defaultdict(list)
@@ -132,6 +104,45 @@ def _pair_with_causes(findings: Iterable[Finding]) -> Iterator[tuple[Finding, Fi
             )
         by_producer[finding.code, finding.producer_id].append(finding)
         yield finding, cause
+
+
+def _add_related_causes(pairs: Sequence[_WithCause]) -> Iterator[_WithCause]:
+    """Yields the pairs again, with the causes that only join two findings into one problem of a report."""
+    findings = [finding for finding, _ in pairs]
+    repeat_by_group = _index_first_major(findings, REPEATED_OUTPUT, EXTRA_OUTPUT, delivery.REPEATED)
+    declared_repeat_by_group = _index_first_major(findings, EXTRA_OUTPUT, delivery.REPEATED)
+    mixed_by_writer = {
+        (finding.partition_name, finding.producer_id): finding
+        for finding in findings
+        if finding.is_of(SHARED_MARKER)
+    }
+    damage_by_group: dict[str | None, Finding] = {}
+    for finding, cause in pairs:
+        related = None
+        if get_detector(finding.code).is_about_applications and finding.severity == MAJOR:
+            damage_by_group.setdefault(finding.group_id, finding)
+            if finding.is_of(WITHOUT_PLUS_ONE):  # The declaration's check counts the same repeats.
+                related = declared_repeat_by_group.get(finding.group_id)
+        elif finding.is_of(POSSIBLY_USED):  # Its `cause_rank` puts it after these.
+            cause = damage_by_group.get(finding.group_id)
+        elif finding.is_of(REGRESSED) and finding.severity == MINOR:
+            # A transaction that goes back repeats records, and the other finding counts them.
+            related = repeat_by_group.get(finding.group_id)
+        elif finding.is_of(TORN, MISSING) and finding.assumes:
+            # It suggests the outcome that the other finding leaves open. Two problems would get two repairs.
+            related = mixed_by_writer.get((finding.partition_name, finding.producer_id))
+        yield finding, cause or related
+
+
+def _index_first_major(
+    findings: Sequence[Finding], *classes: ClassName
+) -> dict[str | None, Finding]:
+    """Returns the first major finding of these classes for each group."""
+    return {
+        finding.group_id: finding
+        for finding in reversed(findings)
+        if finding.is_of(*classes) and finding.severity == MAJOR
+    }
 
 
 def _is_about_its_place(finding: Finding) -> bool:
