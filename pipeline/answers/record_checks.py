@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-import pyarrow.compute as pc
-
 from pipeline.answers.answer import Answer, Fact, Part, Uncompared, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.detect.declared_application import COUNTED
@@ -17,7 +15,7 @@ from pipeline.report.applications.view import ApplicationView
 from pipeline.report.scope_text import RECORDS_NOT_CHECKED
 from pipeline.report.words import Row, join_some
 from pipeline.settings.applications import PLACEHOLDERS, read_stored_application
-from pipeline.wire.batch import NO_PRODUCER_ID
+from pipeline.silver.plain_batches import build_plain_filter
 from schemas import bronze
 
 
@@ -54,12 +52,8 @@ def check_idempotence(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Par
     topic = replicas[0]["topic"]
     if topic.startswith("__") or f"records.unique.{topic}" in copy.record_rules:
         return
-    producer_id = pc.field("producer_id")
-    pieces = copy.scan(
-        bronze.BATCH,
-        producer_id.is_null() | (producer_id == NO_PRODUCER_ID),
-        replica_id=[row["replica_id"] for row in replicas],
-    )
+    replica_ids = [row["replica_id"] for row in replicas]
+    pieces = copy.scan(bronze.BATCH, build_plain_filter(), replica_id=replica_ids)
     if count := sum(piece.num_rows for piece in pieces):
         text = (
             f"Producers without idempotence wrote {format_count(count, 'batch', 'batches')} here. Their retries can "

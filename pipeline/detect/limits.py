@@ -19,6 +19,7 @@ from pipeline.model.limits import Limit
 from pipeline.model.query import Query
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
+from pipeline.silver.plain_batches import count_plain_batches
 from pipeline.silver.totals import PARTITION_TOTALS
 from schemas import gold
 from schemas.codes import METADATA_TOPIC
@@ -28,14 +29,6 @@ class _BatchCount(NamedTuple):
     batch_count: int
 
 
-_PLAIN_BATCHES = Query(
-    _BatchCount,
-    """SELECT /*+ BROADCAST(logs) */ count(*) AS batch_count
-    FROM {batch} LEFT SEMI JOIN {logs} AS logs USING (replica_id)
-    WHERE :logs AND (producer_id < 0 OR producer_id IS NULL)""",
-    needs=("batch", "logs"),
-    inputs={"logs": "replica_id bigint"},
-)
 # A marker that the cleaner has emptied has no type in any dump.
 _UNTYPED_MARKERS = Query(
     _BatchCount,
@@ -68,7 +61,7 @@ def count_limits(facts: Facts, findings: Iterable[Finding] = ()) -> dict[str, in
         Limit.UNASKED_COORDINATORS: count_unasked_logs(facts),
         Limit.UNCOMPARED_OFFSETS: count_uncompared_offsets(facts),
         Limit.POSSIBLE_SKIPS: _count_groups_with_possible_skip(facts, findings),
-        Limit.WITHOUT_IDEMPOTENCE: _count_plain_batches(facts, without_unique),
+        Limit.WITHOUT_IDEMPOTENCE: count_plain_batches(facts.select, without_unique),
         Limit.OTHER_REPEATS: len(without_unique) if facts.config.deep else 0,
         Limit.LATE_WRITES: sum(row.undated_commits for row in totals),
         Limit.SEQUENCE_RESTARTS: sum(
@@ -91,12 +84,6 @@ def _select_without_unique(facts: Facts, logs: Iterable[ReplicaFacts]) -> list[R
     """Returns the logs of users' topics whose records the rule `unique` does not check."""
     checked = ",".join(rule.topic for rule in facts.config.gate.records.unique)
     return [log for log in logs if not log.topic.startswith("__") and not fits(log.topic, checked)]
-
-
-def _count_plain_batches(facts: Facts, logs: Iterable[ReplicaFacts]) -> int:
-    """Counts the batches without a producer id."""
-    replica_ids = [(log.replica_id,) for log in logs]
-    return sum(row.batch_count for row in facts.select(_PLAIN_BATCHES, logs=replica_ids))
 
 
 def _count_untyped_markers(facts: Facts, logs: Iterable[ReplicaFacts]) -> int:

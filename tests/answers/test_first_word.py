@@ -169,6 +169,15 @@ def test_only_batches_without_idempotence_lead_to_the_rule_unique(output):
     assert "rule_unique" not in list_codes(ask(checked, "orders"))
 
 
+def test_each_negative_producer_id_means_no_idempotence(tmp_path):
+    rows = build_rows()
+    plain = {"producer_id": -2, "is_transactional": False, "base_offset": 2, "last_offset": 2}
+    rows["replica"][0] |= {"log_end_offset": 3, "high_watermark": 3}
+    rows["entry"].append(rows["entry"][0] | plain)
+    copies = _open(stored_output.write(tmp_path, rows, summary()))
+    assert list_numbers(ask(copies, "orders"), "Producers") == [1]
+
+
 @pytest.mark.parametrize("forgotten", PLACEHOLDERS)
 def test_each_placeholder_is_refused_until_it_is_replaced(tmp_path, forgotten):
     values = {"group": "billing", "outputs": "invoices", "outputs_per_input": "1", "by": "key"}
