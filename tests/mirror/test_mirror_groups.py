@@ -136,6 +136,20 @@ def test_a_released_output_opens_and_its_files_are_not_called_safe(world, tmp_pa
     )
 
 
+def test_the_files_of_release_1_6_stay_safe_and_its_output_goes_on(world, tmp_path):
+    """Release 1.6.0 has written the archive. Never write it with newer code."""
+    unpack_archive(Path(__file__).with_name("output-1.6.0.tar.xz"), tmp_path)
+    for question in ((), ("billing",)):
+        assert world.call("show", *question) == 0
+        assert group_texts.UNSAFE_FILE not in " ".join(world.screen.split())
+    assert (world.files, count_file_repeats(world)) == (
+        {"billing.csv": "east.orders,0,1\n"},
+        (0, 0),
+    )
+    world.east.commit("billing", "orders", 2)
+    assert (world.compare(), world.files) == (0, {"billing.csv": "east.orders,0,2\n"})
+
+
 @pytest.fixture
 def hidden(world):
     """Neither side shows `__consumer_offsets`."""
