@@ -1,10 +1,12 @@
 """Decides for each key of an upserted table whether its row shows the effect of its newest due record.
 
-`newest_records` explains the columns. Of a list of cases, the first one that applies counts.
+`_list_decisions` is the table of all decisions, and `newest_records` explains the columns that it reads. A log is *cut*
+if retention or compaction may have removed records from it.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -23,10 +25,13 @@ class KeyState(StrEnum):
     EXPLAINED = "explained"
     """Something else, which a record that is not decided can have caused."""
     MISSING = "missing"
+    """No row, although the key ends with a value."""
     OUTDATED = "outdated"
+    """The row of an older record."""
     KEPT = "kept"
     """A row from before a delete, unless the key was created again after the copy."""
     UNKNOWN = "unknown"
+    """The row cannot be compared with the record, for example because a version is missing."""
     DISORDERED = "disordered"
     """The versions and the order of first sending disagree about which record is the newest."""
     TIED = "tied"
@@ -52,8 +57,14 @@ HAS_OWN_VERSION = (
 """No record of the key has the version of its row, as if the column rounds it."""
 _IS_CUT = "complete_from > 0"
 _HAS_NEWEST_DATA = "coalesce(row_data, if(is_tied, NULL, shown_data)) = newest.data"
+_OTHERWISE = "true"
 
-_Case = tuple[str, KeyState]
+_Decisions = list[tuple[str | bool, "KeyState | _Decisions"]]
+"""Each line has a condition, and then a state or further lines. The first state whose conditions hold counts.
+
+A condition is SQL about one key, or a bool about the whole pipeline. SQL that gives null does not hold. If none of the
+further lines decides, the search goes on below them.
+"""
 
 
 class InputTraits(NamedTuple):
@@ -80,18 +91,7 @@ class InputTraits(NamedTuple):
 
 def add_states(keys: DataFrame, entry: DeclaredApplication, traits: InputTraits) -> DataFrame:
     """Adds the `state`, which is null without a due record, and the `excuse` that keeps a loss from being proven."""
-    cases: list[_Case] = [
-        ("row_count = 0 AND newest.ends_row", KeyState.APPLIED),
-        (
-            "row_count = 0 AND (last_delete > newest.offset OR newest.may_be_deleted)",
-            KeyState.EXPLAINED,
-        ),
-        *_require("NOT newest.ends_row", _list_truncate_cases() if traits.has_truncates else []),
-        ("row_count = 0", KeyState.MISSING),
-        ("row_offset >= due_end OR shown_offset >= due_end", KeyState.APPLIED),
-        *_require("newest.is_delete", _list_delete_cases(entry, traits)),
-        *_list_write_cases(entry, traits),
-    ]
+    cases = _flatten(_list_decisions(entry, traits))
     branches = " ".join(f"WHEN {test} THEN '{state}'" for test, state in cases)
     state = f"CASE WHEN is_spread THEN '{KeyState.UNKNOWN}' WHEN newest IS NULL THEN NULL {branches} END"
     excuse = f"""CASE WHEN NOT {HAS_OLDER_ROW} OR state IS NULL THEN NULL
@@ -100,132 +100,134 @@ def add_states(keys: DataFrame, entry: DeclaredApplication, traits: InputTraits)
     return keys.withColumn("state", F.expr(state)).withColumn("excuse", F.expr(excuse))
 
 
-def _require(condition: str, cases: list[_Case]) -> list[_Case]:
-    return [(f"({condition}) AND ({test})", state) for test, state in cases]
+def _flatten(decisions: _Decisions) -> Iterator[tuple[str, KeyState]]:
+    """Yields the branches of an SQL CASE."""
+    for condition, result in decisions:
+        if condition is False:
+            continue
+        if condition is True:
+            if isinstance(result, KeyState):
+                yield _OTHERWISE, result
+                return  # No key gets to the later lines.
+            yield from _flatten(result)
+        elif isinstance(result, KeyState):
+            yield condition, result
+        else:
+            for test, state in _flatten(result):
+                yield f"({condition}) AND ({test})", state
 
 
-def _list_truncate_cases() -> list[_Case]:
-    """The key ends with a value. Versions can explain that its row is gone, but never prove that it must go."""
-    without_row = [
+def _list_decisions(entry: DeclaredApplication, traits: InputTraits) -> _Decisions:
+    """Returns the table for a key that has one partition and a due record. Debezium's longer parts follow below."""
+    has_offsets = entry.has_offset_columns
+    has_version = bool(entry.version)
+    is_of_former_life = "row_rank > newest.rank AND shown_offset < due_delete"
+    if has_offsets and traits.may_be_counters:
+        is_of_former_life = "row_rank != newest.rank OR row_content != newest.content"
+    is_old = "row_offset < complete_from" if has_offsets else traits.is_row_old
+    was_sent_earlier = f"is_debezium AND (shown_offset IS NOT NULL OR {_IS_CUT} AND {is_old})"
+    return [
+        # The key has no row, or a TRUNCATE may have had to remove its row.
+        ("row_count = 0 AND newest.ends_row", KeyState.APPLIED),
+        ("row_count = 0 AND (last_delete > newest.offset OR newest.may_be_deleted)", KeyState.EXPLAINED),
+        (traits.has_truncates, [("NOT newest.ends_row", _DEBEZIUM_TRUNCATES)]),
+        ("row_count = 0", KeyState.MISSING),
+
+        # Its row is of a record that is not even due.
+        ("row_offset >= due_end OR shown_offset >= due_end", KeyState.APPLIED),
+
+        # It ends with a delete, but has a row.
+        ("newest.is_delete", [
+            (has_offsets, [("row_offset > newest.offset", KeyState.APPLIED)]),
+            ("shown_offset > resent_delete", KeyState.EXPLAINED),
+            (has_offsets, KeyState.OUTDATED),
+            ("last_write > newest.offset", KeyState.EXPLAINED),
+            (f"is_debezium AND {_IS_CUT} AND {traits.is_row_old}", KeyState.KEPT),
+            ("may_hide_records AND row_rank > top_version", KeyState.UNKNOWN),
+            (_OTHERWISE, KeyState.KEPT),
+        ]),
+
+        # It ends with a value, and has a row. Only an offset or a version shows which record has written that row.
+        (not entry.compares_updates, KeyState.APPLIED),
+        (not has_version, [("row_offset >= last_due OR row_rank >= newest.rank", KeyState.APPLIED)]),
+        (has_version, [
+            ("lacks_version", KeyState.UNKNOWN),
+            ("is_debezium AND newest.is_snapshot AND newest.rank IS NULL", _list_snapshot_decisions(traits)),
+            ("row_rank IS NULL OR newest.rank IS NULL", KeyState.UNKNOWN),
+            ("is_debezium", _DEBEZIUM_ORDER),
+            ("row_offset = newest.offset", KeyState.APPLIED),
+            (f"{HAS_OWN_VERSION} AND row_rank < newest.rank AND NOT {_IS_CUT}", KeyState.UNKNOWN),
+            # Versions can begin again after a delete, and the row may be from the other side of one.
+            (has_offsets, [(f"row_offset < due_delete AND ({is_of_former_life})", KeyState.OUTDATED)]),
+            (not has_offsets, [
+                (is_of_former_life, KeyState.KEPT),
+                ("row_rank < newest.rank AND last_delete >= due_end", KeyState.EXPLAINED),
+            ]),
+            ("row_rank = newest.rank", KeyState.APPLIED),
+            (f"row_rank > newest.rank AND ({was_sent_earlier}) IS NOT TRUE", KeyState.APPLIED),
+        ]),
+        *_OLDER_ROW,
+    ]  # fmt: skip
+
+
+_OLDER_ROW: _Decisions = [
+    # A sink without a guard goes back while changes are sent again.
+    ("newest.last_copy >= due_end", KeyState.EXPLAINED),
+    (_OTHERWISE, KeyState.OUTDATED),
+]
+
+_DEBEZIUM_TRUNCATES: _Decisions = [
+    ("row_count = 0 AND any_truncate IS NOT NULL", [
         ("newest.rank < any_truncate.version", KeyState.EXPLAINED),
         ("(last_version > any_truncate.version) IS NOT TRUE", KeyState.MAYBE_TRUNCATED),
-    ]
-    may_be_older = "(greatest(last_version, row_rank) > passed_truncate.version) IS NOT TRUE"
-    return [
-        *_require("row_count = 0 AND any_truncate IS NOT NULL", without_row),
-        (f"passed_truncate IS NOT NULL AND {may_be_older}", KeyState.MAYBE_TRUNCATED),
-    ]
+    ]),
+    (
+        "passed_truncate IS NOT NULL AND (greatest(last_version, row_rank) > passed_truncate.version) IS NOT TRUE",
+        KeyState.MAYBE_TRUNCATED,
+    ),
+]  # fmt: skip
+"""For a TRUNCATE in another partition. Versions can explain that a row is gone, but never prove that it must go."""
 
-
-def _list_delete_cases(entry: DeclaredApplication, traits: InputTraits) -> list[_Case]:
-    """The key ends with a delete, and has a row."""
-    follows_first_copy = ("shown_offset > resent_delete", KeyState.EXPLAINED)
-    if entry.has_offset_columns:
-        return [
-            ("row_offset > newest.offset", KeyState.APPLIED),
-            follows_first_copy,
-            ("true", KeyState.OUTDATED),
-        ]
-    return [
-        follows_first_copy,
-        ("last_write > newest.offset", KeyState.EXPLAINED),
-        (f"is_debezium AND {_IS_CUT} AND {traits.is_row_old}", KeyState.KEPT),
-        ("may_hide_records AND row_rank > top_version", KeyState.UNKNOWN),
-        ("true", KeyState.KEPT),
-    ]
-
-
-def _list_write_cases(entry: DeclaredApplication, traits: InputTraits) -> list[_Case]:
-    """The key ends with a value, and has a row."""
-    if not entry.compares_updates:
-        return [("true", KeyState.APPLIED)]
-    cases = [("row_offset >= last_due OR row_rank >= newest.rank", KeyState.APPLIED)]
-    if entry.version:
-        cases = _list_version_cases(entry, traits)
-    return [
-        *cases,
-        # A sink without a guard goes back while changes are sent again.
-        ("newest.last_copy >= due_end", KeyState.EXPLAINED),
-        ("true", KeyState.OUTDATED),
-    ]
-
-
-def _list_version_cases(entry: DeclaredApplication, traits: InputTraits) -> list[_Case]:
-    is_unversioned = "is_debezium AND newest.is_snapshot AND newest.rank IS NULL"
-    is_old = "row_offset < complete_from" if entry.has_offset_columns else traits.is_row_old
-    is_of_removed_record = f"{_IS_CUT} AND {is_old}"
-    was_sent_earlier = f"is_debezium AND (shown_offset IS NOT NULL OR {is_of_removed_record})"
-    return [
-        ("lacks_version", KeyState.UNKNOWN),
-        *_require(is_unversioned, _list_unversioned_cases(traits)),
-        ("row_rank IS NULL OR newest.rank IS NULL", KeyState.UNKNOWN),
-        *_require("is_debezium", _list_order_cases()),
-        ("row_offset = newest.offset", KeyState.APPLIED),
-        (f"{HAS_OWN_VERSION} AND row_rank < newest.rank AND NOT {_IS_CUT}", KeyState.UNKNOWN),
-        *_list_former_life_cases(entry, traits),
-        ("row_rank = newest.rank", KeyState.APPLIED),
-        (f"row_rank > newest.rank AND ({was_sent_earlier}) IS NOT TRUE", KeyState.APPLIED),
-    ]
-
-
-def _list_unversioned_cases(traits: InputTraits) -> list[_Case]:
-    """A sink may apply a snapshot without a version, and keep the row's old one. So only an offset proves a loss."""
-    without_version = [
-        ("is_tied", KeyState.TIED),
-        (_IS_CUT, KeyState.UNKNOWN),  # The row may be of an earlier snapshot.
-    ]
-    is_newer = f"shown_offset IS NULL AND row_offset IS NULL AND NOT {traits.is_row_old}"
-    return [
-        ("row_offset >= newest.offset", KeyState.APPLIED),
-        *_require("row_rank IS NULL AND row_offset IS NULL", without_version),
-        (_HAS_NEWEST_DATA, KeyState.APPLIED),
-        ("row_data IS NOT NULL", KeyState.OUTDATED),
-        (is_newer if traits.passed_position else "false", KeyState.UNKNOWN),
-        ("true", KeyState.UNVERSIONED),
-    ]
-
-
-def _list_order_cases() -> list[_Case]:
-    """For Debezium, where a higher version is not always the newer one."""
-    has_fallen = "NOT newest.is_snapshot AND top_write.life = newest.life AND top_write.version > newest.rank"
-    after_fall = [
+_ROW_MAY_BE_NEWER = "row_rank > newest.rank OR shown_offset > newest.offset"
+_DEBEZIUM_ORDER: _Decisions = [
+    # The version has fallen within the key's last life.
+    ("NOT newest.is_snapshot AND top_write.life = newest.life AND top_write.version > newest.rank", [
         # The log begins amid changes that were then sent again, and the row has the last and highest of them.
-        (
-            f"{_IS_CUT} AND row_rank = top_write.version AND shown_offset = last_due",
-            KeyState.APPLIED,
-        ),
-        ("true", KeyState.DISORDERED),
-    ]
-    after_tie = [
+        (f"{_IS_CUT} AND row_rank = top_write.version AND shown_offset = last_due", KeyState.APPLIED),
+        (_OTHERWISE, KeyState.DISORDERED),
+    ]),
+    # Different changes have the newest version, so only the row's offset tells them apart.
+    ("is_tied AND row_rank = newest.rank", [
         (f"row_offset >= last_due OR {_HAS_NEWEST_DATA}", KeyState.APPLIED),
         ("row_data IS NULL", KeyState.TIED),
-        ("newest.last_copy >= due_end", KeyState.EXPLAINED),
-        ("true", KeyState.OUTDATED),
-    ]
-    may_be_newer = "row_rank > newest.rank OR shown_offset > newest.offset"
+        *_OLDER_ROW,
+    ]),
+    # In a log that is cut, the first copy that is left may not be the first sending.
+    (f"shown_origin > newest.origin AND (NOT {_IS_CUT} OR {_ROW_MAY_BE_NEWER})", KeyState.APPLIED),
+    (f"newest.is_snapshot AND {_HAS_NEWEST_DATA} AND ({_ROW_MAY_BE_NEWER})", KeyState.APPLIED),
+]  # fmt: skip
+"""With Debezium, a higher version is not always the newer one."""
+
+
+def _list_snapshot_decisions(traits: InputTraits) -> _Decisions:
+    """For a snapshot of Debezium without a version.
+
+    A sink may apply it, and keep the row's old version. So only an offset proves a loss.
+    """
+    may_be_newer_than_copy = (
+        f"shown_offset IS NULL AND row_offset IS NULL AND NOT {traits.is_row_old}"
+    )
     return [
-        *_require(has_fallen, after_fall),
-        *_require("is_tied AND row_rank = newest.rank", after_tie),
-        # In a log that is cut, the first copy that is left may not be the first sending.
-        (f"shown_origin > newest.origin AND (NOT {_IS_CUT} OR {may_be_newer})", KeyState.APPLIED),
-        (
-            f"newest.is_snapshot AND {_HAS_NEWEST_DATA} AND ({may_be_newer})",
-            KeyState.APPLIED,
-        ),
-    ]
-
-
-def _list_former_life_cases(entry: DeclaredApplication, traits: InputTraits) -> list[_Case]:
-    """The row may be from before a delete."""
-    is_former = "row_rank > newest.rank AND shown_offset < due_delete"
-    if not entry.has_offset_columns:
-        return [
-            (is_former, KeyState.KEPT),
-            ("row_rank < newest.rank AND last_delete >= due_end", KeyState.EXPLAINED),
-        ]
-    if traits.may_be_counters:
-        is_former = "row_rank != newest.rank OR row_content != newest.content"
-    return [(f"row_offset < due_delete AND ({is_former})", KeyState.OUTDATED)]
+        ("row_offset >= newest.offset", KeyState.APPLIED),
+        ("row_rank IS NULL AND row_offset IS NULL", [
+            ("is_tied", KeyState.TIED),
+            (_IS_CUT, KeyState.UNKNOWN),  # The row may be of an earlier snapshot.
+        ]),
+        (_HAS_NEWEST_DATA, KeyState.APPLIED),
+        ("row_data IS NOT NULL", KeyState.OUTDATED),
+        (bool(traits.passed_position), [(may_be_newer_than_copy, KeyState.UNKNOWN)]),
+        (_OTHERWISE, KeyState.UNVERSIONED),
+    ]  # fmt: skip
 
 
 def _format_may_be_resent(entry: DeclaredApplication) -> str:

@@ -12,6 +12,25 @@ and the version only shows which record a row stems from:
 
     offset    0   1          2   3
     version   5   snapshot 9 7   5 again           Offset 2 is the newest. It was open during the snapshot.
+
+These are the main columns of a key. A column is null if there is no such record or row.
+
+    newest                     The newest due record. Its `last_copy` is the offset of the last record with its rank.
+    last_due, due_delete       The offsets of the last due record, and of the last due delete.
+    last_write, last_delete    The offsets of the last value and of the last end of a life, whether due or not.
+    resent_delete              The origin of the last delete event, if that event was sent again.
+    top_version, top_write     The highest version of all records, and the highest life and version of a due write.
+    last_version               The version of the due record that has the last origin, of those with a version.
+    row_count                  The number of its rows in the table.
+    row_offset, row_rank       The offset that the row stores, and the row's rank.
+    row_content, row_data      The hashes of the record at `row_offset`.
+    shown_offset               The offset of the last record that has the row's rank, and so can have written the row.
+
+A key also has the *bounds* of its partition:
+
+    due_start, due_end         The offsets that are due. The end is exclusive.
+    complete_from              The copy has all records from this offset on.
+    may_hide_records           The pipeline may have applied records that the copy lacks.
 """
 
 from __future__ import annotations
