@@ -20,7 +20,7 @@ from pipeline.delivery.due.selection import InputRecords, Selection, read_input,
 from pipeline.delivery.due.timeline import Timeline
 from pipeline.delivery.earlier import OutputState, find_earlier_run
 from pipeline.delivery.keys import keyed_rows
-from pipeline.delivery.keys.upserts import read_earlier_losses, select_newest
+from pipeline.delivery.keys.upserts import UpsertInput, read_earlier_comparison, select_newest
 from pipeline.delivery.lake import tables
 from pipeline.delivery.lake.former_topics import (
     NO_END,
@@ -285,18 +285,15 @@ class PipelineWindows:
         windows = [self._cover_input(log, is_whole=True) for log in self.inputs]
         assert self.offsets
         assert self.offsets.keyed_rows is not None
-        return select_newest(
-            entry,
-            self.read_records(),
-            self.offsets.keyed_rows,
-            list(zip(self.inputs, windows, strict=True)),
+        source = UpsertInput(
+            records=self.read_records(),
+            windows=list(zip(self.inputs, windows, strict=True)),
             outrun={log.key for log in self.list_outrun_logs()},
-            earlier_losses=read_earlier_losses(self._run, entry, self.earlier, self.logs.copied_ms),
             is_complete=not self.absent and all(log.is_intact for log in self.inputs),
             dead_letters=self.dead_letters.places if self.dead_letters else None,
-            has_matched=self.earlier.has_declaration(entry)
-            and any(row.arrived_count for row in self.earlier.all_inputs.values()),
         )
+        earlier = read_earlier_comparison(self._run, entry, self.earlier, self.logs.copied_ms)
+        return select_newest(entry, source, self.offsets.keyed_rows, earlier)
 
     def list_outrun_logs(self) -> list[Log]:
         """Returns the inputs of which the table may show records that are newer than the copy."""

@@ -15,9 +15,10 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
 
-from pyspark.sql import DataFrame
+from pyspark.sql import DataFrame, Row
 from pyspark.sql import functions as F
 
 from pipeline.delivery.due.logs import Log
@@ -47,83 +48,156 @@ _BOUNDS = (
 )
 
 
-def select_newest(
-    entry: DeclaredApplication,
-    records: InputRecords,
-    rows: DataFrame,
-    inputs: Sequence[tuple[Log, LogWindow]],
-    *,
-    outrun: Collection[Partition],
-    earlier_losses: DataFrame | None,
-    is_complete: bool,
-    dead_letters: DataFrame | None,
-    has_matched: bool,
-) -> Selection:
-    """Raises `NotComparable` if the rows have other keys or versions than their records.
+class UpsertInput(NamedTuple):
+    """What the copy has of the input of an upserted table.
 
-    Args:
-        rows: `TableOffsets.keyed_rows`.
+    Attributes:
         outrun: The partitions of which the pipeline may have applied records that are newer than the copy.
-        earlier_losses: The places of records that were not applied already before the copy was made.
         is_complete: The copy lacks no partition or file of the input.
         dead_letters: `DeadLetters.places`.
-        has_matched: An earlier run has compared the table under this declaration.
     """
-    changes = _mark_dead_letters(records.rows, dead_letters)
+
+    records: InputRecords
+    windows: Sequence[tuple[Log, LogWindow]]
+    outrun: Collection[Partition]
+    is_complete: bool
+    dead_letters: DataFrame | None
+
+
+class EarlierComparison(NamedTuple):
+    """What an earlier run has found out about the same table.
+
+    Attributes:
+        losses: The places of records that were not applied already before the copy was made.
+        has_matched: That run has compared the table under this declaration.
+    """
+
+    losses: DataFrame | None
+    has_matched: bool
+
+
+class _Changes(NamedTuple):
+    """The records with `is_dead_letter`, the `_BOUNDS` of their partitions, and the result of `measure_records`."""
+
+    records: DataFrame
+    bounds: DataFrame
+    totals: Row
+
+
+class _JudgedKeys(NamedTuple):
+    """The parts of a `Selection`. `delivered` has the places for its blocks, and `totals` is from `measure_keys`."""
+
+    keys: DataFrame
+    totals: Row
+    needs: DataFrame
+    delivered: DataFrame
+    doubt: str | None
+    truncate_offsets: Mapping[Partition, int]
+
+
+def select_newest(
+    entry: DeclaredApplication, source: UpsertInput, rows: DataFrame, earlier: EarlierComparison
+) -> Selection:
+    """Says which records need an output, and which have one. `rows` is `TableOffsets.keyed_rows`.
+
+    Raises `NotComparable` if the rows have other keys or versions than their records.
+    """
+    records = _mark_dead_letters(source.records.rows, source.dead_letters)
     if entry.has_offset_columns:
-        _require_same_keys(entry, changes, rows)
-    limits = [
+        _require_same_keys(entry, records, rows)
+    bounds = _list_bounds(source)
+    changes = _Changes(records, bounds, upsert_totals.measure_records(records))
+
+    if changes.totals.has_truncates:
+        truncates = TruncateEvents(records, bounds, entry)
+        keys = join_keys(records.unionByName(truncates.copy_to_keys()), rows, bounds, entry)
+        judged = _judge_keys(truncates.add_other_partitions(keys), entry, source, changes, earlier)
+        judged = _add_truncates(judged, truncates, changes)
+    else:
+        keys = join_keys(records, rows, bounds, entry)
+        judged = _judge_keys(keys, entry, source, changes, earlier)
+
+    can_have_excuses = changes.totals.is_debezium or not entry.has_offset_columns
+    return Selection(
+        needs=keep_rows(judged.needs, is_lazy=True),
+        offset_blocks=reduce_kept_rows(judged.delivered),
+        doubt=judged.doubt or source.records.doubt,
+        keys=judged.keys,
+        excused=_list_excused(judged.keys) if can_have_excuses else None,
+        output_counts=Counter({name: judged.totals[name.column] or 0 for name in OutputCount}),
+        truncate_offsets=judged.truncate_offsets,
+        is_debezium=changes.totals.is_debezium,
+    )
+
+
+def _list_bounds(source: UpsertInput) -> DataFrame:
+    bounds = [
         (
             *log.key,
             window.due.start,
             window.due.stop,
             log.start,
             log.stable_end,
-            log.key in outrun,
+            log.key in source.outrun,
         )
-        for log, window in inputs
+        for log, window in source.windows
     ]
-    bounds = F.broadcast(make_local_frame(rows.sparkSession, limits, _BOUNDS))
-    record_totals = upsert_totals.measure_records(changes)
-    truncates = TruncateEvents(changes, bounds, entry) if record_totals.has_truncates else None
-    if truncates:
-        keys = join_keys(changes.unionByName(truncates.copy_to_keys()), rows, bounds, entry)
-        keys = keep_rows(truncates.add_other_partitions(keys))
-    else:
-        keys = keep_rows(join_keys(changes, rows, bounds, entry))
-    totals = upsert_totals.measure_keys(keys, has_truncates=bool(truncates))
-    if not (has_matched or record_totals.unread_count):
+    return F.broadcast(make_local_frame(source.records.rows.sparkSession, bounds, _BOUNDS))
+
+
+def _judge_keys(
+    keys: DataFrame,
+    entry: DeclaredApplication,
+    source: UpsertInput,
+    changes: _Changes,
+    earlier: EarlierComparison,
+) -> _JudgedKeys:
+    """Gives each key its state, and each record other than a TRUNCATE event its need."""
+    keys = keep_rows(keys)
+    totals = upsert_totals.measure_keys(keys, has_truncates=changes.totals.has_truncates)
+    if not (earlier.has_matched or changes.totals.unread_count):
         upsert_totals.require_match(entry, totals)
-    # If keys have changed their partition, the new one may have lost the tombstone of a key.
-    has_moved_keys = totals.spread_count and any(log.start for log, _ in inputs)
-    if has_moved_keys or (entry.by and totals.may_lack_ids) or not is_complete:
+
+    if _may_any_key_hide_records(entry, source, totals):
         keys = keys.withColumn("may_hide_records", F.lit(True))
-    elif outrun and earlier_losses is not None:
-        keys = _confirm_losses(keys, earlier_losses)
-    traits = upsert_totals.find_traits(entry, totals, has_truncates=bool(truncates))
+    elif source.outrun and earlier.losses is not None:
+        keys = _confirm_losses(keys, earlier.losses)
+    traits = upsert_totals.find_traits(entry, totals, has_truncates=changes.totals.has_truncates)
     keys = keep_rows(add_states(keys.where("key IS NOT NULL"), entry, traits))
-    doubt = upsert_totals.find_doubt(entry, totals, record_totals, is_complete=is_complete)
-    if record_totals.is_debezium or truncates:
-        doubt = doubt or upsert_totals.find_state_doubt(keys)
-    needs = _list_needs(changes, keys)
-    delivered = _list_delivered(keys)
-    if truncates:
-        events = _judge_truncates(changes, keys, bounds)
-        needs = needs.union(events.select(needs.columns))
-        delivered = delivered.union(events.where("is_applied").select(_PLACE))
-        if record_totals.has_single_table:
-            doubt = doubt or _describe_older_rows(truncates.count_older_rows(keys))
-    return Selection(
-        needs=keep_rows(needs, is_lazy=True),
-        offset_blocks=reduce_kept_rows(delivered),
-        doubt=doubt or records.doubt,
+
+    doubt = upsert_totals.find_doubt(entry, totals, changes.totals, is_complete=source.is_complete)
+    can_have_doubtful_states = changes.totals.is_debezium or traits.has_truncates
+    if can_have_doubtful_states and not doubt:
+        doubt = upsert_totals.find_state_doubt(keys)
+    return _JudgedKeys(
         keys=keys,
-        excused=_list_excused(keys)
-        if record_totals.is_debezium or not entry.has_offset_columns
-        else None,
-        output_counts=Counter({name: totals[name.column] or 0 for name in OutputCount}),
-        truncate_offsets=truncates.find_last_passed() if truncates else {},
-        is_debezium=record_totals.is_debezium,
+        totals=totals,
+        needs=_list_needs(changes.records, keys),
+        delivered=_list_delivered(keys),
+        doubt=doubt,
+        truncate_offsets={},
+    )
+
+
+def _may_any_key_hide_records(entry: DeclaredApplication, source: UpsertInput, totals: Row) -> bool:
+    # If keys have changed their partition, the new one may have lost the tombstone of a key.
+    has_moved_keys = totals.spread_count and any(log.start for log, _ in source.windows)
+    return bool(has_moved_keys or (entry.by and totals.may_lack_ids) or not source.is_complete)
+
+
+def _add_truncates(
+    judged: _JudgedKeys, truncates: TruncateEvents, changes: _Changes
+) -> _JudgedKeys:
+    """Adds the events themselves. Each counts as one record, however many keys it deletes."""
+    events = _judge_truncates(changes.records, judged.keys, changes.bounds)
+    doubt = judged.doubt
+    if changes.totals.has_single_table and not doubt:
+        doubt = _describe_older_rows(truncates.count_older_rows(judged.keys))
+    return judged._replace(
+        needs=judged.needs.union(events.select(judged.needs.columns)),
+        delivered=judged.delivered.union(events.where("is_applied").select(_PLACE)),
+        doubt=doubt,
+        truncate_offsets=truncates.find_last_passed(),
     )
 
 
@@ -181,7 +255,17 @@ def _to_ranges(keys: DataFrame) -> DataFrame:
     return keys.selectExpr(*_LOG, "newest.offset AS first_offset", "newest.offset AS last_offset")
 
 
-def read_earlier_losses(
+def read_earlier_comparison(
+    run: Run, entry: DeclaredApplication, earlier: EarlierRun, copied_ms: int
+) -> EarlierComparison:
+    has_arrivals = any(row.arrived_count for row in earlier.all_inputs.values())
+    return EarlierComparison(
+        losses=_read_earlier_losses(run, entry, earlier, copied_ms),
+        has_matched=earlier.has_declaration(entry) and has_arrivals,
+    )
+
+
+def _read_earlier_losses(
     run: Run, entry: DeclaredApplication, earlier: EarlierRun, copied_ms: int
 ) -> DataFrame | None:
     """Returns the place of each record that the earlier run has missed, if that run ended before the copy began."""
