@@ -26,7 +26,7 @@ topic.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
@@ -191,42 +191,54 @@ def _find_faults(facts: Facts) -> Iterator[Finding]:
     )
     for entry in facts.config.pipelines:
         rows = _list_rows(facts, entry)
-        reported = [
-            row
-            for row in ranges[entry.key]
-            if row.effect not in CANDIDATE_EFFECTS.values() and not _is_allowed(entry, row)
-        ]
-        subjects = group_rows(reported, attrgetter("effect", "topic", "variant"))
-        for (effect, topic, _), own in subjects.items():
-            sources = own
-            if effect == Effect.REPEATED and not entry.tables:
-                if topic not in entry.output_topics:
-                    continue
-                of_input = (row for row in reported if row.topic not in entry.output_topics)
-                sources = [row for row in of_input if row.effect == effect]
-            is_former = _is_former(own[0], rows)
-            spans = [] if is_former else [row.to_affected_range() for row in sources]
-            finding = _describe_ranges(entry, rows, own, find_events(facts, entry, rows, spans))
-            if not is_former and any(row.has_stand_ins for row in own):
-                finding = _name_candidates(entry, finding, own, ranges[entry.key])
-            yield finding
+        yield from _find_faulty_ranges(facts, entry, rows, ranges[entry.key])
         if entry.tables and (count := rows[0].unexpected_count):
             yield _describe(entry, rows, Effect.UNEXPECTED, rows[0].topic, count)
         with_older_rows = max(rows, key=lambda row: row.older_rows_removed or 0)
         if with_older_rows.older_rows_removed:
             yield _describe_older_rows(entry, with_older_rows)
-        limit_ms = entry.pause_limit_ms + facts.config.clock_skew_ms
-        stalled = (
-            row
-            for row in rows
-            if row.copied_ms - (row.waiting_since_ms or row.copied_ms) > limit_ms
+        yield from _find_stalls(facts, entry, rows)
+
+
+def _find_faulty_ranges(
+    facts: Facts, entry: DeclaredApplication, rows: Sequence[Delivery], ranges: Sequence[_Range]
+) -> Iterator[Finding]:
+    """Yields one finding for each effect, topic and variant among the ranges of a pipeline."""
+    reported = [
+        row
+        for row in ranges
+        if row.effect not in CANDIDATE_EFFECTS.values() and not _is_allowed(entry, row)
+    ]
+    subjects = group_rows(reported, attrgetter("effect", "topic", "variant"))
+    for (effect, topic, _), own in subjects.items():
+        sources = own
+        if effect == Effect.REPEATED and not entry.tables:
+            # The finding names the copies in the output, but their causes show at the offsets of the input.
+            if topic not in entry.output_topics:
+                continue
+            of_input = (row for row in reported if row.topic not in entry.output_topics)
+            sources = [row for row in of_input if row.effect == effect]
+        is_former = _is_former(own[0], rows)
+        spans = [] if is_former else [row.to_affected_range() for row in sources]
+        finding = _describe_ranges(entry, rows, own, find_events(facts, entry, rows, spans))
+        if not is_former and any(row.has_stand_ins for row in own):
+            finding = _name_candidates(entry, finding, own, ranges)
+        yield finding
+
+
+def _find_stalls(
+    facts: Facts, entry: DeclaredApplication, rows: Sequence[Delivery]
+) -> Iterator[Finding]:
+    limit_ms = entry.pause_limit_ms + facts.config.clock_skew_ms
+    stalled = (
+        row for row in rows if row.copied_ms - (row.waiting_since_ms or row.copied_ms) > limit_ms
+    )
+    for of_topic in group_rows(stalled, attrgetter("topic")).values():
+        yield _describe_stall(
+            entry,
+            of_topic,
+            has_unmatched_letters=any(row.unmatched_dead_letter_count for row in rows),
         )
-        for of_topic in group_rows(stalled, attrgetter("topic")).values():
-            yield _describe_stall(
-                entry,
-                of_topic,
-                has_unmatched_letters=any(row.unmatched_dead_letter_count for row in rows),
-            )
 
 
 def _name_candidates(
@@ -488,22 +500,25 @@ def _is_repaired(facts: Facts, finding: Finding) -> bool:
         return True
     if finding.is_of(UNEXPECTED):
         return bool(entry.tables) and rows[0].unexpected_count == 0
-    compared = {
-        (row.topic, row.partition): range(row.compared_offset or 0, row.due_offset or 0)
-        for row in rows
-    }
     if entry.tables and finding.is_of(LOST, REMOVED):
-        compared = {
-            (row.topic, row.partition): range(row.decided_start_offset or 0, row.due_offset or 0)
-            for row in rows
-        }
+        return _covers_ranges(rows, finding, attrgetter("decided_start_offset"))
+    if entry.tables or finding.is_of(LOST):
+        return _covers_ranges(rows, finding, attrgetter("compared_offset"))
+    return False
 
-    def was_compared(span: AffectedRange) -> bool:
-        offsets = compared.get((span.topic, span.partition), ())
-        return span.first_offset in offsets and span.last_offset in offsets
 
-    can_be_repaired = bool(entry.tables) or finding.is_of(LOST)
-    return can_be_repaired and all(map(was_compared, finding.ranges))
+def _covers_ranges(
+    rows: Sequence[Delivery], finding: Finding, get_start: Callable[[Delivery], int | None]
+) -> bool:
+    """Whether each range of a finding lies between the given start and the due offset of its partition."""
+    compared = {
+        (row.topic, row.partition): range(get_start(row) or 0, row.due_offset or 0) for row in rows
+    }
+    return all(
+        offset in compared.get((span.topic, span.partition), ())
+        for span in finding.ranges
+        for offset in (span.first_offset, span.last_offset)
+    )
 
 
 def _is_corrected(facts: Facts, finding: Finding) -> bool:
@@ -558,26 +573,25 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
     if any(row.older_rows_removed is not None for row in rows):
         yield OLDER_ROWS_LIMIT
     for entry in facts.config.pipelines:
-        own_rows = _list_rows(facts, entry)
-        if any(row.is_log_unread for row in own_rows):
-            yield sanitise(UNREAD_LOG_LIMIT.format(output=entry.output_name))
-        if count := sum(row.unexplained_row_count for row in own_rows):
-            yield sanitise(
-                f"{format_count(count, 'row')} of {entry.output_name} without a record in the copy"
-            )
-        if entry.upserts and not entry.compares_updates:
-            yield sanitise(
-                f"the updates of {entry.name}, whose table has neither version nor offsets"
-            )
-        if any(row.dropped_count and row.has_merged_updates for row in own_rows):
-            yield sanitise(
-                f"lost updates in {entry.output_name}, which a MERGE writes (if it has one row for each Kafka key, "
-                "declare upserts: true)"
-            )
-        if entry.where and _has_selected_nothing(own_rows):
-            yield sanitise(
-                f"the output of {entry.name}, because no due record meets its setting where"
-            )
+        yield from map(sanitise, _list_pipeline_exceptions(entry, _list_rows(facts, entry)))
+
+
+def _list_pipeline_exceptions(
+    entry: DeclaredApplication, rows: Sequence[Delivery]
+) -> Iterator[str]:
+    if any(row.is_log_unread for row in rows):
+        yield UNREAD_LOG_LIMIT.format(output=entry.output_name)
+    if count := sum(row.unexplained_row_count for row in rows):
+        yield f"{format_count(count, 'row')} of {entry.output_name} without a record in the copy"
+    if entry.upserts and not entry.compares_updates:
+        yield f"the updates of {entry.name}, whose table has neither version nor offsets"
+    if any(row.dropped_count and row.has_merged_updates for row in rows):
+        yield (
+            f"lost updates in {entry.output_name}, which a MERGE writes (if it has one row for each Kafka key, "
+            "declare upserts: true)"
+        )
+    if entry.where and _has_selected_nothing(rows):
+        yield f"the output of {entry.name}, because no due record meets its setting where"
 
 
 def _has_selected_nothing(rows: Sequence[Delivery]) -> bool:

@@ -11,7 +11,7 @@ from pipeline.delivery.due.waits import add_wait, find_waits
 from pipeline.delivery.judgement import Judgement
 from pipeline.delivery.lake.older_rows import OlderRows
 from pipeline.delivery.lake.stored_causes import CAUSE_VERSION, has_outdated_causes
-from pipeline.delivery.lake.table_zones import divide_log
+from pipeline.delivery.lake.table_zones import TableZones, divide_log
 from pipeline.delivery.lake.tables import find_written_ms
 from pipeline.delivery.results.input_counts import InputCounter, InputTally
 from pipeline.delivery.results.output_counts import count_outputs
@@ -208,17 +208,8 @@ def _add_table_state(judgement: Judgement, row: Delivery, log: Log, gap_count: i
     zones = divide_log(judgement, log)
     earlier = windows.earlier.inputs.get(log.key)
     versions = [table.version for table in windows.tables]
-    unchecked = (row.unchecked_count or 0) + gap_count
-    if zones.records:
-        unchecked = judgement.count(Fate.UNCHECKED, log.key) + gap_count
-    elif earlier:
-        newly_removed = (row.removed_count or 0) - (earlier.removed_count or 0)
-        unchecked += max(zones.vanished_count - max(newly_removed, 0), 0)
+    unchecked = gap_count + _count_unchecked(judgement, row, log, zones)
     if former := windows.formers.get(log.key):
-        first_shared = max(
-            former.shared.start, former.skipped_end, windows.earlier.get_due_offset(log)
-        )
-        unchecked += len(range(first_shared, min(former.shared_end, row.due_offset or 0)))
         row = former.add_to(row)
     if earlier and earlier.is_log_unread and (row.lost_count or row.removed_count):
         row = row._replace(is_log_unread=True)  # Missing rows keep the causes of that run.
@@ -238,6 +229,23 @@ def _add_table_state(judgement: Judgement, row: Delivery, log: Log, gap_count: i
         has_only_records=judgement.has_only_records[log.topic],
         has_merged_updates=row.has_merged_updates or bool(earlier and earlier.has_merged_updates),
     )
+
+
+def _count_unchecked(judgement: Judgement, row: Delivery, log: Log, zones: TableZones) -> int:
+    """Counts the offsets that could not be checked in a table, apart from its gaps."""
+    windows = judgement.windows
+    unchecked = row.unchecked_count or 0
+    if zones.records:
+        unchecked = judgement.count(Fate.UNCHECKED, log.key)
+    elif earlier := windows.earlier.inputs.get(log.key):
+        newly_removed = (row.removed_count or 0) - (earlier.removed_count or 0)
+        unchecked += max(zones.vanished_count - max(newly_removed, 0), 0)
+    if former := windows.formers.get(log.key):
+        first_shared = max(
+            former.shared.start, former.skipped_end, windows.earlier.get_due_offset(log)
+        )
+        unchecked += len(range(first_shared, min(former.shared_end, row.due_offset or 0)))
+    return unchecked
 
 
 def _find_restart(

@@ -74,33 +74,53 @@ def advise(
 
     `has_history` says that all outputs are Delta tables, and `has_truncate` that a TRUNCATE event is among the records.
     """
-    lacks_rows = bool(entry.tables) and label in ("lost", "removed")
-    never_arrived = {MissingCause.NEVER_ARRIVED, MissingCause.TOPIC_RECREATED}
-    is_erasure_ruled_out = label == "lost" and has_history and never_arrived.issuperset(causes)
-    warning = MAY_BE_ERASED if lacks_rows and not is_erasure_ruled_out else ""
+    erasure_warning = _warn_of_erasure(entry, label, causes, has_history=has_history)
+    warnings = Advice(DO_NOT_TRUNCATE if has_truncate else "", erasure_warning)
     if is_former_topic:
-        return Advice(warning, _FORMER_TOPIC)
-    truncate_warning = DO_NOT_TRUNCATE if has_truncate else ""
+        return Advice(erasure_warning, _FORMER_TOPIC)
     if MissingCause.KEY_DELETED in causes:
         return _advise_on_deleted_keys()
     if cause := next((cause for cause in _MAY_BE_RIGHT if cause in causes), None):
-        return Advice(
-            DO_NOT_REPAIR_YET,
-            truncate_warning,
-            warning,
-            Step(ASSUMPTIONS[cause].value.how_to_settle),
-            Step("Only if that confirms the loss, repair it as docs/guides/repair.md shows."),
-        )
+        return _advise_on_unproven_loss(cause, warnings)
     if label == "repeated" and entry.delivery == "at_least_once":
         return Advice(
             "The declaration allows this. Readers of the output must tolerate duplicates."
         )
+
+    steps = _list_steps(entry, label, causes, has_new_checkpoint=has_new_checkpoint)
+    if has_added_partition and entry.group:
+        steps.insert(1, _READ_ADDED_PARTITIONS)
+    if _lacks_rows(entry, label) and has_merged_updates and not entry.upserts:
+        steps.insert(0, DECLARE_UPSERTS)
+    return Advice(warnings, *map(Step, steps), *_list_notes(entry, label, has_history=has_history))
+
+
+def _lacks_rows(entry: DeclaredApplication, label: str) -> bool:
+    return bool(entry.tables) and label in ("lost", "removed")
+
+
+def _warn_of_erasure(
+    entry: DeclaredApplication, label: str, causes: Collection[MissingCause], *, has_history: bool
+) -> str:
+    """Only the history of a table can show that it never had the missing rows."""
+    never_arrived = {MissingCause.NEVER_ARRIVED, MissingCause.TOPIC_RECREATED}
+    is_ruled_out = label == "lost" and has_history and never_arrived.issuperset(causes)
+    return MAY_BE_ERASED if _lacks_rows(entry, label) and not is_ruled_out else ""
+
+
+def _list_steps(
+    entry: DeclaredApplication,
+    label: str,
+    causes: Collection[MissingCause],
+    *,
+    has_new_checkpoint: bool,
+) -> list[str]:
     checkpoint_step = (
         "Find out why the job's checkpoint was replaced, and keep the present one."
         if has_new_checkpoint
         else "Check whether the job has lost its checkpoint."
     )
-    steps = {
+    return {
         "lost": _repair_loss(entry, checkpoint_step, causes),
         "removed": _repair_removal(entry, causes),
         "repeated": _repair_repeats(entry, checkpoint_step),
@@ -108,17 +128,21 @@ def advise(
         "unexpected": _explain_unexpected(),
         "stalled": _end_stall(),
     }[label]
-    if has_added_partition and entry.group:
-        steps.insert(1, _READ_ADDED_PARTITIONS)
-    if lacks_rows and has_merged_updates and not entry.upserts:
-        steps.insert(0, DECLARE_UPSERTS)
+
+
+def _list_notes(entry: DeclaredApplication, label: str, *, has_history: bool) -> list[str]:
+    """Returns what follows the steps, for a Spark job or for a consumer group."""
+    if entry.checkpoint:
+        return [_FILE_SINK] if _lacks_rows(entry, label) and not has_history else []
+    return [_name_client_defects(entry, label), _LOST_COMMIT if label == "repeated" else ""]
+
+
+def _advise_on_unproven_loss(cause: MissingCause, warnings: Advice) -> Advice:
     return Advice(
-        truncate_warning,
-        warning,
-        *map(Step, steps),
-        _FILE_SINK if lacks_rows and entry.checkpoint and not has_history else "",
-        "" if entry.checkpoint else _name_client_defects(entry, label),
-        _LOST_COMMIT if label == "repeated" and not entry.checkpoint else "",
+        DO_NOT_REPAIR_YET,
+        warnings,
+        Step(ASSUMPTIONS[cause].value.how_to_settle),
+        Step("Only if that confirms the loss, repair it as docs/guides/repair.md shows."),
     )
 
 
@@ -169,25 +193,7 @@ def _name_client_defects(entry: DeclaredApplication, label: str) -> str:
 def _repair_loss(
     entry: DeclaredApplication, checkpoint_step: str, causes: Collection[MissingCause]
 ) -> list[str]:
-    identity = "topic, partition and offset" if entry.has_offset_columns else "ids"
-    write = (
-        "If Kafka still has the lost records, write their results directly to the output, with their original "
-        f"{identity} (see docs/guides/repair.md). Do not send them to the input again, because they would count as "
-        "new records. Moving the pipeline back would repeat all later records."
-    )
-    if entry.upserts:
-        write += f" {_describe_merge(entry)}"
-    elif entry.tables and entry.by:
-        write += f" {_SKIP_DELETED}"
-    if entry.dead_letters:
-        write += " Leave out the records that are among the dead letters."
-    if MissingCause.PASSED_UNSEEN in causes:
-        write = (
-            "Kafka no longer has the records. Get them from the system that produced them, and then accept the "
-            "finding. Keep the topic's retention longer than the pipeline's longest pause."
-        )
-    if entry.tables:
-        write += f" {APPLY_ERASURES}"
+    write = _describe_write(entry, causes)
     if {MissingCause.TOPIC_RECREATED, MissingCause.OFFSET_SHARED}.intersection(causes):
         return [
             "Compare some of the records with the table's rows by their content. If the table has them, accept the "
@@ -197,6 +203,23 @@ def _repair_loss(
         ]
     can_upsert = entry.tables and not entry.upserts
     design = " If it keeps one row for each key, set `upserts`." if can_upsert else ""
+    return [
+        "If the output can come later, raise `max_delay`. If the pipeline has dead letters, name their "
+        f"topic in `dead_letters`{', or add their table to `outputs`' if entry.tables else ''}. If it drops "
+        f"records on purpose, declare that with `where` or `deduplicates`.{design} In these cases, "
+        "skip the other steps.",
+        *_list_loss_checks(entry),
+        f"{checkpoint_step} Also check whether failOnDataLoss is false, and whether foreachBatch "
+        "skips writes, as it does if a new checkpoint keeps the old txnAppId."
+        if entry.checkpoint
+        else "Check whether the application commits an offset before its output is stored, whether an error handler "
+        "skips records (in Connect, errors.tolerance=all), and whether someone has moved the group's offsets.",
+        write,
+    ]
+
+
+def _list_loss_checks(entry: DeclaredApplication) -> list[str]:
+    """Returns the checks that only some declarations need."""
     checks = []
     if entry.upserts:
         checks.append(
@@ -217,19 +240,31 @@ def _repair_loss(
         checks.append(
             "Check the conditions that choose the table. If a condition is null for a record, its negation is null too."
         )
-    return [
-        "If the output can come later, raise `max_delay`. If the pipeline has dead letters, name their "
-        f"topic in `dead_letters`{', or add their table to `outputs`' if entry.tables else ''}. If it drops "
-        f"records on purpose, declare that with `where` or `deduplicates`.{design} In these cases, "
-        "skip the other steps.",
-        *checks,
-        f"{checkpoint_step} Also check whether failOnDataLoss is false, and whether foreachBatch "
-        "skips writes, as it does if a new checkpoint keeps the old txnAppId."
-        if entry.checkpoint
-        else "Check whether the application commits an offset before its output is stored, whether an error handler "
-        "skips records (in Connect, errors.tolerance=all), and whether someone has moved the group's offsets.",
-        write,
-    ]
+    return checks
+
+
+def _describe_write(entry: DeclaredApplication, causes: Collection[MissingCause]) -> str:
+    """Returns the step that brings lost records into the output."""
+    identity = "topic, partition and offset" if entry.has_offset_columns else "ids"
+    write = (
+        "If Kafka still has the lost records, write their results directly to the output, with their original "
+        f"{identity} (see docs/guides/repair.md). Do not send them to the input again, because they would count as "
+        "new records. Moving the pipeline back would repeat all later records."
+    )
+    if entry.upserts:
+        write += f" {_describe_merge(entry)}"
+    elif entry.tables and entry.by:
+        write += f" {_SKIP_DELETED}"
+    if entry.dead_letters:
+        write += " Leave out the records that are among the dead letters."
+    if MissingCause.PASSED_UNSEEN in causes:
+        write = (
+            "Kafka no longer has the records. Get them from the system that produced them, and then accept the "
+            "finding. Keep the topic's retention longer than the pipeline's longest pause."
+        )
+    if entry.tables:
+        write += f" {APPLY_ERASURES}"
+    return write
 
 
 def _describe_merge(entry: DeclaredApplication) -> str:
