@@ -69,14 +69,15 @@ from pipeline.detect.applications.assessment import assess_applications
 from pipeline.detect.applications.classes import CLASSES, CODE, OVERTAKEN, SKIPPED_DELETED_INPUT
 from pipeline.detect.applications.counting.profiles import read_profiles
 from pipeline.detect.applications.inferred.cancelled_pairs import find_cancelled_pairs
-from pipeline.detect.applications.inferred.deleted_input import describe_deleted_input
 from pipeline.detect.applications.inferred.imbalance_findings import describe_imbalances
 from pipeline.detect.applications.inferred.output_without_offsets import (
     describe_output_without_offsets,
 )
+from pipeline.detect.applications.inferred.overtaken_input import describe_overtaken_input
 from pipeline.detect.applications.inferred.plain_commits import find_offsets_outside
 from pipeline.detect.applications.inferred.refutations import is_output_compared
 from pipeline.detect.applications.inferred.rewinds import find_repeated_rewinds
+from pipeline.detect.applications.inferred.skipped_input import describe_skipped_input
 from pipeline.detect.common.declarations import format_declaration
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.model.finding import Finding
@@ -90,7 +91,8 @@ def find(facts: Facts) -> Iterator[Finding]:
     yield from describe_imbalances(facts, assessments)
     yield from find_cancelled_pairs(facts, assessments)
     for assessment in assessments:
-        yield from map(describe_deleted_input, assessment.deleted_input)
+        yield from map(describe_overtaken_input, assessment.overtaken_input)
+        yield from map(describe_skipped_input, assessment.skipped_input)
         surplus = assessment.output_without_offsets
         if surplus and not is_output_compared(facts, surplus):
             yield describe_output_without_offsets(surplus)

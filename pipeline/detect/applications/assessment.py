@@ -18,13 +18,17 @@ from pipeline.detect.applications.counting.kept_ledger import recall_ledger
 from pipeline.detect.applications.counting.profiles import Profile, Profiles, read_profiles
 from pipeline.detect.applications.declared.count_proofs import CheckedCount, check_counts
 from pipeline.detect.applications.declared.counts import count_declarations
-from pipeline.detect.applications.inferred.deleted_input import DeletedInput, find_deleted_input
 from pipeline.detect.applications.inferred.late_output import LateOutput, find_late_output
 from pipeline.detect.applications.inferred.output_without_offsets import (
     OutputWithoutOffsets,
     find_output_without_offsets,
 )
+from pipeline.detect.applications.inferred.overtaken_input import (
+    OvertakenInput,
+    find_overtaken_input,
+)
 from pipeline.detect.applications.inferred.plus_one import may_lack_plus_one
+from pipeline.detect.applications.inferred.skipped_input import SkippedInput, find_skipped_input
 from pipeline.detect.applications.inferred.stale_owner import GuestCommits, read_guest_commits
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import GroupKey
@@ -42,7 +46,8 @@ class Assessment(NamedTuple):
         late_output: None unless its output follows in later transactions than its offsets.
         output_without_offsets: None unless an instance ended with such output, which its successor may have repeated.
         guest_commits: What its producers committed for other members than their own.
-        deleted_input: What was deleted before it had committed it.
+        overtaken_input: The topics in which its latest commits lie below the log start.
+        skipped_input: The deleted input that it committed without writing output for it.
     """
 
     profile: Profile
@@ -52,7 +57,8 @@ class Assessment(NamedTuple):
     late_output: LateOutput | None
     output_without_offsets: OutputWithoutOffsets | None
     guest_commits: list[GuestCommits]
-    deleted_input: list[DeletedInput]
+    overtaken_input: list[OvertakenInput]
+    skipped_input: list[SkippedInput]
 
     @property
     def may_repeat_uncounted(self) -> bool:
@@ -96,7 +102,8 @@ def assess_applications(facts: Facts) -> list[Assessment]:
     late_output = find_late_output(facts, profiles, counted_groups)
     output_without_offsets = find_output_without_offsets(facts, profiles)
     guest_commits = read_guest_commits(facts, profiles, counted_groups)
-    deleted_input = find_deleted_input(facts, profiles, counts)
+    overtaken_input = find_overtaken_input(facts, profiles)
+    skipped_input = find_skipped_input(facts, profiles, counts)
     return [
         Assessment(
             profile=profile,
@@ -106,7 +113,8 @@ def assess_applications(facts: Facts) -> list[Assessment]:
             late_output=late_output.get(key),
             output_without_offsets=output_without_offsets.get(key),
             guest_commits=guest_commits.get(key, []),
-            deleted_input=deleted_input.get(key, []),
+            overtaken_input=overtaken_input.get(key, []),
+            skipped_input=skipped_input.get(key, []),
         )
         for key, profile in profiles.items()
     ]

@@ -10,7 +10,7 @@ from operator import attrgetter
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect import get_class, get_detector, mixed_epochs
 from pipeline.detect.applications.classes import OVERTAKEN
-from pipeline.detect.applications.inferred.deleted_input import format_overtaken
+from pipeline.detect.applications.inferred.overtaken_input import format_overtaken
 from pipeline.detect.common.detector import DoubtRule, Lifetime, Repair
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import WITHOUT_FILES, InputKind, LastCount, Proof

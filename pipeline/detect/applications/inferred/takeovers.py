@@ -13,11 +13,8 @@ from pipeline.detect.applications.assessment import assess_applications
 from pipeline.detect.applications.classes import SKIPPED_DELETED_INPUT
 from pipeline.detect.applications.counting.kept_ledger import recall_ledger
 from pipeline.detect.applications.counting.profiles import GROUPS, Profile, read_profiles
-from pipeline.detect.applications.inferred.deleted_input import (
-    classify_topics,
-    describe_deleted_input,
-    is_purged,
-)
+from pipeline.detect.applications.inferred.deleted_input import classify_topics, is_purged
+from pipeline.detect.applications.inferred.skipped_input import describe_skipped_input
 from pipeline.model.finding import Finding
 from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span
@@ -81,9 +78,9 @@ def list_doubtful_takeovers(facts: Facts) -> list[Takeover]:
         return []
     topics = classify_topics(facts, [(row.copy, row.topic) for row in takeovers])
     findings = [
-        describe_deleted_input(deleted)
+        describe_skipped_input(skipped)
         for assessment in assess_applications(facts)
-        for deleted in assessment.deleted_input
+        for skipped in assessment.skipped_input
     ]
     findings += facts.earlier_findings
     return [
