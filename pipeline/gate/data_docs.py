@@ -9,7 +9,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-import great_expectations as gx
+from pipeline.gate.library import gx
+
+# isort: split
 from great_expectations.core import (
     ExpectationSuiteValidationResult,
     ExpectationValidationResult,

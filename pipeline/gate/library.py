@@ -1,10 +1,17 @@
-"""Imports Great Expectations without `scipy.stats`, which takes a third of the time and serves three expectations."""
+"""Imports Great Expectations. Other modules import this one before any part of that library.
+
+It postpones `scipy.stats`, which takes a third of the time and serves three expectations.
+"""
 
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from importlib import import_module
 from importlib.util import LazyLoader, find_spec, module_from_spec
+
+_CONNECT_MESSAGES = "pyspark.sql.connect.proto"
 
 
 def _import_on_first_use(package: str, name: str) -> None:
@@ -17,8 +24,27 @@ def _import_on_first_use(package: str, name: str) -> None:
         setattr(import_module(package), name, module)
 
 
+@contextmanager
+def _hide_unusable_spark_connect() -> Iterator[None]:
+    """Great Expectations tries to import Spark Connect, and can do without it after an `ImportError`.
+
+    Beside an application's older Protobuf or gRPC, the generated code of Spark Connect raises other errors. After
+    the block, whoever really uses Spark Connect gets those errors again.
+    """
+    try:
+        import_module(_CONNECT_MESSAGES)
+    except Exception:  # Protobuf's `VersionError` has no other base class.
+        sys.modules[_CONNECT_MESSAGES] = None  # type: ignore[assignment]  # Python then raises ImportError.
+    try:
+        yield
+    finally:
+        if sys.modules[_CONNECT_MESSAGES] is None:
+            del sys.modules[_CONNECT_MESSAGES]
+
+
 _import_on_first_use("scipy", "stats")
 
-import great_expectations as gx  # noqa: E402 - it imports scipy.stats, which has to be lazy by then
+with _hide_unusable_spark_connect():
+    import great_expectations as gx
 
 __all__ = ["gx"]

@@ -13,7 +13,9 @@ from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from great_expectations import ExpectationSuite
+from pipeline.gate.library import gx
+
+# isort: split
 from great_expectations.expectations.expectation_configuration import ExpectationConfiguration
 
 from pipeline.gate.checkpoint import RESULT_FORMAT, create_context, describe_crash, find_crash
@@ -50,7 +52,7 @@ class LoadedSuite(NamedTuple):
 
     table: str
     digest: str
-    suite: ExpectationSuite
+    suite: gx.ExpectationSuite
 
 
 def load_suites(settings: Sequence[Suite], *, is_redacted: bool = False) -> list[LoadedSuite]:
@@ -91,7 +93,7 @@ def _load_suite(entry: Suite, names: Counter[str], is_redacted: bool) -> LoadedS
                 kind, arguments, meta=meta, description=written.get("description")
             )
             expectations.append(configuration.to_domain_obj())
-        suite = ExpectationSuite(title, expectations, document.get("suite_parameters"))
+        suite = gx.ExpectationSuite(title, expectations, document.get("suite_parameters"))
     except Exception as error:  # The library has no common class for mistakes in a suite.
         reason = getattr(error, "strerror", None) or " ".join(str(error).split())[:300]
         raise ConfigError(sanitise(f"gate.suites: {place}: {reason}")) from None
@@ -136,14 +138,14 @@ def run_suites(
     return entries
 
 
-def _validate(batch: Batch, suite: ExpectationSuite, table: Table) -> Iterator[Validation]:
+def _validate(batch: Batch, suite: gx.ExpectationSuite, table: Table) -> Iterator[Validation]:
     """The library returns the rows of a query only in a format that would fetch all values of other expectations."""
     by_kind = group_rows(
         suite.expectations, lambda expectation: expectation.expectation_type == _SQL
     )
     for is_sql, expectations in by_kind.items():
         validated = batch.validate(
-            ExpectationSuite(suite.name, expectations, suite.suite_parameters),
+            gx.ExpectationSuite(suite.name, expectations, suite.suite_parameters),
             result_format="COMPLETE"
             if is_sql
             else {**RESULT_FORMAT, "include_unexpected_rows": True},

@@ -6,6 +6,9 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import NamedTuple
 
+from pipeline.gate import library  # noqa: F401 - it prepares the next import
+
+# isort: split
 import great_expectations.expectations as gxe
 
 from pipeline.gate import frames

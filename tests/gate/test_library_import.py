@@ -1,0 +1,32 @@
+"""The gate loads beside a Protobuf that is too old for Spark Connect."""
+
+import sys
+
+import pytest
+
+from pipeline.model.installation import ROOT
+from tests.e2e.processes import run_command
+
+PROGRAM = """
+import importlib, sys, unittest
+from google.protobuf import runtime_version
+
+def refuse_spark(*arguments):
+    if arguments[-1].startswith("spark/"):
+        raise runtime_version.VersionError()
+
+runtime_version.ValidateProtobufRuntimeVersion = refuse_spark
+importlib.import_module(sys.argv[1])
+with unittest.TestCase().assertRaises(runtime_version.VersionError):
+    import pyspark.sql.connect.session
+"""
+OTHERS = [
+    pytest.param(name, marks=pytest.mark.full) for name in ("checkpoint", "data_docs", "suites")
+]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("module", ["own_suites", *OTHERS])
+def test_only_a_user_of_spark_connect_gets_its_error(module: str) -> None:
+    done = run_command(sys.executable, "-c", PROGRAM, f"pipeline.gate.{module}", cwd=ROOT)
+    assert done.returncode == 0, done.stderr
