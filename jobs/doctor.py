@@ -18,7 +18,14 @@ from pipeline.spark import java, options
 from pipeline.spark_compat import check_pyspark
 from pipeline.storage import store, trial
 
-_CHECKED_RANGES = ("great-expectations", "pandas", "pyarrow")
+_CHECKED_PACKAGES = (
+    "deltalake",
+    "great-expectations",
+    "pandas",
+    "pyarrow",
+    "kafka-python",
+    "purejks",
+)
 """Platforms bring their own versions of these packages. Of the others, only the pinned ones are checked."""
 LEAST_FREE_BYTES = 1 << 30
 SHOWN = 3
@@ -70,7 +77,7 @@ def _check_packages() -> str:
     found = []
     for requirement in map(Requirement, lines or ()):
         name, wanted = requirement.name, requirement.specifier
-        if requirement.marker or not ("==" in str(wanted) or name in _CHECKED_RANGES):
+        if requirement.marker or name not in _CHECKED_PACKAGES:
             continue
         fix = (
             f"pip install '{requirement}'" if IS_WHEEL else "remove .venv and run the command again"

@@ -136,7 +136,7 @@ def test_spark_is_installed_by_the_first_audit_and_never_removed(installs: Path)
     assert (set_up.is_partial(), set_up.has_reached(set_up.Level.SPARK)) == (False, True)
     small, upgrade, whole = installs.read_text().splitlines()
     assert ("--upgrade pip" in upgrade, "--python" in upgrade) == (True, False)
-    assert ("kafka-python==" in small, "pyspark" in small, "pyspark" in whole) == (
+    assert ("kafka-python>=" in small, "pyspark" in small, "pyspark" in whole) == (
         True,
         False,
         True,
@@ -149,7 +149,7 @@ def test_show_and_blocked_install_only_their_own_packages_and_keep_each_other(
     for command in ("show", "blocked", "report", "fetch", "explain"):
         assert set_up.main([f"--for={command}"]) == 0
     has = [
-        ("deltalake==" in call, "kafka-python==" in call)
+        ("deltalake==" in call, "kafka-python>=" in call)
         for call in installs.read_text().splitlines()
     ]
     assert has == [(True, False), (False, True)]

@@ -39,6 +39,7 @@ PARTS = {
     "defects-18-19": (f"{_TICKET}18", f"{_TICKET}19"),
     "defects-new": ("defects/",),
     "installations": ("e2e/",),
+    "lowest-versions": ("e2e/test_lowest_versions.py",),
     "notebooks-airflow": ("notebooks/", "e2e/test_jupyterlab.py", "e2e/test_airflow.py"),
     "spark-releases": ("e2e/test_spark_releases.py",),
     "spark-sessions": (
