@@ -172,10 +172,7 @@ def test_pages_about_tables_begin_with_how_to_query_them(name: str) -> None:
 
 def test_ci_jobs_do_not_judge_the_build_before() -> None:
     """A workspace may be kept: logs and output go before the broker of this build starts."""
-    blocks = re.findall(
-        r"^```(?:yaml|groovy)\n(.*?)^```", (DOCS / "guides/ci.md").read_text(), re.M | re.S
-    )
-    jobs = [block for block in blocks if "--input broker-logs" in block]
+    jobs = [file.read_text() for file in (DOCS / "examples/ci-jobs").iterdir()]
     assert len(jobs) == 3
     for job in jobs:
         before = re.split(r"docker run|kafka-server-start", job)[0]

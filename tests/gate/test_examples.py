@@ -40,9 +40,9 @@ def test_the_policy_is_accepted(tmp_path: Path, suppression: str) -> None:
     load(str(tmp_path / "report.yaml"), {}, codes)
 
 
-@pytest.mark.parametrize("word", ["runs-on:", "artifacts:"])
-def test_the_ci_jobs_run_the_audit_and_keep_its_files(word: str) -> None:
-    text = _read_block("guides/ci.md", "yaml", word)
+@pytest.mark.parametrize("name", ["github-actions.yml", "gitlab-ci.yml"])
+def test_the_ci_jobs_run_the_audit_and_keep_its_files(name: str) -> None:
+    text = (DOCS / "examples/ci-jobs" / name).read_text(encoding="utf-8")
     assert yaml.safe_load(text)
     assert "spark-submit.sh --input broker-logs --output audit" in text
     assert "audit/runs" in text

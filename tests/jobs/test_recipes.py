@@ -79,11 +79,8 @@ def test_a_name_in_a_command_is_no_option(name, words):
 
 
 def test_the_gitlab_job_gets_the_audit_beside_its_cache(tmp_path):
-    (job,) = [
-        yaml.safe_load(block)["exactly-once"]
-        for block in _read_yaml_blocks("guides/ci.md")
-        if "before_script" in block
-    ]
+    file = ROOT / "docs/examples/ci-jobs/gitlab-ci.yml"
+    job = yaml.safe_load(file.read_text())["exactly-once"]
     cache = tmp_path / job["cache"]["paths"][0]
     cache.mkdir(parents=True)
     origin = (
