@@ -10,13 +10,7 @@ import sys
 from typing import Any
 
 from jobs.messages import print_message
-from pipeline.model.installation import (
-    DISTRIBUTION,
-    LAUNCHER_VARIABLE,
-    ONLY_AUDIT_VARIABLE,
-    get_launcher,
-)
-from pipeline.spark.allocator import ALLOCATOR_SETTINGS, FETCH_SETTINGS
+from pipeline.model.installation import DISTRIBUTION, LAUNCHER_VARIABLE, get_launcher
 
 UNFORESEEN = 4
 _OBJECTS_PER_COLLECTION = 100_000
@@ -31,12 +25,7 @@ def start_installed() -> int:
 
 
 def start() -> int:
-    """Run `main` with the allocator settings. The C library reads them only when a process begins."""
-    if ALLOCATOR_SETTINGS.keys() - os.environ.keys():
-        command = [sys.executable, *sys.orig_argv[1:]]
-        settings = FETCH_SETTINGS if sys.argv[1:2] == ["fetch"] else ALLOCATOR_SETTINGS
-        os.execve(sys.executable, command, {**settings, **os.environ})
-    os.environ[ONLY_AUDIT_VARIABLE] = "1"
+    """Runs `main` in a process that does nothing else."""
     # Imports make a million objects that stay. Searching them for cycles took seconds, also at the exit.
     gc.set_threshold(_OBJECTS_PER_COLLECTION)
     # After each of its many calls to the JVM, a thread waits this long for another one that is importing.

@@ -55,8 +55,6 @@ PROGRAM = DISTRIBUTION if _HAS_COMMAND else "spark-submit.sh"
 LAUNCHER = PROGRAM if _HAS_COMMAND else f"./{PROGRAM}"
 """The command for pages and files, which may be read on another machine."""
 
-ONLY_AUDIT_VARIABLE = "AUDIT_ONLY_OWN_CODE"
-"""The command line sets it for its Python workers, because no user can run code in its session."""
 LAUNCHER_VARIABLE = "AUDIT_LAUNCHER"
 
 

@@ -8,15 +8,13 @@ directories again (`pyspark.worker_util.setup_spark_files`). The installed packa
 from __future__ import annotations
 
 import gc
-import os
 import sys
 from fnmatch import fnmatch
 from importlib import import_module
-from importlib.abc import MetaPathFinder
 from importlib.util import find_spec
 from pathlib import PurePath
 
-from pipeline.model.installation import ONLY_AUDIT_VARIABLE, qualify_module
+from pipeline.model.installation import qualify_module
 
 ARCHIVES = ("pyspark.zip", "py4j-*-src.zip")
 PRELOADED = (
@@ -35,27 +33,6 @@ def drop_archives(path: list[str]) -> list[str]:
     ]
 
 
-class _PandasBlocker(MetaPathFinder):
-    def find_spec(self, name: str, path: object = None, target: object = None) -> None:
-        if name == "pandas":
-            raise ModuleNotFoundError(name=name)
-
-
-def preload() -> None:
-    """Imports what the workers need. If they run only the audit, that leaves out pandas, which costs each 30 MiB.
-
-    Arrow loads pandas only to find out whether a value belongs to it, and remembers if that failed. It would then
-    misread the results of a user's pandas function, so a session that a user can reach gets pandas.
-    """
-    blocker = _PandasBlocker()
-    if os.environ.get(ONLY_AUDIT_VARIABLE):
-        sys.meta_path.insert(0, blocker)
-    for name in PRELOADED:
-        import_module(name)
-    if blocker in sys.meta_path:
-        sys.meta_path.remove(blocker)
-
-
 def main() -> None:
     """Import what workers need, and serve as `pyspark.daemon` does."""
     original_path = list(sys.path)
@@ -65,7 +42,8 @@ def main() -> None:
     gc.disable()  # Imports leave no garbage, and looking for it took a fifth of their time.
     # macOS ends a forked process if its parent has used system frameworks, as NumPy and Arrow do.
     if sys.platform == "linux":
-        preload()
+        for name in PRELOADED:
+            import_module(name)
     from pyspark import daemon
 
     gc.freeze()  # a worker collects garbage after every task, and would go through all of these modules each time

@@ -44,8 +44,6 @@ CLASS_ARCHIVE = Path(sys.prefix, "classes.jsa")
 FIRST_TIER_BYTES = 2 << 30
 """The optimising compiler does not pay off for a smaller input."""
 
-_WHOLE_HEAP = ("-XX:InitialRAMPercentage=100",)
-"""The JVM begins with the heap of `spark.driver.memory`. Unlike `-Xms`, this flag can never exceed that limit."""
 _HUGE_PAGES = ("-XX:+UseTransparentHugePages",) if sys.platform == "linux" else ()
 """The heap then takes fewer page faults. A JVM on another system refuses this flag."""
 _DIRECTIVES = Path(__file__).with_name("compiler_directives.json")
@@ -143,9 +141,7 @@ def build(
     spark = SparkSession.builder.config(map=own).getOrCreate()
     for name, value in choose_settings(spark, input_bytes).items():
         spark.conf.set(name, value)
-    if has_local_master:
-        _drop_cluster_defaults(spark)
-    else:
+    if not has_local_master:
         spark.sparkContext.addPyFile(_build_code_archive())
     return spark
 
@@ -186,14 +182,6 @@ def _choose_local_settings(conf: SparkConf, input_bytes: int) -> dict[str, str]:
         # but even at 128 KiB that is the whole default heap of 1 GiB.
         settings["spark.buffer.pageSize"] = "128k" if is_small else "1m"
     return settings
-
-
-def _drop_cluster_defaults(spark: SparkSession) -> None:
-    """Each scan compresses and broadcasts Hadoop's settings one by one. Most are for YARN and MapReduce jobs."""
-    hadoop = spark.sparkContext._jsc.hadoopConfiguration()
-    unused = hadoop.getValByRegex(r"^(yarn|mapreduce\.(jobhistory|map|reduce|shuffle|task))\.")
-    for name in unused.keySet().toString()[1:-1].split(", "):
-        hadoop.unset(name)
 
 
 @contextmanager
@@ -330,31 +318,34 @@ def find_delta_jars() -> list[str]:
     return jars
 
 
+def _choose_tuning_flags(input_bytes: int) -> list[str]:
+    """Returns the flags that make the JVM faster. `benchmarks/README.md` says what each gains."""
+    flags = ["-XX:+UseParallelGC", *_HUGE_PAGES]
+    if input_bytes < FIRST_TIER_BYTES:
+        # One tier would also shrink the cache for compiled code to 48 MiB, and one audit fills most of that.
+        flags += ["-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=160m"]
+    else:
+        flags += ["-XX:+UnlockDiagnosticVMOptions", f"-XX:CompilerDirectivesFile={_DIRECTIVES}"]
+        flags += LIGHT_OPTIMISATION
+    if CLASS_ARCHIVE.exists():
+        flags.append(f"-XX:SharedArchiveFile={CLASS_ARCHIVE}")
+    return flags
+
+
 def _build_start_settings(
     options: Sequence[str], input_bytes: int, java_flags: Sequence[str]
 ) -> dict[str, str]:
-    # With one tier the JVM keeps 48 MiB of compiled code, and one audit fills most of that.
-    tier = (
-        ("-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=160m")
-        if input_bytes < FIRST_TIER_BYTES
-        else (
-            "-XX:+UnlockDiagnosticVMOptions",
-            f"-XX:CompilerDirectivesFile={_DIRECTIVES}",
-            *LIGHT_OPTIMISATION,
-        )
-    )
-    # Growing the heap step by step takes two full collections, which is a second of a short audit.
-    heap = _HUGE_PAGES + (_WHOLE_HEAP if input_bytes <= PLANNED_ONCE_BYTES else ())
-    sharing = (f"-XX:SharedArchiveFile={CLASS_ARCHIVE}",) if CLASS_ARCHIVE.exists() else ()
     logging = find_conf_folder() / "log4j2.properties"
     if not logging.is_file():
         logging = CONF / logging.name
-    log4j = f"-Dlog4j2.configurationFile={logging.absolute().as_uri()}"
-    temp = f"-Djava.io.tmpdir={_get_temp_folder()}"
     flags = (
-        "-XX:+UseParallelGC", "-XX:MetaspaceSize=256m", "-Xss4m", "-Xlog:disable",
-        "-Darrow.enable_unsafe_memory_access=true", log4j, temp, *tier, *heap, *sharing, *java_flags,
-    )  # fmt: skip
+        "-Xss4m",  # Spark walks a query's plan by recursion.
+        "-Xlog:disable",  # The JVM would print its own warnings on standard output.
+        f"-Dlog4j2.configurationFile={logging.absolute().as_uri()}",
+        f"-Djava.io.tmpdir={_get_temp_folder()}",
+        *_choose_tuning_flags(input_bytes),
+        *java_flags,
+    )
     settings = {
         _OWN_JVM: "true",
         "spark.ui.showConsoleProgress": "false",
@@ -373,7 +364,6 @@ def _start(settings: dict[str, str], options: Sequence[str], log: Path | None) -
         class_path = _extend(find_setting("spark.driver.extraClassPath", options), jars, os.pathsep)
         options = [*options, "--driver-class-path", class_path]
     os.environ["PYSPARK_SUBMIT_ARGS"] = shlex.join([*options, "pyspark-shell"])
-    os.environ.setdefault("SPARK_LAUNCHER_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
     try:
         if log is None:
             gateway = launch_gateway(conf)

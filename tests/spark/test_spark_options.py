@@ -121,8 +121,8 @@ def test_refuses_an_old_spark(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_workers_keep_their_arrays_unless_the_user_says_otherwise() -> None:
     name = "MALLOC_MMAP_THRESHOLD_"
-    ours = allocator.choose_worker_settings(allocator.ALLOCATOR_SETTINGS)
-    assert int(ours[name]) > int(allocator.ALLOCATOR_SETTINGS[name])
+    ours = allocator.choose_worker_settings({})
+    assert int(ours[name]) >= 4 << 20
     assert allocator.choose_worker_settings({name: "1"}) == ours | {name: "1"}
 
 

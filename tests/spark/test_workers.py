@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,7 +13,6 @@ import pytest
 from pyspark.sql import SparkSession
 from pyspark.sql.functions import pandas_udf
 
-from pipeline.model.installation import ONLY_AUDIT_VARIABLE, ROOT
 from pipeline.spark.daemon import drop_archives
 from pipeline.storage import parquet
 from schemas.table import Column, OneRun, Table
@@ -51,16 +49,6 @@ def test_workers_begin_with_the_pipeline_imported_from_compiled_files(spark: Spa
     files = [row["file"] for row in spark.range(1).mapInArrow(list_files, "file string").collect()]
     assert len(files) == 3
     assert not [file for file in files if ".zip" in file]
-
-
-def test_workers_of_the_command_line_convert_values_without_loading_pandas(monkeypatch) -> None:
-    monkeypatch.setenv(ONLY_AUDIT_VARIABLE, "1")
-    program = (
-        "import sys; from pipeline.spark import daemon; daemon.preload(); import pyarrow; pyarrow.array([1]); "
-        "print('pandas' in sys.modules)"
-    )
-    printed = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True)
-    assert printed == "False\n"
 
 
 @pytest.mark.spark

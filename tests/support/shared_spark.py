@@ -66,6 +66,10 @@ def _start_spark():
     # Two test processes share the cores, so parallel collection would only spin.
     # Spark takes a stack trace for each RDD, so traces are kept short. Raise the depth to debug a Java error.
     flags = ["-XX:ParallelGCThreads=1", "-XX:MaxJavaStackTraceDepth=20", *NO_VERIFICATION]
+    flags += [
+        "-XX:MetaspaceSize=256m",
+        "-XX:InitialRAMPercentage=100",
+    ]  # No full collections to grow.
     if is_long:  # The optimising compiler pays off only after some minutes.
         flags += [
             "-XX:TieredStopAtLevel=4",
