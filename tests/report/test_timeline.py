@@ -98,6 +98,16 @@ def _build_timeline(root: Path, subject: Row, rows: Tables | None = None) -> Tim
     return next(build_timelines(RunTables(output, RUN_ID), [Finding.from_row(subject)]))
 
 
+@pytest.mark.parametrize("client_ms", [START_MS + 499, START_MS + 9_000_000])
+def test_a_batch_stands_before_its_own_marker(tmp_path: Path, client_ms: int) -> None:
+    rows = _build_tables(partitions=1, batch_count=2)
+    for batch in rows["entry"]:
+        batch["max_timestamp_ms"] = client_ms
+    events = _build_timeline(tmp_path, _build_finding(3), rows).events
+    assert [event.offset for event in events if event.lane == "t-0"] == list(range(9))
+    assert {event.time_ms for event in events if event.kind == "data"} == {client_ms}
+
+
 def test_a_timeline_holds_data_markers_and_coordinator_records(tmp_path: Path) -> None:
     events, left_out, *_ = _build_timeline(tmp_path, finding())
     assert [event.kind for event in events] == [

@@ -95,8 +95,23 @@ def build_timelines(
 
 
 def _sort_by_time(chosen: Iterable[Event]) -> list[Event]:
-    timed = (event for event in chosen if event.time_ms is not None)
-    return sorted(timed, key=lambda event: (event.time_ms, event.lane, event.offset))
+    timed = [event for event in chosen if event.time_ms is not None]
+    markers = [event for event in timed if event.is_marker]
+    placed = (_place_between(event, markers) if event.kind == "data" else event for event in timed)
+    return sorted(placed, key=lambda event: (event.placed_ms, event.lane, event.offset))
+
+
+def _place_between(batch: Event, markers: Sequence[Event]) -> Event:
+    """Keeps a batch from seeming to be ended by the marker of another transaction.
+
+    That happens even with exact clocks, as a client stamps its next records before the previous marker is written.
+    """
+    in_lane = [marker for marker in markers if marker.lane == batch.lane]
+    earlier_ms = [marker.time_ms for marker in in_lane if marker.offset < batch.offset]
+    later_ms = [marker.time_ms for marker in in_lane if marker.offset > batch.offset]
+    placed_ms = max([batch.time_ms, *earlier_ms])
+    placed_ms = min([placed_ms, *later_ms])
+    return batch._replace(shift_ms=placed_ms - batch.time_ms)
 
 
 def _sort_by_distance(batches: Iterable[Row], offset: int) -> list[Row]:

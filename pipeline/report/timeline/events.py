@@ -24,6 +24,7 @@ class Event(NamedTuple):
         is_subject: Whether the finding is about this event.
         state: The number of the coordinator's state.
         broker_id: The leader that an election chose.
+        shift_ms: How far a batch is moved from its own time, to stand between the same markers as in its log.
     """
 
     kind: str
@@ -36,6 +37,16 @@ class Event(NamedTuple):
     state: int | None = None
     producer_epoch: int | None = None
     broker_id: int | None = None
+    shift_ms: int = 0
+
+    @property
+    def placed_ms(self) -> int:
+        """The time at which it is listed and drawn."""
+        return self.time_ms + self.shift_ms
+
+    @property
+    def is_marker(self) -> bool:
+        return self.kind in ("commit", "abort", "unknown")
 
 
 def describe_batch(row: Row, lane: str, focus: Coordinates) -> Event:

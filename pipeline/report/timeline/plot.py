@@ -29,8 +29,8 @@ def plot(events: Sequence[Event], code: str) -> Markup:
     height = 26 + LANE * len(lanes) + 26
     title = f"Timeline of {code}, {format_count(len(events), 'event')}"
     canvas = Canvas(WIDTH, height, title)
-    first = events[0].time_ms
-    last = events[-1].time_ms
+    first = events[0].placed_ms
+    last = events[-1].placed_ms
     margin = max((last - first) * 0.03, 1)
     scale = TimeScale(first - margin, last + margin, LEFT, WIDTH - RIGHT)
     for number, lane in enumerate(lanes):
@@ -48,7 +48,7 @@ def plot(events: Sequence[Event], code: str) -> Markup:
     epochs = {event.producer_epoch for event in events} - {None}
     for event in events:
         y = 22 + LANE * lanes.index(event.lane) + LANE / 2
-        _draw(canvas, event, scale.at(event.time_ms), y, label_ends, len(epochs) > 1)
+        _draw(canvas, event, scale.at(event.placed_ms), y, label_ends, len(epochs) > 1)
     return canvas.markup()
 
 
