@@ -3,6 +3,7 @@
 import json
 import pickle
 import re
+import ssl
 from unittest import mock
 
 import pytest
@@ -91,6 +92,16 @@ def test_config_providers(load, stores, monkeypatch):
     )
     assert connection.sasl.options == {"username": "me", "password": PASSWORD}
     assert PASSWORD not in repr(connection)
+
+
+def test_a_certificate_of_an_unknown_version_is_refused(load, stores):
+    tls = load(f"{TRUST}me-trust.jks").tls
+    certificate = ssl.PEM_cert_to_DER_cert(tls.trusted)
+    version_field = bytes.fromhex("a0030201")
+    damaged = certificate.replace(version_field + b"\x02", version_field + b"\x07", 1)
+    (stores / "damaged.pem").write_text(ssl.DER_cert_to_PEM_cert(damaged))
+    with pytest.raises(UsageError, match=r"ssl\.truststore\.location cannot be opened"):
+        load(f"{TRUST}damaged.pem")
 
 
 def test_stores_travel_with_the_connection(load):
