@@ -98,9 +98,8 @@ def _describe_reproduction(defect: Defect) -> str:
     recording = defect.reproduced
     if recording is None:
         return f"No. {defect.not_reproduced}".rstrip()
-    sentences = [f"Yes, on {recording.affected}."]
-    if recording.fixed:
-        sentences.append(f"The same steps were also recorded on {recording.fixed}.")
+    control = f" (but not on {recording.fixed})" if recording.fixed else ""
+    sentences = [f"Yes, on {recording.affected}{control}."]
     if recording.delay:
         sentences.append(f"Byteman delayed {recording.delay}.")
     return " ".join([*sentences, recording.note]).rstrip()
