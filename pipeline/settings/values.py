@@ -239,12 +239,17 @@ def _convert_text(parse: Callable[[str], Any]) -> BeforeValidator:
     return BeforeValidator(lambda value: parse(value) if isinstance(value, str) else value)
 
 
+def _convert_path(value: Any) -> Any:
+    """A Python program may give a `Path` where a settings file has text."""
+    return os.fspath(value) if isinstance(value, os.PathLike) else value
+
+
 Time = Annotated[int, _convert_text(parse_time)]
 Whole = Annotated[int, _convert_text(_parse_whole)]
 Milliseconds = Annotated[int, _convert_text(_parse_span)]
 Bytes = Annotated[int, _convert_text(_parse_size)]
 Text = Annotated[str, _convert_text(_refuse_empty)]
-FilePath = Annotated[str, AfterValidator(_parse_path)]
+FilePath = Annotated[str, BeforeValidator(_convert_path), AfterValidator(_parse_path)]
 Target = Annotated[str, AfterValidator(parse_target)]
 Inputs = Annotated[
     tuple[str, ...], _convert_text(lambda text: [text]), AfterValidator(_split_inputs)

@@ -31,7 +31,7 @@ def test_a_second_invoice_for_an_order_is_found(kafka_audit, tmp_path):
 
     def audit_unique(field):
         rule = {"topic": "invoices", "by": field}
-        return kafka_audit(servers, unique=rule, formats={"schema": str(schema)})
+        return kafka_audit(servers, unique=rule, formats={"schema": schema})
 
     audit_unique("value.invoice_id").assert_passed()
     checks = audit_unique("value.order_id").summary["expectations"]
