@@ -252,7 +252,8 @@ def test_later_nights_forget_neither_a_loss_nor_a_dead_letter(spark, tmp_path):
     assert {topic: shop.list_faults(topic) for topic in shop.sinks} == {
         "added": {"lost": "b2"},
         "kept": {"lost": "f4"},
-        "unseen": {"no_dead_letter": "b?", "lost": "b? d3"},
+        # The letters were deleted before d3 was written, so its loss is exact.
+        "unseen": {"no_dead_letter": "b?", "lost": "d3"},
         "late": {"lost": "a1"},
         "mistaken": {},
         "keys": {"lost": "b-"},
