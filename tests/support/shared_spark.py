@@ -31,6 +31,8 @@ from tests.support.no_jvm import check_jvm_is_allowed
 _COPIES = 1_000
 """The numbers of copies that one audit has for itself."""
 _IDS = ("replica_id", "replayed_id", "other_id", "new_id", "segment_id")
+_VIEWS_LOCK = threading.RLock()
+"""The audit opens its pipelines in several threads, and one must not replace a view that another reads."""
 _SERIALS = 1 << 20
 MAX_THREADS = 400
 
@@ -258,7 +260,8 @@ def _wait_for(requests):
         {request.asker: request for request in requests if request.question == question}.values()
     )
     try:
-        answers = _answer(chosen)
+        with _VIEWS_LOCK:
+            answers = _answer(chosen)
     except Exception as error:
         for request in chosen:
             request.answer.set_exception(error)
