@@ -13,6 +13,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.answers.copy_ids import CopyIds
+from pipeline.answers.unmet_rules import group_unmet_rules
 from pipeline.coverage.copied_log import find_deleted_below
 from pipeline.coverage.doubts import read_doubts
 from pipeline.detect import fencing_storm
@@ -102,6 +103,7 @@ class CopyTables:
         # A rule is named records.KIND.TOPICS, with its options after colons.
         names = (check["name"].partition(":")[0] for check in summary.get("expectations", ()))
         self.record_rules = {name for name in names if name.startswith("records.")}
+        self.unmet_rules = group_unmet_rules(summary)
         self.doubts = read_doubts(summary)
         self.replicas = replicas
         self.partitions = {

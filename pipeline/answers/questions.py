@@ -28,10 +28,11 @@ from pipeline.answers.texts.mentions import (
     parse_place,
     parse_writer,
 )
+from pipeline.answers.unmet_rules import cite_rule
 from pipeline.model.advice import Step
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.report.examples import covers, format_location, sort_findings
-from pipeline.report.words import name_partition
+from pipeline.report.words import MAX_NAMED, name_partition
 from pipeline.settings.patterns import find_meant
 from schemas import silver
 
@@ -58,7 +59,7 @@ def answer(copies: Sequence[CopyTables], question: str) -> list[Answer]:
 
 
 def cite_problems(copies: Sequence[CopyTables], question: str) -> list[Fact]:
-    """Returns the open problems of the group, application or producer that a question names."""
+    """Returns the open problems of the group, application, producer or topic that a question names."""
     place = parse_place(question)
     if place and place.offset is not None:
         return []
@@ -71,7 +72,14 @@ def cite_problems(copies: Sequence[CopyTables], question: str) -> list[Fact]:
         for subject in subjects
         for fact in cite_open_problems(copy, subject)
     )
-    return list(dict.fromkeys(facts))
+    topics = [question, place.topic] if place else [question]
+    rules = (
+        cite_rule(check, topic)
+        for copy in copies
+        for topic in topics
+        for check in copy.unmet_rules.get(topic, [])[:MAX_NAMED]
+    )
+    return list(dict.fromkeys([*facts, *rules]))
 
 
 def _refer_to_problems(

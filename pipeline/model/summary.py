@@ -410,6 +410,7 @@ class PartialSummary(TypedDict, total=False):
     coverage: ReadOnly[CoverageSummary]
     redaction: ReadOnly[Mapping[str, Any]]
     expectations: ReadOnly[list[Check]]
+    records: ReadOnly[Mapping[str, Any]]
 
 
 def parse_summary(text: str | bytes) -> Summary:
