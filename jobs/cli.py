@@ -9,6 +9,7 @@ import click
 
 from jobs import attempts, doctor, set_up
 from jobs import run as job
+from jobs.failures import find_root_cause
 from jobs.help_texts import COMMAND_GROUPS, COMMANDS, FIRST_OPTIONS, PROGRAM_HELP, SPARK_NOTE
 from jobs.messages import print_message
 from jobs.options import (
@@ -378,6 +379,11 @@ def run(arguments: Sequence[str]) -> int:
         code = error.exit_code
     except OutputClosed:
         raise BrokenPipeError from None
+    except BrokenPipeError:
+        raise
+    except OSError as error:  # For example, the user may not read the output.
+        message = f"the command could not finish: {find_root_cause(error)}"
+        code = 4
     except (click.Abort, KeyboardInterrupt):
         message = "the command was interrupted. To continue, run the same command again."
         code = 4

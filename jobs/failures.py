@@ -93,7 +93,7 @@ class CommandLog:
             where = f"The details could not be written to {sanitise(str(self.path))}: {reason}"
         else:
             where = f"The details are in {self._save()}"
-        return f"{_find_root_cause(error).rstrip('.: ')}. {where}"
+        return f"{find_root_cause(error).rstrip('.: ')}. {where}"
 
     def _save(self) -> str:
         """Adds what is new to the log in the output. Returns where the reader finds it."""
@@ -121,7 +121,7 @@ def _has_lost_jvm(error: Exception) -> bool:
     return isinstance(error, ConnectionError) and "py4j" in packages
 
 
-def _find_root_cause(error: Exception) -> str:
+def find_root_cause(error: Exception) -> str:
     """Returns the innermost cause. Spark's errors carry the traces of its JVM and workers in their text."""
     if _has_lost_jvm(error):
         return "the JVM of Spark's driver no longer answers. It may have been killed for lack of memory"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from jobs import failures, run
+from jobs import cli, failures, run
 from pipeline.model.errors import AuditError
 from pipeline.settings.config import Config
 
@@ -65,6 +65,17 @@ def test_the_innermost_cause(
     assert message.partition(": ")[2].startswith(cause), message
     assert message.endswith(str(tmp_path / failures.LOG))
     assert "Traceback" in (tmp_path / failures.LOG).read_text()
+
+
+@pytest.mark.parametrize("command", ["gate", "report", "show"])
+@pytest.mark.parametrize(
+    ("name", "code", "cause"),
+    [("a" * 5000, 4, f"Errno {errno.ENAMETOOLONG}"), ("not\udcff", 2, "UTF-8")],
+    ids=["too long", "not UTF-8"],
+)
+def test_an_output_that_cannot_be_opened(command, name, code, cause, tmp_path, capsys):
+    assert cli.run([command, "--output", str(tmp_path / name)]) == code
+    assert cause in capsys.readouterr().err
 
 
 def test_no_room_for_the_log_either(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
