@@ -10,6 +10,10 @@ The query follows what each instance owes. This instance commits its position wh
 A filter would explain transactions 1 and 3, but not 2. So the 3 records that are still owed may be lost. One
 transaction that writes more than is owed refutes the pattern. After a restart, and after a transaction that could not
 be counted, a new stretch begins, in which nothing is owed yet.
+
+A surplus at the start of a stretch may repay an unknown shortfall, so it refutes nothing. But if most transactions cannot
+be counted, nearly every surplus has that excuse, and some exact fits occur by chance. So the pattern needs at least as many
+exact fits as there are stretches that begin with a surplus.
 """
 
 from __future__ import annotations
@@ -60,6 +64,7 @@ class _Delays(NamedTuple):
         repaid_count: How often later transactions made up for a shortfall exactly.
         late_records: The output of transactions that consumed nothing, while there was a shortfall.
         overpaid_count: Transactions that wrote more than was owed.
+        unexplained_count: Stretches that begin with a surplus, for which no shortfall is known.
         lost_records: The shortfall of the instances that another one followed.
     """
 
@@ -68,6 +73,7 @@ class _Delays(NamedTuple):
     repaid_count: int
     late_records: int
     overpaid_count: int
+    unexplained_count: int
     lost_records: int
     repaid_record_offset: int | None
     lost_record_offset: int | None
@@ -81,7 +87,8 @@ class _Delays(NamedTuple):
     def is_pattern(self) -> bool:
         least_records = 1 if self.repaid_count > 1 else _MIN_SINGLE_DELAY
         is_repaid = self.repaid_count > 0 and self.late_records >= least_records
-        return is_repaid and not self.overpaid_count
+        may_be_chance = self.unexplained_count > self.repaid_count
+        return is_repaid and not self.overpaid_count and not may_be_chance
 
     @property
     def periods(self) -> list[Period]:
@@ -131,6 +138,7 @@ _DELAYS = Query(
     SELECT copy, group_id, count_if(owed_before > 0 AND surplus = owed_before) AS repaid_count,
         sum(if(input_records = 0 AND surplus <= owed_before, surplus, 0)) AS late_records,
         count_if(is_settled AND surplus > owed_before) AS overpaid_count,
+        count(DISTINCT instance, stretch) FILTER (WHERE NOT is_settled AND surplus > 0) AS unexplained_count,
         sum(if(is_replaced, owed, 0)) AS lost_records,
         max(if(owed_before > 0 AND surplus = owed_before, record_offset, NULL)) AS repaid_record_offset,
         max(if(is_replaced AND owed > 0, record_offset, NULL)) AS lost_record_offset,
