@@ -11,9 +11,9 @@ A filter would explain transactions 1 and 3, but not 2. So the 3 records that ar
 transaction that writes more than is owed refutes the pattern. After a restart, and after a transaction that could not
 be counted, a new stretch begins, in which nothing is owed yet.
 
-A surplus at the start of a stretch may repay an unknown shortfall, so it refutes nothing. But if most transactions cannot
-be counted, nearly every surplus has that excuse, and some exact fits occur by chance. So the pattern needs at least as many
-exact fits as there are stretches that begin with a surplus.
+A surplus at the start of a stretch may repay an unknown shortfall, so it refutes nothing. But if most transactions
+cannot be counted, nearly every surplus has that excuse, and some exact fits occur by chance. So the pattern needs at
+least as many exact fits as there are stretches that begin with a surplus.
 """
 
 from __future__ import annotations
