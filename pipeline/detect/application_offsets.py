@@ -31,9 +31,9 @@ explains these steps, and when a finding is only info.
   same topic. The alarm is minor if the counts show no harm.
 * `ahead_of_output`: Offsets are committed before their output is written. For example, one transaction consumes 10
   records and writes 6, and the next consumes none and writes the other 4. Later transactions must make up the
-  difference exactly, and the output must never get ahead of the input. Extra output after a restart, or after a
-  transaction that cannot be counted, is excused only as often as the difference was made up exactly. The finding is
-  minor if the counts show no loss.
+  difference exactly, and the output must never get ahead of the input. Extra output is allowed just after a restart, or
+  after a transaction that cannot be counted. But if that happens more often than a difference is made up exactly, the
+  match may be chance, and there is no finding. The finding is minor if the counts show no loss.
 * `output_without_offsets`: The last transaction of an instance writes to the usual topics, but holds no offsets. Its
   successor continues from the earlier offsets, and writes the full output. All other counted transactions must keep one
   ratio, without output from a timer. This is major for Kafka Streams. For other applications it is info, because they
