@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from operator import attrgetter
 
 from pipeline.answers.answer import Fact, Word
@@ -9,6 +10,7 @@ from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.partitions import cite_finding
 from pipeline.answers.producers.clients import belongs_to
 from pipeline.answers.texts.mentions import Writer
+from pipeline.answers.unmet_rules import cite_rule
 from pipeline.gold.finding_lists import sort_by_severity
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, Finding
 from pipeline.model.grouping import group_rows
@@ -28,6 +30,20 @@ def cite_open_problems(copy: CopyTables, subject: Writer) -> list[Fact]:
         text = f"It has {format_count(other_count, 'more finding')}. `show` alone lists them."
         facts.append(Fact(Word.WARNING, text))
     return facts
+
+
+def cite_unmet_rules(copy: CopyTables, subject: Writer, topics: Collection[str]) -> list[Fact]:
+    """Returns the rules that did not pass on these topics, or on an output of the subject."""
+    if not copy.unmet_rules:
+        return []
+    names = _list_names(copy, subject)
+    outputs = copy.list_outputs(names) if names else set()
+    rules = [
+        rule
+        for rule in copy.unmet_rules
+        if rule.topic in topics or (rule.topic in outputs and not rule.is_input)
+    ]
+    return list(map(cite_rule, rules[:MAX_NAMED]))
 
 
 def _cite(finding: Finding) -> Fact:

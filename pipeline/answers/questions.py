@@ -15,7 +15,7 @@ from pipeline.answers.logs.partitions import answer_partition, answer_topic
 from pipeline.answers.logs.record_findings import name_findings
 from pipeline.answers.logs.record_replicas import find_batch
 from pipeline.answers.logs.records import answer_record, find_partition_txn
-from pipeline.answers.open_problems import cite_open_problems
+from pipeline.answers.open_problems import cite_open_problems, cite_unmet_rules
 from pipeline.answers.paste.events import Paste
 from pipeline.answers.producers.clients import answer_application, answer_epoch, answer_producer
 from pipeline.answers.producers.timeouts import total_timeouts
@@ -28,11 +28,10 @@ from pipeline.answers.texts.mentions import (
     parse_place,
     parse_writer,
 )
-from pipeline.answers.unmet_rules import cite_rule
 from pipeline.model.advice import Step
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.report.examples import covers, format_location, sort_findings
-from pipeline.report.words import MAX_NAMED, name_partition
+from pipeline.report.words import name_partition
 from pipeline.settings.patterns import find_meant
 from schemas import silver
 
@@ -74,10 +73,10 @@ def cite_problems(copies: Sequence[CopyTables], question: str) -> list[Fact]:
     )
     topics = [question, place.topic] if place else [question]
     rules = (
-        cite_rule(check, topic)
+        fact
         for copy in copies
-        for topic in topics
-        for check in copy.unmet_rules.get(topic, [])[:MAX_NAMED]
+        for subject in subjects
+        for fact in cite_unmet_rules(copy, subject, topics)
     )
     return list(dict.fromkeys([*facts, *rules]))
 

@@ -19,6 +19,7 @@ from pipeline.report.scope_text import RECORDS_NOT_CHECKED
 from pipeline.settings.applications import PLACEHOLDERS
 from pipeline.settings.record_rules import RecordRules, Unique
 from pipeline.tables.run_tables import RunTables
+from schemas.applications import GROUP_TOPIC
 from schemas.codes import TXN_TOPIC
 from schemas.gold import AFFECTED_RANGE
 from tests.answers.test_group_warnings import build_rows
@@ -43,6 +44,10 @@ def output(tmp_path_factory):
     rows["entry"].append(rows["entry"][0] | plain | {"base_offset": 2, "last_offset": 2})
     lost = {"finding_id": make_finding(**FENCES).finding_id, "topic": "orders", "effect": "lost"}
     rows["affected_range"] = [stored_output.row(AFFECTED_RANGE, **lost)]
+    rows["group_topic"] = [
+        stored_output.row(GROUP_TOPIC, group_id="billing", role=role, topic=topic)
+        for role, topic in [("input", "orders"), ("output", "bills")]
+    ]
     return stored_output.write(tmp_path_factory.mktemp("output"), rows, summary())
 
 
@@ -199,6 +204,26 @@ def test_a_rule_that_did_not_pass_comes_first_for_its_topics(output, outcome, ru
     assert [answer.facts[0].label for answer in answers] == [label] * 3
     for answer in answers:
         assert ("CLEAR" in [fact.label for fact in answer.facts]) == (label == "CLEAR")
+
+
+@pytest.mark.parametrize(
+    ("outcome", "rules", "label"),
+    [
+        ("failed", {"unique": "bills"}, "WARNING"),
+        ("failed", {"counts": {"reminders": 1}}, "WARNING"),
+        ("failed", {"same_keys": {"from": "ord*", "to": "bills"}}, "WARNING"),
+        ("unknown", {"same_keys": {"from": "ord*", "to": "bills"}}, "UNKNOWN"),
+        ("passed", {"unique": "bills"}, None),
+        ("failed", {"unique": "ord*"}, None),
+        ("failed", {"same_keys": {"from": "bills", "to": "letters"}}, None),
+    ],
+)
+def test_a_rule_on_the_output_of_a_group_comes_first_for_it(output, outcome, rules, label):
+    """The group has written `bills`, and nothing to its declared output `reminders`."""
+    entry = {"group": "billing", "outputs": "reminders", "outputs_per_input": 1}
+    copies = _open(output, declared_applications=[entry], **_describe_rule(outcome, **rules))
+    assert ask(copies, "billing").facts[0].label == (label or "CLEAR")
+    assert ask(copies, "payments-1").facts[0].label == (label or "COMMITTED")
 
 
 def test_each_negative_producer_id_means_no_idempotence(tmp_path):
