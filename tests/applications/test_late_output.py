@@ -1,4 +1,4 @@
-"""`ahead_of_output` in histories of which many transactions cannot be counted, as when their output is compacted."""
+"""`ahead_of_output` in histories whose counts can fit by chance."""
 
 import random
 
@@ -33,12 +33,23 @@ def write_history(broker, name, *, repaid, unexplained):
         transact(app, consumed=0, written=1)
 
 
-def test_a_few_exact_fits_among_many_unexplained_surpluses_are_chance(tmp_path):
+def write_filter_with_timer(broker, name):
+    """One record of the timer happens to equal all that was filtered out so far. Later ones do not."""
+    app = Service(broker, name).run(2)
+    transact(app, consumed=2, written=3)
+    transact(app, consumed=0, written=1)
+    for _ in range(4):
+        transact(app, consumed=2, written=1)
+        transact(app, consumed=0, written=1)
+
+
+def test_exact_fits_that_chance_explains_are_not_reported(tmp_path):
     broker = Broker(random.Random(1))
     write_history(broker, "all-counted", repaid=1, unexplained=0)
     write_history(broker, "as-many-fits", repaid=2, unexplained=2)
     write_history(broker, "fewer-fits", repaid=2, unexplained=3)
     write_history(broker, "one-fit-in-many", repaid=1, unexplained=10)
+    write_filter_with_timer(broker, "filter-with-timer")
     judged = judge(harness.read(broker.write(tmp_path, without=[NOT_COPIED])))
     assert sorted((alarm.group_id, alarm.label) for alarm in judged.list_alarms()) == [
         ("all-counted", "ahead_of_output"),

@@ -62,7 +62,7 @@ class _Delays(NamedTuple):
 
     Attributes:
         repaid_count: How often later transactions made up for a shortfall exactly.
-        late_records: The output of transactions that consumed nothing, while there was a shortfall.
+        late_records: The output of transactions that consumed nothing, during a shortfall that was then repaid exactly.
         overpaid_count: Transactions that wrote more than was owed.
         unexplained_count: Stretches that begin with a surplus, for which no shortfall is known.
         lost_records: The shortfall of the instances that another one followed.
@@ -127,20 +127,22 @@ _VIEWS = {
         SELECT *, coalesce(lag(owed) OVER in_stretch, 0) AS owed_before FROM {owing} WHERE surplus IS NOT NULL
         WINDOW in_stretch AS (PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset)""",
     "dated": """
-        SELECT *, max(if(owed_before = 0, append_ms, NULL)) OVER (
-            PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset
-        ) AS owing_ms
-        FROM {compared}""",
+        SELECT *, max(if(owed_before = 0, append_ms, NULL)) OVER in_stretch AS owing_ms,
+            -- A filter's shortfall is never repaid, so what a timer writes meanwhile is not late.
+            record_offset <= max(if(is_exact_fit, record_offset, NULL))
+                OVER (PARTITION BY copy, group_id, instance, stretch) AS is_repaid
+        FROM (SELECT *, owed_before > 0 AND surplus = owed_before AS is_exact_fit FROM {compared})
+        WINDOW in_stretch AS (PARTITION BY copy, group_id, instance, stretch ORDER BY record_offset)""",
 }
 _DELAYS = Query(
     _Delays,
     """
-    SELECT copy, group_id, count_if(owed_before > 0 AND surplus = owed_before) AS repaid_count,
-        sum(if(input_records = 0 AND surplus <= owed_before, surplus, 0)) AS late_records,
+    SELECT copy, group_id, count_if(is_exact_fit) AS repaid_count,
+        sum(if(is_repaid AND input_records = 0 AND surplus <= owed_before, surplus, 0)) AS late_records,
         count_if(is_settled AND surplus > owed_before) AS overpaid_count,
         count(DISTINCT instance, stretch) FILTER (WHERE NOT is_settled AND surplus > 0) AS unexplained_count,
         sum(if(is_replaced, owed, 0)) AS lost_records,
-        max(if(owed_before > 0 AND surplus = owed_before, record_offset, NULL)) AS repaid_record_offset,
+        max(if(is_exact_fit, record_offset, NULL)) AS repaid_record_offset,
         max(if(is_replaced AND owed > 0, record_offset, NULL)) AS lost_record_offset,
         collect_list(if(is_replaced AND owed > 0, struct(owing_ms AS since_ms, append_ms AS until_ms), NULL))
             AS backlogs
