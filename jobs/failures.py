@@ -128,5 +128,10 @@ def find_root_cause(error: Exception) -> str:
     lines = redact_message(str(error)).strip().splitlines() or [""]
     causes = [match for line in lines[1:] if (match := _CAUSE.match(line))]
     if causes:
-        return sanitise(f"{causes[-1][1]}: {causes[-1][2]}"[:300])
-    return sanitise(f"{type(error).__name__}: {lines[0]}"[:300])
+        return _shorten(f"{causes[-1][1]}: {causes[-1][2]}")
+    return _shorten(f"{type(error).__name__}: {lines[0]}")
+
+
+def _shorten(text: str) -> str:
+    """Keeps the end too, because the cause often follows a long path."""
+    return sanitise(f"{text[:200]}...{text[-97:]}" if len(text) > 300 else text)

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 _FOLDERS = re.compile(r"(/(?!\.\.?(/|\Z))[\w.=-]+)*/?", re.ASCII)
 _AUTHORITY = re.compile(r"[\w.:-]+", re.ASCII)
-_NOT_UTF_8 = re.compile("[\ud800-\udfff]")
+_UNUSABLE = re.compile("[\0\ud800-\udfff]")
 """Python reads the bytes of a path that are not UTF-8 as such surrogates."""
 _AUTHORITY_FORMS = {Store.AZURE: azure.FORM, Store.HDFS: "NAMENODE"}
 
@@ -78,10 +78,10 @@ def check_address(text: str, option: str = "--output") -> None:
     """Raises `UsageError` for an address that cannot be an output. The message repeats no secret."""
     address = parse_address(text)
     if not address.is_remote:
-        if _NOT_UTF_8.search(os.path.abspath(address.path)):
+        if _UNUSABLE.search(address.path) or _UNUSABLE.search(os.path.realpath(address.path)):
             raise UsageError(
-                f"{option} {sanitise(text)}: the path is not valid UTF-8, which Delta tables need. Choose "
-                "another folder"
+                f"{option} {sanitise(text)}: Delta tables need a path that is valid UTF-8 without a NUL character, "
+                "also after links are followed. Choose another folder"
             )
         return
     if address.store is Store.OTHER:

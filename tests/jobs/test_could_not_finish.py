@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 from pathlib import Path
 
 import pytest
@@ -70,10 +71,16 @@ def test_the_innermost_cause(
 @pytest.mark.parametrize("command", ["gate", "report", "show"])
 @pytest.mark.parametrize(
     ("name", "code", "cause"),
-    [("a" * 5000, 4, f"Errno {errno.ENAMETOOLONG}"), ("not\udcff", 2, "UTF-8")],
-    ids=["too long", "not UTF-8"],
+    [
+        ("a" * 5000, 4, os.strerror(errno.ENAMETOOLONG)),
+        ("not\udcff", 2, "UTF-8"),
+        ("link", 2, "UTF-8"),
+        ("a\0b", 2, "NUL"),
+    ],
+    ids=["too long", "not UTF-8", "a link to such a folder", "NUL"],
 )
 def test_an_output_that_cannot_be_opened(command, name, code, cause, tmp_path, capsys):
+    (tmp_path / "link").symlink_to(tmp_path / "not\udcff")
     assert cli.run([command, "--output", str(tmp_path / name)]) == code
     assert cause in capsys.readouterr().err
 
