@@ -68,6 +68,7 @@ class Fact(NamedTuple):
         kind: Tells facts with the same label apart.
         finding_id: The finding that the text refers to.
         uncompared: The subject, if the text says that only blocking was checked.
+        rule_name: The rule of `gate.records` that the text refers to.
     """
 
     label: Word | Aside | str
@@ -75,6 +76,7 @@ class Fact(NamedTuple):
     kind: str = ""
     finding_id: str | None = None
     uncompared: Uncompared | None = None
+    rule_name: str | None = None
 
     @property
     def is_outcome(self) -> bool:

@@ -13,7 +13,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.answers.copy_ids import CopyIds
-from pipeline.answers.unmet_rules import list_unmet_rules
 from pipeline.coverage.copied_log import find_deleted_below
 from pipeline.coverage.doubts import read_doubts
 from pipeline.detect import fencing_storm
@@ -31,8 +30,8 @@ from pipeline.replay.application import IdentifiedApplication
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.replay.markers.labels import MarkerAlignment, TxnJudgement
 from pipeline.report.suspicions import is_suspicion
+from pipeline.report.unmet_rules import UnmetRules
 from pipeline.report.words import Row
-from pipeline.settings.applications import read_stored_application
 from pipeline.tables.history import TopicPartition
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.scan import Scan
@@ -104,7 +103,7 @@ class CopyTables:
         # A rule is named records.KIND.TOPICS, with its options after colons.
         names = (check["name"].partition(":")[0] for check in summary.get("expectations", ()))
         self.record_rules = {name for name in names if name.startswith("records.")}
-        self.unmet_rules = list_unmet_rules(summary)
+        self.unmet_rules = UnmetRules(tables, summary)
         self.doubts = read_doubts(summary)
         self.replicas = replicas
         self.partitions = {
@@ -451,20 +450,6 @@ class CopyTables:
         only: dict[str, list[Any]] = {"copy": [self._copy], "topic": [topic], "role": [role]}
         rows = self._tables.allow_lost().read(GROUP_TOPIC, ["group_id"], only)
         return sorted(rows["group_id"].to_pylist())
-
-    def list_outputs(self, groups: Collection[str]) -> set[str]:
-        """Returns the topics that these groups have written, or that are declared as their outputs."""
-        only: dict[str, list[Any]] = {
-            "copy": [self._copy],
-            "group_id": list(groups),
-            "role": ["output"],
-        }
-        rows = self._tables.allow_lost().read(GROUP_TOPIC, ["topic"], only)
-        topics = set(rows["topic"].to_pylist())
-        for entry in map(read_stored_application, self.declarations):
-            if entry.name in groups:
-                topics.update(entry.output_topics)
-        return topics
 
     @cached_property
     def accused_applications(self) -> dict[str, IdentifiedApplication]:

@@ -10,13 +10,13 @@ from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.partitions import cite_finding
 from pipeline.answers.producers.clients import belongs_to
 from pipeline.answers.texts.mentions import Writer
-from pipeline.answers.unmet_rules import cite_rule
 from pipeline.gold.finding_lists import sort_by_severity
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, Finding
 from pipeline.model.grouping import group_rows
-from pipeline.model.text import format_count
+from pipeline.model.text import format_count, sanitise
 from pipeline.replay.application import Framework
 from pipeline.report.words import MAX_NAMED
+from pipeline.settings.applications import read_stored_application
 from schemas import silver
 from schemas.gold import CURRENT
 
@@ -36,14 +36,34 @@ def cite_unmet_rules(copy: CopyTables, subject: Writer, topics: Collection[str])
     """Returns the rules that did not pass on these topics, or on an output of the subject."""
     if not copy.unmet_rules:
         return []
-    names = _list_names(copy, subject)
-    outputs = copy.list_outputs(names) if names else set()
-    rules = [
-        rule
-        for rule in copy.unmet_rules
-        if rule.topic in topics or (rule.topic in outputs and not rule.is_input)
+    names = _list_names(copy, subject) & (copy.groups | _list_declared_names(copy))
+    concerns = [
+        *copy.unmet_rules.select_for_topics(topics),
+        *copy.unmet_rules.select_for_writer(
+            set(map(sanitise, names)), _list_written_topics(copy, subject)
+        ),
     ]
-    return list(map(cite_rule, rules[:MAX_NAMED]))
+    concerns = sorted(dict.fromkeys(concerns), key=lambda concern: not concern.is_failure)
+    facts = [
+        Fact(Word.WARNING if is_failure else Word.UNKNOWN, text, "unmet_rule", rule_name=name)
+        for name, is_failure, text in concerns[:MAX_NAMED]
+    ]
+    if other_count := len(concerns) - len(facts):
+        text = f"{format_count(other_count, 'more rule')} did not pass. `show` alone lists them."
+        facts.append(Fact(Word.UNKNOWN, text))
+    return facts
+
+
+def _list_declared_names(copy: CopyTables) -> set[str]:
+    return {read_stored_application(entry).name for entry in copy.declarations}
+
+
+def _list_written_topics(copy: CopyTables, subject: Writer) -> Collection[str]:
+    """A producer can write without committing the offsets of any group."""
+    if subject.transactional_id is None:
+        return copy.count_values(silver.PARTITION_TXN, "topic", producer_id=[subject.producer_id])
+    ids = copy.ids.select([subject.transactional_id])
+    return copy.count_values(silver.PARTITION_TXN, "topic", transactional_id=ids)
 
 
 def _cite(finding: Finding) -> Fact:

@@ -54,6 +54,7 @@ def answer(copies: Sequence[CopyTables], question: str) -> list[Answer]:
     for result in answers:
         settle_first_word([result], problems, has_fault=has_fault)
     _refer_to_problems(answers[0], problems, exact + related)
+    _refer_to_rules(answers[0], problems)
     return answers
 
 
@@ -93,6 +94,16 @@ def _refer_to_problems(
             if fact.finding_id not in cited_ids:
                 result.add([fact])
             result.add([advise_on_finding(fact.finding_id)])
+
+
+def _refer_to_rules(result: Answer, problems: Sequence[Fact]) -> None:
+    """Names the rules that did not pass even if the answer begins with another warning, and leads to their records."""
+    for fact in problems:
+        if fact.rule_name:
+            if fact not in result.facts:
+                result.add([fact])
+            text = "See what the rule has found:"
+            result.add([Step(text, question=fact.rule_name, kind="read_rule")])
 
 
 def advise_on_finding(finding_id: str) -> Step:

@@ -34,7 +34,7 @@ from pipeline.records.suite import (
     describe_open_parts,
     describe_promise,
 )
-from pipeline.settings.record_rules import Count, RecordRule
+from pipeline.settings.record_rules import Count, Matches, RecordRule, list_sides
 from pipeline.settings.sections import Gate
 
 RESULT_FORMAT = {"result_format": "SUMMARY", "partial_unexpected_count": EVIDENCE_SHOWN}
@@ -49,8 +49,11 @@ def judge(run: Judged, gate: Gate) -> list[Checked]:
         source = _create_source()
     except Exception as error:
         return [_make_unknown(expected, describe_crash(error)) for expected in suites]
-    rules = gate.records.expand((run.records or {}).get("patterns", {}))
-    checks = [_check_records(source, rule, run) for rule in rules]
+    matches = (run.records or {}).get("patterns", {})
+    checks = [
+        _add_topics(_check_records(source, rule, run), rule, matches)
+        for rule in gate.records.expand(matches)
+    ]
     return checks + [_check(source, expected, profile, run) for expected in suites]
 
 
@@ -147,6 +150,16 @@ def _check_records(source: BatchDefinition[Any], rule: RecordRule, run: Judged) 
     if open_parts:
         return answer("unknown", 1, ". Also, ".join(open_parts.values()), *doubts, *examples)
     return answer("passed", 0, suite.success)
+
+
+def _add_topics(check: Checked, rule: RecordRule, matches: Matches) -> Checked:
+    if isinstance(rule, Count):
+        return check._replace(target_topics=rule.topics)
+    sources, targets = list_sides(rule, matches)
+    return check._replace(
+        source_topics=tuple(side.topic for side in sources),
+        target_topics=tuple(side.topic for side in targets),
+    )
 
 
 def _build_rule_result(

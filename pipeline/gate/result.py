@@ -24,6 +24,8 @@ class Checked(NamedTuple):
         evidence: The first of them, in words.
         validation: The result of an expectation of the team's own suite.
         first_place: The first record that a rule of `gate.records` names, as `topic-partition@offset`.
+        source_topics: The `from` of such a rule. A pattern stays a pattern if the audit found no topic for it.
+        target_topics: Its `to`, or its only topic.
     """
 
     name: str
@@ -33,6 +35,8 @@ class Checked(NamedTuple):
     evidence: tuple[str, ...] = ()
     validation: Validation | None = None
     first_place: str | None = None
+    source_topics: tuple[str, ...] = ()
+    target_topics: tuple[str, ...] = ()
 
     @property
     def is_of_own_tables(self) -> bool:
@@ -50,6 +54,9 @@ class Checked(NamedTuple):
         )
         if self.first_place:
             check["first_place"] = self.first_place
+        if self.target_topics:
+            check["source_topics"] = list(self.source_topics)
+            check["target_topics"] = list(self.target_topics)
         return check
 
 

@@ -24,6 +24,8 @@ INDEXED_COLUMNS = "delta.dataSkippingNumIndexedCols"
 
 _PARTITION = re.compile(r"(?<![\w.-])([\w.-]+)-(\d{1,9})(?![\w-])")
 _PLACE = re.compile(r"[\w.-]+-\d+@\d+")
+_FLOW_KINDS = ("same_keys", "subset", "fan_out", "same_order")
+_OWN_IDENTITY = re.compile(r"\([^)]*\)")
 _MAY_HANG = "may hang: "
 _UNFINISHED = "the newest audit did not finish: run it again, or name an earlier run with --run-id"
 _DUMP_COMMAND = "kafka-dump-log.sh --deep-iteration --files <segment.log>"
@@ -69,6 +71,9 @@ def add_typed_values(summary: Any) -> None:
             for code, text in texts.items()
             if extents.get(code) == "not_attempted"
         }
+    for judgement in (summary, summary.get("main_judgement", {}).get("summary", {})):
+        for check in judgement.get("expectations", ()):
+            _add_rule_topics(check)
     if "doubts" in summary:
         return
     for check in summary.get("expectations", ()):
@@ -89,6 +94,15 @@ def add_typed_values(summary: Any) -> None:
         }
         for text in summary.get("could_not_judge", ())
     ]
+
+
+def _add_rule_topics(check: Any) -> None:
+    """Up to 1.6.0, only the name of a rule has its topics: `records.same_keys.a+b(value):c:deduplicates`."""
+    if check["name"].startswith("records.") and "target_topics" not in check:
+        _, kind, rest = _OWN_IDENTITY.sub("", check["name"]).split(".", 2)
+        first, *others = (part.split("+") for part in rest.split(":"))
+        sides = (first, others[0]) if kind in _FLOW_KINDS else ([], first)
+        check["source_topics"], check["target_topics"] = sides
 
 
 def _infer_extent(text: str) -> str:

@@ -138,6 +138,8 @@ class Check(TypedDict):
     offences: int
     evidence: list[str]
     first_place: NotRequired[str]
+    source_topics: NotRequired[list[str]]
+    target_topics: NotRequired[list[str]]
 
 
 class GrownFinding(TypedDict):

@@ -17,7 +17,7 @@ from pipeline.model.errors import ConfigError, UsageError
 from pipeline.report.applications.declaration import draft_declaration
 from pipeline.report.scope_text import RECORDS_NOT_CHECKED
 from pipeline.settings.applications import PLACEHOLDERS
-from pipeline.settings.record_rules import RecordRules, Unique
+from pipeline.settings.record_rules import Unique
 from pipeline.tables.run_tables import RunTables
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import TXN_TOPIC
@@ -172,58 +172,6 @@ def test_only_batches_without_idempotence_lead_to_the_rule_unique(output):
     rule = {"name": Unique(topic="orders", by="value.id").name, "evidence": []}
     checked = _open(output, expectations=[rule])
     assert "rule_unique" not in list_codes(ask(checked, "orders"))
-
-
-def _describe_rule(outcome, **rules):
-    """The part of a summary about one rule of `gate.records`. Its pattern `ord*` has matched `orders`."""
-    settings = RecordRules.model_validate(rules)
-    matches = {"ord*": ["orders"]}
-    (rule,) = settings.expand(matches)
-    return {
-        "records": {"settings": settings.model_dump(mode="json"), "patterns": matches},
-        "expectations": [{"name": rule.name, "outcome": outcome, "evidence": []}],
-    }
-
-
-@pytest.mark.parametrize(
-    ("outcome", "rules", "label"),
-    [
-        ("failed", {"unique": "orders"}, "WARNING"),
-        ("failed", {"unique": "ord*"}, "WARNING"),
-        ("failed", {"counts": {"orders": 1}}, "WARNING"),
-        ("failed", {"same_keys": {"from": "ord*", "to": "invoices"}}, "WARNING"),
-        ("unknown", {"same_keys": {"from": "carts", "to": "orders"}}, "UNKNOWN"),
-        ("passed", {"unique": "orders"}, "CLEAR"),
-        ("failed", {"unique": "invoices"}, "CLEAR"),
-    ],
-)
-def test_a_rule_that_did_not_pass_comes_first_for_its_topics(output, outcome, rules, label):
-    copies = _open(output, **_describe_rule(outcome, **rules))
-    answers = [ask(copies, "orders"), ask(copies, "orders-1")]
-    answers += answer_text(copies, read_paste("INFO assigned orders-1"))
-    assert [answer.facts[0].label for answer in answers] == [label] * 3
-    for answer in answers:
-        assert ("CLEAR" in [fact.label for fact in answer.facts]) == (label == "CLEAR")
-
-
-@pytest.mark.parametrize(
-    ("outcome", "rules", "label"),
-    [
-        ("failed", {"unique": "bills"}, "WARNING"),
-        ("failed", {"counts": {"reminders": 1}}, "WARNING"),
-        ("failed", {"same_keys": {"from": "ord*", "to": "bills"}}, "WARNING"),
-        ("unknown", {"same_keys": {"from": "ord*", "to": "bills"}}, "UNKNOWN"),
-        ("passed", {"unique": "bills"}, None),
-        ("failed", {"unique": "ord*"}, None),
-        ("failed", {"same_keys": {"from": "bills", "to": "letters"}}, None),
-    ],
-)
-def test_a_rule_on_the_output_of_a_group_comes_first_for_it(output, outcome, rules, label):
-    """The group has written `bills`, and nothing to its declared output `reminders`."""
-    entry = {"group": "billing", "outputs": "reminders", "outputs_per_input": 1}
-    copies = _open(output, declared_applications=[entry], **_describe_rule(outcome, **rules))
-    assert ask(copies, "billing").facts[0].label == (label or "CLEAR")
-    assert ask(copies, "payments-1").facts[0].label == (label or "COMMITTED")
 
 
 def test_each_negative_producer_id_means_no_idempotence(tmp_path):

@@ -3,6 +3,7 @@
 import pytest
 
 from pipeline.gate import checkpoint
+from pipeline.model.earlier_formats import add_typed_values
 from pipeline.model.errors import ConfigError
 from pipeline.settings.config import load
 from pipeline.settings.sections import Gate
@@ -118,6 +119,47 @@ def test_every_report_states_what_a_rule_could_not_decide(output, repeated, gaps
     for text in (*texts, output.text):
         assert all(part in text for part in ("17 keys", *gaps))
         assert ("13 keys" in text) is bool(repeated)
+
+
+def test_show_names_a_rule_that_only_gate_had(output):
+    output.write()
+    assert output.run("gate", conf="gate: {records: {unique: ord*}}") == 3
+    assert output.run("show", "orders-1") == 0
+    assert output.text.startswith("UNKNOWN")
+    assert "records.unique.ord*" in output.text
+
+
+def test_a_word_of_a_message_does_not_select_its_rule(output):
+    output.write(records={"topics": {"orders": {"records": 1, "gaps": [], "is_final": True}}})
+    assert output.run("gate", conf="gate: {records: {counts: {orders: 2}}}") == 1
+    output.run("show", "orders")
+    assert output.text.startswith("FAILED")
+    assert "committed" in output.text.partition("Rule")[0].split()
+    assert output.run("show", "committed") == 2
+    assert "FAILED" not in output.text
+
+
+def test_the_names_of_earlier_releases_give_the_same_topics(output):
+    rules = """gate:
+      records:
+        unique: {topic: a.b, by: "header.x:y"}
+        counts: {c-*: 1}
+        ordered: {topic: d, by: value.n}
+        same_keys: {from: [e, {topic: f, by: "header.x:y+z"}], to: g.h, deduplicates: true}
+        subset: {from: i, to: [j, k]}
+        fan_out: {from: l, to: [m, n], times: 2..}
+        same_order: {from: o, to: p}
+    """
+    output.write()
+    assert output.run("gate", conf=rules) == 3
+    checks = output.read("summary.json")["expectations"]
+    assert sum("target_topics" in check for check in checks) == 8
+    earlier = [
+        {key: value for key, value in check.items() if not key.endswith("_topics")}
+        for check in checks
+    ]
+    add_typed_values({"doubts": [], "main_judgement": {"summary": {"expectations": earlier}}})
+    assert earlier == checks
 
 
 def test_many_failed_rules_do_not_hide_an_undecided_one(output):

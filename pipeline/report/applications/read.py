@@ -31,6 +31,7 @@ from pipeline.report.applications.deliveries import Delivery, read_deliveries, w
 from pipeline.report.applications.history import tell_history
 from pipeline.report.applications.view import ApplicationView, Flow, Precision
 from pipeline.report.examples import sort_findings
+from pipeline.report.unmet_rules import Concern, UnmetRules
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition, shorten
 from pipeline.settings.patterns import fits
 from pipeline.tables.run_tables import RunTables
@@ -210,6 +211,7 @@ class _Context:
         self._own_doubts: dict[str | None, list[str]] = defaultdict(list)
         self._doubts: dict[str, list[str]] = defaultdict(list)
         self._index_doubts(summary)
+        self._unmet_rules = UnmetRules(tables, summary)
 
     def _index_findings(self, findings: Sequence[Finding]) -> None:
         """Files each finding under its group, or else under its topic."""
@@ -254,6 +256,7 @@ class _Context:
         is_service = has_transactions and not (changelogs or local_stores)
         notes = [*_list_notes(inputs), *self._explain_differences(inputs, findings)]
         notes += self._describe_scope(topics, len(copies))
+        rules = self._unmet_rules.select_for_writer([name])
         return ApplicationView(
             group_id=name,
             inputs=list(map(_build_flow, inputs)) or compared_inputs,
@@ -275,6 +278,7 @@ class _Context:
                 *self._list_doubts([*topic_names, *INTERNAL_TOPICS]),
                 *_list_unchecked_findings(findings),
                 *stores.list_unchecked_stores(changelogs, local_stores),
+                *_list_unchecked_rules(rules),
             ],
             notes=notes,
             caveat=self._choose_caveat(name) if is_service or deliveries else "",
@@ -284,6 +288,7 @@ class _Context:
             declaration=self._suggest_declaration(name, inputs, outputs, changelogs),
             deliveries=deliveries,
             is_topic_scope=self._is_topic_scope,
+            failed_rules=[rule for rule in rules if rule.is_failure],
         )
 
     def _describe_scope(self, topics: list[Row], copy_count: int) -> Iterator[str]:
@@ -306,6 +311,7 @@ class _Context:
         topics = _list_topics([*inputs, *outputs])
         has_outputs = any(entry.get("outputs") for entry in self._declared[name])
         has_rough_counts = any(flow.record_count and not flow.is_certain for flow in inputs)
+        rules = self._unmet_rules.select_for_writer([name])
         return ApplicationView(
             group_id=name,
             inputs=inputs,
@@ -324,6 +330,7 @@ class _Context:
                 *([] if has_outputs else [_NO_JOB_OUTPUT]),
                 *self._list_doubts(topics),
                 *_list_unchecked_findings(findings),
+                *_list_unchecked_rules(rules),
             ],
             notes=[_JOB_COUNTS] if has_rough_counts else [],
             caveat=self._choose_caveat(name) if deliveries else "",
@@ -331,6 +338,7 @@ class _Context:
             blockers=self._list_blockers(name, set(by_topic)),
             is_spark_job=True,
             deliveries=deliveries,
+            failed_rules=[rule for rule in rules if rule.is_failure],
         )
 
     def _list_blockers(self, name: str, topics: set[str]) -> list[Finding]:
@@ -597,6 +605,11 @@ def _list_unchecked_counts(topics: Sequence[Row]) -> Iterator[str]:
         names = join_some([row["topic"] for row in rows])
         cause = _REASONS[role].get(reason, "a part could not be counted").replace("`", "")
         yield f"The {role} count of {names} is not exact, because in at least one case {cause}."
+
+
+def _list_unchecked_rules(rules: Sequence[Concern]) -> list[str]:
+    texts = [rule.text for rule in rules if not rule.is_failure]
+    return shorten(texts, MAX_NAMED, "summary.json")
 
 
 def _list_unchecked_findings(findings: Sequence[Finding]) -> Iterator[str]:

@@ -14,6 +14,7 @@ from pipeline.model.text import format_count, plural
 from pipeline.report.applications.deliveries import Delivery
 from pipeline.report.examples import format_state, list_affected
 from pipeline.report.suspicions import is_suspicion
+from pipeline.report.unmet_rules import Concern
 from pipeline.report.words import format_period, join_some, spell_out
 from schemas.gold import CERTAINTIES, CURRENT, SEVERITIES
 
@@ -142,6 +143,7 @@ class ApplicationView(NamedTuple):
         possible_losses: Those of `findings` that are only info, but list lost records.
         transaction_findings: Current findings above `info` about its transactions that name no group, such as timeouts.
         is_topic_scope: The run had `--scope topics`, so nobody expects its commits.
+        failed_rules: The rules of `gate.records` that failed on its outputs, which others may write too.
     """
 
     group_id: str
@@ -165,6 +167,7 @@ class ApplicationView(NamedTuple):
     possible_losses: Sequence[Finding] = ()
     transaction_findings: Sequence[Finding] = ()
     is_topic_scope: bool = False
+    failed_rules: Sequence[Concern] = ()
 
     @property
     def has_plain_name(self) -> bool:
@@ -189,7 +192,7 @@ class ApplicationView(NamedTuple):
             return State.PROVEN if faults[0].certainty == PROVEN else State.UNPROVEN
         if self.blockers:
             return State.BLOCKED
-        if self.has_suspicion:
+        if self.has_suspicion or self.failed_rules:
             return State.UNPROVEN
         return State.UNCHECKED if self.unchecked or self.possible_losses else State.NO_FINDING
 
@@ -201,7 +204,7 @@ class ApplicationView(NamedTuple):
             SEVERITIES.index(worst.severity) if worst else len(SEVERITIES),
             CERTAINTIES.index(worst.certainty) if worst else 0,
             not self.blockers,
-            not self.has_suspicion,
+            not (self.has_suspicion or self.failed_rules),
             not (self.has_transactions or self.stores or self.deliveries or self.is_spark_job),
             self.state is State.NO_FINDING,
             self.group_id,
@@ -228,8 +231,13 @@ class ApplicationView(NamedTuple):
         suppressed = sum(finding.status == "suppressed" for finding in self.findings)
         counts = {"proven": proven, "unproven": len(faults) - proven, "suppressed": suppressed}
         parts = [format_count(count, f"{kind} finding") for kind, count in counts.items() if count]
-        if parts:
-            return f"It has {' and '.join(parts)}."
+        sentences = [f"It has {' and '.join(parts)}."] if parts else []
+        if self.failed_rules:
+            names = join_some([rule.rule_name for rule in self.failed_rules])
+            rules = plural(len(self.failed_rules), "rule", "rules")
+            sentences.append(f"The {rules} {names} failed on its output.")
+        if sentences:
+            return " ".join(sentences)
         if self.has_suspicion:
             return "Its results may be wrong. The logs do not show whether they are, so check some against its input."
         if self.possible_losses:
