@@ -99,10 +99,13 @@ def add_typed_values(summary: Any) -> None:
 def _add_rule_topics(check: Any) -> None:
     """Up to 1.6.0, only the name of a rule has its topics: `records.same_keys.a+b(value):c:deduplicates`."""
     if check["name"].startswith("records.") and "target_topics" not in check:
-        _, kind, rest = _OWN_IDENTITY.sub("", check["name"]).split(".", 2)
-        first, *others = (part.split("+") for part in rest.split(":"))
-        sides = (first, others[0]) if kind in _FLOW_KINDS else ([], first)
-        check["source_topics"], check["target_topics"] = sides
+        name = _OWN_IDENTITY.sub("", check["name"]).removeprefix("records.")
+        kind, _, rest = name.partition(".")
+        sources = ""
+        if kind in _FLOW_KINDS:
+            sources, _, rest = rest.partition(":")
+        check["source_topics"] = sources.split("+") if sources else []
+        check["target_topics"] = rest.partition(":")[0].split("+")
 
 
 def _infer_extent(text: str) -> str:

@@ -169,7 +169,7 @@ def test_only_batches_without_idempotence_lead_to_the_rule_unique(output):
     assert list_numbers(result, "Producers") == [1]
     assert "rule_unique" in list_codes(result)
     assert "rule_unique" not in list_codes(ask(_open(output), "orders-1"))
-    rule = {"name": Unique(topic="orders", by="value.id").name, "evidence": []}
+    rule = {"name": Unique(topic="orders", by="value.id").name, "outcome": "passed", "evidence": []}
     checked = _open(output, expectations=[rule])
     assert "rule_unique" not in list_codes(ask(checked, "orders"))
 

@@ -50,7 +50,7 @@ def test_asserts(audit):
 def test_mistypes(audit):
     audit("failed:1", uniqe="invoices")
 """
-RULE = "records.same_keys.orders.invoices"
+RULE = "records.same_keys.orders:invoices"
 
 
 def write_run(root, verdict):
