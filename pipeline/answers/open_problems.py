@@ -50,7 +50,7 @@ def cite_unmet_rules(copy: CopyTables, subject: Writer, topics: Collection[str])
     ]
     if other_count := len(concerns) - len(facts):
         text = f"{format_count(other_count, 'more rule')} did not pass. `show` alone lists them."
-        facts.append(Fact(Word.UNKNOWN, text))
+        facts.append(Fact(Word.UNKNOWN, text, "unmet_rule"))
     return facts
 
 

@@ -99,9 +99,9 @@ def _refer_to_problems(
 def _refer_to_rules(result: Answer, problems: Sequence[Fact]) -> None:
     """Names the rules that did not pass even if the answer begins with another warning, and leads to their records."""
     for fact in problems:
+        if fact.kind == "unmet_rule" and fact not in result.facts:
+            result.add([fact])
         if fact.rule_name:
-            if fact not in result.facts:
-                result.add([fact])
             text = "See what the rule has found:"
             result.add([Step(text, question=fact.rule_name, kind="read_rule")])
 

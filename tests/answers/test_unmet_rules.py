@@ -12,6 +12,7 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.report.applications.view import State
+from pipeline.report.words import MAX_NAMED
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
 from schemas.applications import GROUP_TOPIC
@@ -102,6 +103,20 @@ def test_a_finding_does_not_hide_it(output):
     assert result.facts[0].finding_id == finding.finding_id
     assert [fact.rule_name for fact in result.facts].count("records.unique.bills") == 1
     assert "records.unique.bills" in [step.question for step in result.steps]
+
+
+def test_a_finding_does_not_hide_that_there_are_more_rules(output):
+    finding = make_finding(**TIMEOUT | {"group_id": "billing", "severity": "major"})
+    names = [f"unique.bills:by_value.f{number}" for number in range(MAX_NAMED + 2)]
+    result = ask(_open(output, "failed", *names, findings=[finding]), "billing")
+    assert [fact.kind for fact in result.facts].count("unmet_rule") == MAX_NAMED + 1
+
+
+def test_it_does_not_hide_a_possible_loss(tmp_path):
+    output = write_run(tmp_path, group_topic=make_service("tidy"))
+    view = read_views(output, about=_describe("failed", "unique.outputs"))["tidy"]
+    view = view._replace(possible_losses=[make_finding()])
+    assert view._replace(failed_rules=()).describe_state() in view.describe_state()
 
 
 def test_a_lost_table_does_not_clear_the_group(output, tmp_path):

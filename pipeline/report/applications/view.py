@@ -212,18 +212,23 @@ class ApplicationView(NamedTuple):
 
     def describe_state(self) -> str:
         """Says what blocks it, and what was found."""
+        found = f"{self._describe_failed_rules()} {self._describe_findings()}".strip()
         if not self.blockers:
-            return self._describe_findings()
+            return found
         names = join_some([finding.partition_name for finding in self.blockers])
         return (
             f"With read_committed, it cannot read past an open transaction in {names}. "
-            "The counts of its input topics leave out the records of that transaction. "
-            + self._describe_findings()
+            "The counts of its input topics leave out the records of that transaction. " + found
         )
 
     def describe_delivery(self) -> str:
         """Counts what became of its input. The text is empty unless its records are compared."""
         return "; ".join(delivery.latest.describe() for delivery in self.deliveries)
+
+    def _describe_failed_rules(self) -> str:
+        names = [rule.rule_name for rule in self.failed_rules]
+        rules = plural(len(names), "rule", "rules")
+        return f"The {rules} {join_some(names)} failed on its output." if names else ""
 
     def _describe_findings(self) -> str:
         faults = self.faults
@@ -231,13 +236,8 @@ class ApplicationView(NamedTuple):
         suppressed = sum(finding.status == "suppressed" for finding in self.findings)
         counts = {"proven": proven, "unproven": len(faults) - proven, "suppressed": suppressed}
         parts = [format_count(count, f"{kind} finding") for kind, count in counts.items() if count]
-        sentences = [f"It has {' and '.join(parts)}."] if parts else []
-        if self.failed_rules:
-            names = join_some([rule.rule_name for rule in self.failed_rules])
-            rules = plural(len(self.failed_rules), "rule", "rules")
-            sentences.append(f"The {rules} {names} failed on its output.")
-        if sentences:
-            return " ".join(sentences)
+        if parts:
+            return f"It has {' and '.join(parts)}."
         if self.has_suspicion:
             return "Its results may be wrong. The logs do not show whether they are, so check some against its input."
         if self.possible_losses:
@@ -247,9 +247,13 @@ class ApplicationView(NamedTuple):
         if self.transaction_findings:
             names = join_some([row.finding_id[:12] for row in self.transaction_findings])
             return f"No finding is about its group. For its transactions, see {names}."
+        return self._describe_no_finding()
+
+    def _describe_no_finding(self) -> str:
         logs = "the audited topics" if self.is_topic_scope else "the logs"
         scope = "what could be checked" if self.unchecked else logs
-        text = f"Nothing in {scope} shows a fault of this application"
+        nothing = "Nothing else" if self.failed_rules else "Nothing"
+        text = f"{nothing} in {scope} shows a fault of this application"
         if count := len(self.topic_findings):
             text += f", but {format_count(count, 'finding')} {plural(count, 'is', 'are')} about its topics"
         return f"{text}."
