@@ -13,7 +13,7 @@ from pipeline.applications import classes
 from pipeline.applications.detectors import declared_application, delivery
 from pipeline.applications.race_starts import RACE, WrongStart, find_wrong_starts
 from pipeline.detect import committed_offset
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
@@ -147,9 +147,13 @@ def _advise_check(wrong: WrongStart) -> Advice:
             f"Find the last position that the consumer got for {start.topic}-{start.partition} "
             f"before it committed offset {start.commit.committed_offset}. The Java consumer logs {logged}."
         ),
-        Case(
-            f"The broker answered another offset than {start.logged_offset}: it was wrong. Upgrade the brokers, and "
-            f"do not change the application because of these records. {advise_upgrade(defect)}"
+        Step.for_release(
+            lambda version: (
+                f"The broker answered another offset than {start.logged_offset}: it was wrong. Upgrade the brokers, "
+                "and do not change the application because of these records. "
+                f"{advise_upgrade(defect, at_least=version)}"
+            ),
+            Role.CASE,
         ),
         Case(
             f"The broker answered {start.logged_offset}, or it had the fix at that time "

@@ -41,7 +41,7 @@ from pipeline.detect.common.detector import (
     Need,
 )
 from pipeline.detect.common.rows import UNUSUAL_MARKERS
-from pipeline.model.advice import Advice, Step
+from pipeline.model.advice import Advice, Role, Step
 from pipeline.model.finding import MAJOR, MINOR, PROVEN, Finding, Place
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
@@ -147,8 +147,11 @@ _BUMP_ISSUE = 19367
 _UPGRADE = Advice(
     "No record is lost, but each fence uses up two of the 32767 epochs, and a fence at epoch 32766 leaves its "
     "transaction hanging. A known defect that does this is KAFKA-19367.",
-    Step(
-        f"If the brokers do not have the fix, upgrade them. {advise_upgrade(get_defect(_BUMP_ISSUE))}"
+    Step.for_release(
+        lambda version: (
+            "If the brokers do not have the fix, upgrade them. "
+            f"{advise_upgrade(get_defect(_BUMP_ISSUE), at_least=version)}"
+        )
     ),
 )
 _RELOAD = Advice(
@@ -165,13 +168,19 @@ _END_FORGOTTEN_TRANSACTION = Advice(
         "Audit all topics that it wrote to. If its records block consumers, follow the steps of their "
         "hanging_transaction finding. A restart of the brokers does not end them."
     ),
-    f"One possible cause is {get_defect(18137).cite()}.",
+    Step.for_release(
+        lambda version: f"One possible cause is {get_defect(18137).cite(at_least=version)}.",
+        Role.NOTE,
+    ),
 )
 _RESTART_PRODUCER = Advice(
     "The transaction was committed, and no record is harmed. But a producer that was told its new producer id fails "
     "in its next transaction, with InvalidPidMappingException.",
     Step("If the application has not created a new producer since, restart it."),
-    f"One possible cause is {get_defect(20310).cite()}.",
+    Step.for_release(
+        lambda version: f"One possible cause is {get_defect(20310).cite(at_least=version)}.",
+        Role.NOTE,
+    ),
 )
 
 
@@ -287,7 +296,12 @@ def _describe_shared(owners: list[_Owner]) -> Finding:
                 "Give one of the two applications a new transactional.id. A restart is not enough, because an id "
                 "keeps its producer id until it expires or runs out of epochs."
             ),
-            f"One possible cause is {get_defect(15552).cite()}. {get_defect(15552).effect}",
+            Step.for_release(
+                lambda version: (
+                    f"One possible cause is {get_defect(15552).cite(at_least=version)}. {get_defect(15552).effect}"
+                ),
+                Role.NOTE,
+            ),
         ),
         refuted_by="only a damaged record, because both records are in the log",
         topic=TXN_TOPIC,

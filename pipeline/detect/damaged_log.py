@@ -72,6 +72,7 @@ from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_value, plural
 from pipeline.replay.index_check import IndexProblem
 from pipeline.replay.known_defects import get_defect
+from pipeline.silver.broker_versions import find_present
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import is_damage, is_read_failure
 from schemas.codes import INTERNAL_TOPICS
@@ -269,7 +270,7 @@ def list_damage(facts: Facts) -> Iterator[LogFlaw]:
                 replica=replicas[row.replica_id],
                 label=_classify(row, is_active),
                 file=row.file,
-                explanation=row.explanation + _explain_cause(row),
+                explanation=row.explanation + _explain_cause(facts, row),
                 is_active=is_active,
                 first_offset=base if after is None else after + 1,
                 last_offset=None if next_offset is None else next_offset - 1,
@@ -308,15 +309,13 @@ def list_damage(facts: Facts) -> Iterator[LogFlaw]:
         )
 
 
-def _explain_cause(row: Unreadable) -> str:
+def _explain_cause(facts: Facts, row: Unreadable) -> str:
     """Names a known cause if the damage is an offset that occurs twice."""
     is_twice = row.batch_offset is not None and row.batch_offset == row.after_offset
-    return (
-        f": the offset occurs twice. One possible cause is {get_defect(7866).cite()}, which repeats an offset after "
-        "an ABORT marker"
-        if row.reason == "offset_regression" and is_twice
-        else ""
-    )
+    if row.reason != "offset_regression" or not is_twice:
+        return ""
+    defect = get_defect(7866).cite(at_least=find_present(facts))
+    return f": the offset occurs twice. One possible cause is {defect}, which repeats an offset after an ABORT marker"
 
 
 def _classify(row: Unreadable, is_active: bool) -> str:

@@ -72,10 +72,13 @@ IDLE_EXPIRED = FindingClass(
             "Set the brokers' transactional.id.expiration.ms above the application's longest pause, or create a "
             "new producer after such a pause."
         ),
-        Step(
-            "After InvalidPidMappingException, do not abort and send the same records again. Restart the instance, so "
-            "that it continues from the committed offsets. Older Java producers allow such a retry, even if another "
-            f"instance has fenced them and done their work: {get_defect(18019).cite()}."
+        Step.for_release(
+            lambda version: (
+                "After InvalidPidMappingException, do not abort and send the same records again. Restart the "
+                "instance, so that it continues from the committed offsets. Older Java producers allow such a retry, "
+                "even if another instance has fenced them and done their work: "
+                f"{get_defect(18019).cite(at_least=version)}."
+            )
         ),
     ),
 )

@@ -103,7 +103,7 @@ from pipeline.detect.markers.unjudged_markers import (
     list_untimed,
 )
 from pipeline.detect.markers.vanished_transactions import select_vanished
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import (
@@ -136,10 +136,12 @@ _COMPARE = Advice(
         "Compare what read_committed consumers get in this partition with what they get in the other partitions of "
         "the transaction."
     ),
-    Step(
-        "Find out who wrote the marker. It may come from kafka-transactions.sh abort, from a delayed "
-        "WriteTxnMarkers request, or from a coordinator whose decision was lost at a leader change, which is "
-        f"{get_defect(21349).cite()}."
+    Step.for_release(
+        lambda version: (
+            "Find out who wrote the marker. It may come from kafka-transactions.sh abort, from a delayed "
+            "WriteTxnMarkers request, or from a coordinator whose decision was lost at a leader change, which is "
+            f"{get_defect(21349).cite(at_least=version)}."
+        )
     ),
 )
 _REPAIR_TORN = Step(
@@ -149,9 +151,12 @@ _REPAIR_TORN = Step(
 _CHECK_MEMBERSHIP = Step(
     "Check in the application's log that the transaction wrote these records. If it did not, do not send them again."
 )
-_LATE = (
-    "Under transaction.version 2, brokers with the fix of KAFKA-19446 refuse a marker that arrives so late. "
-    + advise_upgrade(get_defect(19446))
+_LATE = Step.for_release(
+    lambda version: (
+        "Under transaction.version 2, brokers with the fix of KAFKA-19446 refuse a marker that arrives so late. "
+        f"{advise_upgrade(get_defect(19446), at_least=version)}"
+    ),
+    Role.NOTE,
 )
 
 

@@ -46,7 +46,7 @@ from pipeline.detect.hangs.open_transactions import HANGING
 from pipeline.detect.markers.classes import MISSING, TORN
 from pipeline.detect.markers.remedies import REMEDIES
 from pipeline.detect.markers.sibling_markers import find_agreeing_witnesses
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, Finding
@@ -211,9 +211,14 @@ def _advise(txn: PartitionTxnRow, records: str) -> Advice:
         Case(f"{if_right} they have the right outcome, and need no repair."),
         Case(f"{if_wrong} and nobody has repaired them yet: {remedy.choose_repair(txn)}"),
         Step("Suppress this finding, because it stays for as long as the records are in the log."),
-        "A marker can be lost in an unclean leader election, or while its partition has no leader, which is "
-        f"{get_defect(20734).cite()}. A fenced producer can write if the brokers do not verify its transaction, as "
-        "before Kafka 3.6.",
+        Step.for_release(
+            lambda version: (
+                "A marker can be lost in an unclean leader election, or while its partition has no leader, which is "
+                f"{get_defect(20734).cite(at_least=version)}. A fenced producer can write if the brokers do not "
+                "verify its transaction, as before Kafka 3.6."
+            ),
+            Role.NOTE,
+        ),
     )
 
 

@@ -102,7 +102,12 @@ _FIXED_RELEASES = f"{get_defect(RACE).fixed_in} or later"
 _ADVICE = Advice(
     "The logs do not prove that anything went wrong. They show only that the race KAFKA-17507 was possible, which "
     "can give a consumer a wrong offset. The race affects only the memory of the group's coordinator, not the log.",
-    Step(f"If the brokers do not have the fix, upgrade them. {advise_upgrade(get_defect(RACE))}"),
+    Step.for_release(
+        lambda version: (
+            "If the brokers do not have the fix, upgrade them. "
+            f"{advise_upgrade(get_defect(RACE), at_least=version)}"
+        )
+    ),
     Step(
         "To see whether a coordinator serves a wrong offset now, look for findings of served_offset in an audit of "
         "the running cluster."
@@ -278,9 +283,12 @@ def _find_early_completions(facts: Facts) -> Iterator[Finding]:
                 Step(
                     "Compare the clocks of the two brokers. A difference between them can explain this finding."
                 ),
-                Step(
-                    "If the clocks agree, and the brokers run a preview of the new group coordinator, upgrade them. "
-                    f"That coordinator could confirm a marker too early. {advise_upgrade(get_defect(EARLY_ANSWER))}"
+                Step.for_release(
+                    lambda version: (
+                        "If the clocks agree, and the brokers run a preview of the new group coordinator, upgrade "
+                        "them. That coordinator could confirm a marker too early. "
+                        f"{advise_upgrade(get_defect(EARLY_ANSWER), at_least=version)}"
+                    )
                 ),
             ),
             refuted_by="clocks that differ by more than clock_skew_ms",

@@ -43,6 +43,8 @@ from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MAJOR, PROVEN, Finding
 from pipeline.model.query import Query, Span
 from pipeline.replay.known_defects import get_defect
+from pipeline.replay.version_bounds import Version
+from pipeline.silver.broker_versions import find_present
 from pipeline.silver.facts import Facts
 
 CODE = "sequence_gap"
@@ -101,7 +103,7 @@ CAUSES = {
     "replicated may have been lost",
     GapCause.FIRST_BATCH: "The log is complete from offset 0, and it does not show the cause. The broker may have "
     "refused earlier requests (KAFKA-15591), or the topic may have been created again. A Java client may also "
-    f"have sent a batch that was meant for another topic, which is {get_defect(19012).cite()}",
+    "have sent a batch that was meant for another topic",
     GapCause.UNEXPLAINED: "The log does not show the cause. A broker accepts such a batch only if it has lost the "
     "producer's state",
 }
@@ -147,11 +149,12 @@ def find(facts: Facts) -> Iterator[Finding]:
         if event.kind in ("gap", "reset")
     )
     expiries = set(facts.select(_EXPIRIES, gaps=gaps))
+    version = find_present(facts)
     for event in events:
         place = event.replica_id, event.offset
         content = contents.get(place, GapContent.COMMITTED)
         if content is not GapContent.ABORTED:
-            yield _describe(event, _choose_cause(event, place in expiries), content)
+            yield _describe(event, _choose_cause(event, place in expiries), content, version)
 
 
 def _list_events(facts: Facts) -> tuple[list[SequenceEvent], dict[tuple[int, int], GapContent]]:
@@ -195,7 +198,15 @@ def _choose_cause(event: SequenceEvent, has_expired: bool) -> GapCause:
     )
 
 
-def _describe(event: SequenceEvent, cause: GapCause, content: GapContent) -> Finding:
+def _explain_cause(cause: GapCause, version: Version | None) -> str:
+    if cause is GapCause.FIRST_BATCH:
+        return f"{CAUSES[cause]}, which is {get_defect(19012).cite(at_least=version)}"
+    return CAUSES[cause]
+
+
+def _describe(
+    event: SequenceEvent, cause: GapCause, content: GapContent, version: Version | None
+) -> Finding:
     kind = event.kind
     producer = f"producer {event.producer_id}"
     title = f"The sequence numbers of {producer} restart in {event.name}"
@@ -218,8 +229,8 @@ def _describe(event: SequenceEvent, cause: GapCause, content: GapContent) -> Fin
         assumes=[Assumption.SEQUENCES_BEGAN_IN_LOG] if kind == "first" else _ASSUMED[content],
         title=title,
         explanation=f"Producer {event.producer_id} epoch {event.producer_epoch} wrote sequence "
-        f"{event.first_sequence} at offset {event.offset}. {before}. {CAUSES[cause]}. Only the client can tell "
-        "whether records were lost.",
+        f"{event.first_sequence} at offset {event.offset}. {before}. {_explain_cause(cause, version)}. Only the "
+        "client can tell whether records were lost.",
         places=[
             event.cite(event.previous_offset, "last batch before it"),
             event.cite(

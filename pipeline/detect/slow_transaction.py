@@ -55,7 +55,9 @@ from pipeline.replay.columns import UNSET
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.replay.coordinator_activity import compute_waited_ms
 from pipeline.replay.known_defects import get_defect
+from pipeline.replay.version_bounds import Version
 from pipeline.settings.sections import Health
+from pipeline.silver.broker_versions import find_present
 from pipeline.silver.facts import Facts
 from pipeline.silver.times import ONE_CLOCK_LATENCY_MS, UNTIL_PREPARE_MS
 from pipeline.silver.totals import TRANSACTION_TOTALS, TransactionTotals
@@ -135,10 +137,12 @@ _READS_AGAIN = (
     "processes the input of an aborted transaction again. Sending the output of that input by hand would duplicate "
     "it. But records that it wrote without an input, for example on a timer, may never be written again."
 )
-_CHECK_PUNCTUATOR = Step(
-    "If a punctuator forwards records, check the release of Kafka Streams. Older releases do not commit these records "
-    "until the task has consumed input, so they are aborted although the instance is running: "
-    f"{get_defect(14294).cite()}."
+_CHECK_PUNCTUATOR = Step.for_release(
+    lambda version: (
+        "If a punctuator forwards records, check the release of Kafka Streams. Older releases do not commit these "
+        "records until the task has consumed input, so they are aborted although the instance is running: "
+        f"{get_defect(14294).cite(at_least=version)}."
+    )
 )
 FIND_STOP = Step(
     "Find out whether the instance stopped or stalled, and why. After a crash, a longer timeout would only block "
@@ -297,6 +301,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     survivors = set(
         facts.select(_SURVIVORS, ids=[key for key in timed_out if applications[key].group_ids])
     )
+    version = find_present(facts)
     for slow in slow_ids:
         application = applications[get_id(slow)]
         total = format_count(slow.total_count, "transaction")
@@ -308,7 +313,7 @@ def find(facts: Facts) -> Iterator[Finding]:
                 advice = Advice(advice, _CHECK_PUNCTUATOR)
             finding = replace(finding, advice=advice)
         else:
-            finding = _describe_slow(slow, subject, application, limits)
+            finding = _describe_slow(slow, subject, application, limits, version)
         overtaken = left_behind.get(get_id(slow)) if slow.slowest.is_open else None
         yield replace(finding, advice=overtaken.advise()) if overtaken else finding
 
@@ -349,7 +354,11 @@ def _measure_waits(facts: Facts) -> Iterator[tuple[int, int, int, int]]:
 
 
 def _describe_slow(
-    slow: _Slow, subject: str, application: IdentifiedApplication, limits: Health
+    slow: _Slow,
+    subject: str,
+    application: IdentifiedApplication,
+    limits: Health,
+    version: Version | None,
 ) -> Finding:
     name = slow.transactional_id
     slowest = slow.slowest
@@ -371,7 +380,8 @@ def _describe_slow(
         fault = f"stayed open for more than {format_span(limits.long_running_ms)}"
         if slowest.is_open and -margin_ms > _NEVER_ENDED_MS:
             ending += (
-                f" Its coordinator did not end it at that timeout. One possible cause is {get_defect(8803).cite()}. "
+                " Its coordinator did not end it at that timeout. "
+                f"One possible cause is {get_defect(8803).cite(at_least=version)}. "
                 "Brokers with that defect forget the timeout of a transaction that began while "
                 "their clock went back. The id then stays blocked until the coordinator's broker restarts."
             )

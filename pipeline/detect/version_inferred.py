@@ -30,7 +30,7 @@ from pipeline.detect.common.detector import (
     Lifetime,
     Need,
 )
-from pipeline.model.advice import Advice, Step, make_command
+from pipeline.model.advice import Advice, Role, Step, make_command
 from pipeline.model.finding import INFO, PROVEN, Finding, Place
 from pipeline.model.grouping import group_rows
 from pipeline.replay import version_bounds, version_times
@@ -50,7 +50,7 @@ TRANSACTION_VERSION = FindingClass(
     "This says which transaction.version the transactions use.",
     advice=Advice(
         "If all transactions use version 2, there is nothing to do.",
-        warn_of_version_2(),
+        Step.for_release(warn_of_version_2, Role.NOTE),
         Step("If some do not, and all brokers and clients are 4.0 or later, enable version 2:"),
         make_command("kafka-features.sh", "upgrade --feature transaction.version=2"),
     ),

@@ -97,7 +97,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             advice=Advice(
                 _describe_end(txn),
                 Step("Check whether the application counts these records as written."),
-                Step(advise_against_late_writes()),
+                Step.for_release(advise_against_late_writes),
             ),
             refuted_by="an Ongoing record that lists the partition, in a part of __transaction_state that is not "
             "in the copy",

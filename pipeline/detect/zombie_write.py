@@ -101,7 +101,7 @@ def _advise(records: str, readers: str) -> Advice:
             "If a consumer has received these records, check whether the application meant to write them. If it did "
             "not, or if it wrote them again later, undo their effect."
         ),
-        Step(advise_against_late_writes()),
+        Step.for_release(advise_against_late_writes),
     )
 
 

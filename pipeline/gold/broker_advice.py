@@ -1,4 +1,4 @@
-"""Fits the advice of a finding to the brokers that were audited. Detectors write it for any release of Kafka."""
+"""Fits the advice of a finding to the brokers that were audited. Detectors write it for Kafka."""
 
 from __future__ import annotations
 
@@ -9,9 +9,6 @@ from pipeline.detect import content_duplicate, hanging_transaction, lso_pinned
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, Finding
 from pipeline.registry.detectors import get_detector
-from pipeline.replay.known_defects import fit_to_release
-from pipeline.replay.version_bounds import Version
-from pipeline.silver.broker_versions import find_present
 from pipeline.silver.facts import Facts
 
 ON_REDPANDA = Advice(
@@ -27,11 +24,10 @@ _FOR_ANY_BROKER = (content_duplicate.CODE, hanging_transaction.CODE, lso_pinned.
 
 
 def fit_to_brokers(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
-    """Returns the same findings, with advice that holds for the brokers as they are now."""
+    """Returns the same findings, with advice that holds for the kind of broker."""
     if facts.plan.is_redpanda:
         return list(map(_drop_steps_for_kafka, findings))
-    version = find_present(facts)
-    return [_fit_upgrades(finding, version) if version else finding for finding in findings]
+    return list(findings)
 
 
 def _drop_steps_for_kafka(finding: Finding) -> Finding:
@@ -41,11 +37,3 @@ def _drop_steps_for_kafka(finding: Finding) -> Finding:
     if is_about_clients or finding.end_reason or finding.severity == INFO:
         return finding
     return replace(finding, advice=ON_REDPANDA)
-
-
-def _fit_upgrades(finding: Finding, version: Version) -> Finding:
-    return replace(
-        finding,
-        explanation=fit_to_release(finding.explanation, version),
-        advice=finding.advice.convert(lambda text: fit_to_release(text, version)),
-    )

@@ -101,9 +101,9 @@ def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
 
 def complete_finding(code: str, finding: Finding, broker: int | None = None) -> Finding:
     """Completes a finding whose evidence is a broker's answer instead of a file."""
-    return _finish(
-        _apply_declaration(get_detector(code), finding), lambda *_: [(broker, None, None)]
-    )
+    finding = _apply_declaration(get_detector(code), finding)
+    finding = replace(finding, advice=finding.advice.fit_to_release(None))
+    return _finish(finding, lambda *_: [(broker, None, None)])
 
 
 def _apply_declaration(detector: Detector, finding: Finding) -> Finding:
@@ -159,10 +159,13 @@ def _sort_newest_first(facts: Facts, findings: list[Finding]) -> list[Finding]:
 def complete_advice(
     finding: Finding, get_version: Proven, present: Version | None = None
 ) -> Advice:
-    """Returns the advice with the known causes that the brokers may have had at the time of the finding."""
+    """Returns the advice with the known causes that the brokers may have had at the time of the finding.
+
+    It names no upgrade to a release below the `present` one.
+    """
     version = get_version(finding.copy, finding.last_timestamp_ms or finding.first_timestamp_ms)
     return known_defects.add_known_causes(
-        finding.advice, f"{finding.code}/{finding.label}", version, present
+        finding.advice.fit_to_release(present), f"{finding.code}/{finding.label}", version, present
     )
 
 

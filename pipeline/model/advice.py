@@ -24,6 +24,8 @@ ACL_WARNING = (
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]*")
 _STORED_WORDS = re.compile(r"\.? ?(?:(?P<number>\d+\. )|(?P<dash>- ))?(?P<text>.*)", re.DOTALL)
 
+ReleaseText = Callable[[tuple[int, ...] | None], str]
+"""Takes the version that the brokers have at least, or None if it is unknown, and returns a text."""
 StoredPiece = tuple[str, str | None]
 """An element of `advice_steps`: words, and the command after them. Joined, the pieces give the column `advice`."""
 
@@ -55,6 +57,7 @@ class Step(NamedTuple):
         stage: Orders the steps if those of several hanging transactions are merged.
         kind: Tells the steps of an answer apart, so that no code has to read their text.
         question: In an answer, a question for `show` about the same run. It is printed as a command.
+        write_text: See `for_release`.
     """
 
     text: str
@@ -65,6 +68,12 @@ class Step(NamedTuple):
     stage: int = 0
     kind: str = ""
     question: str | None = None
+    write_text: ReleaseText | None = None
+
+    @classmethod
+    def for_release(cls, write_text: ReleaseText, role: Role = Role.STEP, stage: int = 0) -> Step:
+        """Returns a paragraph that names an upgrade. Until `Advice.fit_to_release`, it holds for any release."""
+        return cls(write_text(None), role=role, stage=stage, write_text=write_text)
 
     @property
     def mark(self) -> str:
@@ -95,7 +104,9 @@ class Advice:
                 case Step("", command, role=Role.STEP) if paragraphs and not paragraphs[-1].command:
                     paragraphs[-1] = paragraphs[-1]._replace(command=command)
                 case Step(text, command):
-                    paragraphs.append(Step(text.strip(), command, role=part.role))
+                    paragraphs.append(
+                        Step(text.strip(), command, role=part.role, write_text=part.write_text)
+                    )
                 case Case(text):
                     paragraphs.append(Step(text, role=Role.CASE))
                 case str():
@@ -144,6 +155,15 @@ class Advice:
         """Applies a function to each text and each command."""
         return self._from_paragraphs(
             step._replace(text=change(step.text), command=step.command and change(step.command))
+            for step in self.paragraphs
+        )
+
+    def fit_to_release(self, at_least: tuple[int, ...] | None) -> Advice:
+        """Takes the version that the brokers have at least, and returns the advice with its final texts."""
+        return self._from_paragraphs(
+            step._replace(text=step.write_text(at_least), write_text=None)
+            if step.write_text
+            else step
             for step in self.paragraphs
         )
 

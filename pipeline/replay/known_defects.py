@@ -3,8 +3,8 @@
 A finding describes the log, whatever the brokers' version is. A defect is only ever named as a possible cause.
 
 The first release with a fix may bring a worse defect. So a text that sends users to a release takes it from
-`plan_upgrade`, usually through `advise_upgrade` or `Defect.cite`. Detectors write these texts for brokers of any
-release, and `fit_to_release` then exchanges them for those that hold for the audited brokers.
+`plan_upgrade`, usually through `advise_upgrade` or `Defect.cite`. A detector puts such a text into
+`Step.for_release`, so that it names no release below that of the audited brokers.
 
 Tests: `tests/replay/test_known_defects.py`.
 """
@@ -334,27 +334,6 @@ def advise_against_late_writes(at_least: Version | None = None) -> str:
         )
     sentences += ["The rest of the fix is transaction.version 2.", warn_of_version_2(at_least)]
     return " ".join(sentences)
-
-
-def fit_to_release(text: str, at_least: Version) -> str:
-    """Returns a text in which each upgrade that this module has written holds for brokers of at least some version."""
-    for general, fitted in _pair_upgrade_texts(at_least):
-        text = text.replace(general, fitted)
-    return text
-
-
-@cache
-def _pair_upgrade_texts(at_least: Version) -> list[tuple[str, str]]:
-    """Returns each text for any release with the one for this version. A text comes before those that it contains."""
-    pairs = [
-        (advise_against_late_writes(), advise_against_late_writes(at_least)),
-        (warn_of_version_2(), warn_of_version_2(at_least)),
-    ]
-    for defect in read_defects().values():
-        pairs.append((defect.cite(), defect.cite(at_least=at_least)))
-        if defect.component is Component.BROKER:
-            pairs.append((advise_upgrade(defect), advise_upgrade(defect, at_least=at_least)))
-    return [(general, fitted) for general, fitted in pairs if general != fitted]
 
 
 def list_broker_defects(release: str) -> list[BrokerDefect]:

@@ -191,7 +191,7 @@ def test_the_cost_of_an_abort(changes, cost):
         "a proven commit needs no condition": (texts.FINISH_COMMIT, SIGNS, COMMITTED),
         "an expired id gets a new producer id": (texts.ONLY_ABORT_IS_LEFT, UNKNOWN, EXPIRED),
         "an unknown outcome has a reason": (texts.WHY_UNKNOWN[Basis.HISTORY_CUT], SIGNS, UNKNOWN),
-        "only a lost marker needs prevention": (WHY_MARKERS_GET_LOST, UNKNOWN, COMMITTED),
+        "only a lost marker needs prevention": (WHY_MARKERS_GET_LOST.text, UNKNOWN, COMMITTED),
         "a wrong commit shows records": (texts.COMMIT_MAY_SHOW_TOO_MUCH, COMMITTED, UNKNOWN),
         "a wrong commit of offsets skips input": (texts.COMMIT_MAY_SKIP_INPUT, UNKNOWN, OFFSETS),
         "a record brings a marker to its partition": (texts.WITH_RECORD, {}, COMMITTED),

@@ -6,7 +6,6 @@ import sys
 
 import pytest
 
-from pipeline.gold.broker_advice import fit_to_brokers
 from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
 from pipeline.spark.session import find_delta_jars
@@ -56,7 +55,7 @@ def test_an_audit_through_spark_connect(tmp_path):
     subprocess.run(command, cwd=tmp_path, env=os.environ | variables, check=True)
     findings = read_findings(tmp_path / "out" / "runs" / "night")
     audit = harness.read(logs, Config(deep=True))
-    expected = fit_to_brokers(audit, audit.detect())
+    expected = audit.detect()
     assert findings == [row.to_row("night") | {"status": "new"} for row in expected]
 
 

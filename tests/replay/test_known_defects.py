@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
+import pipeline
 from pipeline.gold.findings import complete_advice
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
@@ -17,7 +19,6 @@ from pipeline.replay.known_defects import (
     Detection,
     advise_against_late_writes,
     advise_upgrade,
-    fit_to_release,
     get_defect,
     list_broker_defects,
     list_upgrades,
@@ -198,26 +199,42 @@ def _list_targets(text: str) -> list[tuple[int, ...]]:
 @pytest.mark.parametrize("release", ["2.5", "3.6", "3.8", "3.9.1", "4.0", "4.1", "4.3", "4.4"])
 def test_no_upgrade_leads_below_the_release_of_the_brokers(release):
     version = parse_version(release)
-    texts = [advise_against_late_writes(), warn_of_version_2()]
+    advice = Advice(Step.for_release(_name_all_upgrades))
+    assert min(_list_targets(str(advice))) < version
+    fitted = complete_advice(replace(STUCK, advice=advice), UNKNOWN, version)
+    assert min(_list_targets(str(fitted)), default=version) >= version
+
+
+def _name_all_upgrades(version):
+    texts = [advise_against_late_writes(version), warn_of_version_2(version)]
     for defect in read_defects().values():
-        texts += [defect.cite(), advise_upgrade(defect) if defect.component == "broker" else ""]
-    general = " ".join(texts)
-    assert min(_list_targets(general)) < version
-    assert min(_list_targets(fit_to_release(general, version)), default=version) >= version
+        texts.append(defect.cite(at_least=version))
+        if defect.component == "broker":
+            texts.append(advise_upgrade(defect, at_least=version))
+    return " ".join(texts)
+
+
+def test_each_detector_gives_its_upgrades_the_version_of_the_brokers():
+    without_version = re.compile(
+        r"(\.cite|describe_fix|warn_of_version_2|advise_against_late_\w+)\(\)|advise_upgrade\((?!.*at_least)"
+    )
+    root = Path(pipeline.__file__).parent
+    sources = [*root.glob("detect/**/*.py"), *root.glob("applications/**/*.py")]
+    assert [path.name for path in sources if without_version.search(path.read_text())] == []
 
 
 @pytest.mark.parametrize(
     ("release", "absent"), [("3.5", ""), ("3.6", "3.6.2"), ("3.8", "3.6.2 KAFKA-15653")]
 )
 def test_brokers_with_verification_only_have_its_setting_to_check(release, absent):
-    advice = fit_to_release(advise_against_late_writes(), parse_version(release))
+    advice = advise_against_late_writes(parse_version(release))
     assert "transaction.partition.verification.enable" in advice
     assert [word for word in ("3.6.2", "KAFKA-15653") if word not in advice] == absent.split()
 
 
 def test_the_release_of_the_brokers_proves_nothing_about_a_client():
     streams_defect = get_defect(14294)
-    fitted = fit_to_release(streams_defect.cite(), (4, 1))
+    fitted = streams_defect.cite(at_least=(4, 1))
     assert fitted == streams_defect.cite(with_upgrade=False)
 
 

@@ -14,7 +14,6 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.gate.policy import is_failing
-from pipeline.gold.broker_advice import fit_to_brokers
 from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
 from pipeline.tables.run_tables import RunTables
@@ -62,7 +61,7 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     in_memory = harness.read(tree, Config(deep=True))
     (followed,) = follow(in_memory)
     assert [row | {"run_id": None} for row in findings] == [
-        row.to_row() for row in fit_to_brokers(in_memory, followed.findings)
+        row.to_row() for row in followed.findings
     ]
     for table in silver.TABLES:
         rows = RunTables(str(tmp_path / "out"), result.run_id).read(table).to_pylist()

@@ -7,6 +7,7 @@
 from dataclasses import dataclass
 
 from pipeline.gold import findings
+from pipeline.gold.broker_advice import fit_to_brokers
 from pipeline.ingest.redaction import redact_plan
 from pipeline.inputs.plan import build_plan
 from pipeline.registry.detectors import DETECTORS
@@ -38,9 +39,8 @@ def find_with(code, root, config=None):
     """Returns the findings of one detector. Stages and queries that only the others need do not run."""
     audit = read(root, config)
     others = {detector.code: "left out" for detector in DETECTORS if detector.code != code}
-    return [
-        finding.to_row() for finding in findings.detect(audit, find_unmet_needs(audit) | others)
-    ]
+    detected = findings.detect(audit, find_unmet_needs(audit) | others)
+    return [finding.to_row() for finding in fit_to_brokers(audit, detected)]
 
 
 def detect_together(*audits):
@@ -101,7 +101,8 @@ class Audit(Facts):
 
     def detect(self):
         """Returns the findings as objects, which have their ranges."""
-        return findings.detect(self, find_unmet_needs(self), self.tables.map_detectors)
+        detected = findings.detect(self, find_unmet_needs(self), self.tables.map_detectors)
+        return fit_to_brokers(self, detected)
 
     def read_rows(self, table, columns=(), **only):
         """Returns the rows with some values, in the order in which they were made."""

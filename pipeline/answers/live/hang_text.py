@@ -137,7 +137,7 @@ def _print_steps(
     for hang in hangs:
         txn = hang.outlook.txn
         for step in replace(hang, is_one_of_many=len(hangs) > 1).list_steps():
-            words = step._replace(command=None)
+            words = step._replace(command=None, write_text=None)
             places[words].append(_name_place(hang))
             if command := step.command:
                 command = fill_command(command, *address) if address else command

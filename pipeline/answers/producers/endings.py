@@ -9,7 +9,7 @@ from pipeline.answers.answer import Cause, Explanation, Fact, Status, Word, deci
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.producers.transactions import format_at
 from pipeline.detect.markers.classes import TORN
-from pipeline.detect.markers.split_transactions import PREVENT_LATE_END
+from pipeline.detect.markers.split_transactions import advise_against_late_end
 from pipeline.model.text import format_span
 from pipeline.replay.application import Framework, IdentifiedApplication
 from pipeline.replay.markers.labels import MarkerAlignment
@@ -83,7 +83,7 @@ _ABORT_CAUSES = (
         "The request to abort an earlier transaction arrived late, and ended this one. That is rare, and possible "
         "only before transaction version 2 (KAFKA-17754).",
         "If the application's log shows no abort at that time, the application may take these records for "
-        f"committed. {PREVENT_LATE_END}",
+        f"committed. {advise_against_late_end()}",
     ),
     _define(
         "operator",

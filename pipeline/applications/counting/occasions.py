@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from pipeline.applications.classes import BESIDE_TRANSACTION
 from pipeline.applications.counting.imbalances import Imbalance, Occasion
-from pipeline.detect.markers.split_transactions import PREVENT_LATE_END
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.detect.markers.split_transactions import advise_against_late_end
+from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.replay.known_defects import get_defect
 
@@ -24,9 +24,12 @@ FENCE_FORMER_OWNERS = Advice(
         "That fences the former owner."
     ),
 )
-CHECK_REFUSED_RECORDS = Step(
-    "Check whether the application ignores the result of send(). An older Java producer commits a transaction even "
-    f"if it has refused a record, for example one above max.request.size: {get_defect(9279).cite()}."
+CHECK_REFUSED_RECORDS = Step.for_release(
+    lambda version: (
+        "Check whether the application ignores the result of send(). An older Java producer commits a transaction even "
+        "if it has refused a record, for example one above max.request.size: "
+        f"{get_defect(9279).cite(at_least=version)}."
+    )
 )
 _ADD_ONE = Advice(
     "If the offsets are one too low, every start and every rebalance processes one record of each partition again.",
@@ -97,9 +100,13 @@ _LOSSES = {
                 "If an error handler gives up on a record, as Spring's DefaultAfterRollbackProcessor does, let it "
                 "write that record to a dead-letter topic."
             ),
-            Case(
-                "If the application's log shows no abort at that time, a late EndTxn request may have ended the "
-                f"transaction. That is possible only before transaction version 2 (KAFKA-17754). {PREVENT_LATE_END}"
+            Step.for_release(
+                lambda version: (
+                    "If the application's log shows no abort at that time, a late EndTxn request may have ended the "
+                    "transaction. That is possible only before transaction version 2 (KAFKA-17754). "
+                    f"{advise_against_late_end(version)}"
+                ),
+                Role.CASE,
             ),
         ),
         _DROPS,

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import partial
 
 from pipeline.applications.declared.missing_records import ASSUMPTIONS
-from pipeline.model.advice import Advice, Step
+from pipeline.model.advice import Advice, Role, Step
 from pipeline.replay.known_defects import Component, get_defect, read_defects
+from pipeline.replay.version_bounds import Version
 from pipeline.settings.applications import DeclaredApplication
 from schemas.delivery import MissingCause
 
@@ -48,9 +50,12 @@ _FILE_SINK = (
     "If the table is a folder with _spark_metadata, Spark reads only the files that are listed there, and ignores "
     "appended ones. Write the rows to another folder, and declare and read both."
 )
-_LOST_COMMIT = (
-    "If the group's coordinator moved at that time, a broker may have lost a commit that it had confirmed, which is "
-    f"{get_defect(20634).cite()}."
+_LOST_COMMIT = Step.for_release(
+    lambda version: (
+        "If the group's coordinator moved at that time, a broker may have lost a commit that it had confirmed, which "
+        f"is {get_defect(20634).cite(at_least=version)}."
+    ),
+    Role.NOTE,
 )
 _FORMER_TOPIC = (
     "The present topic has other records at these offsets, so do not read them from Kafka. If you need the records, "
@@ -130,11 +135,12 @@ def _list_steps(
     }[label]
 
 
-def _list_notes(entry: DeclaredApplication, label: str, *, has_history: bool) -> list[str]:
+def _list_notes(entry: DeclaredApplication, label: str, *, has_history: bool) -> list[str | Step]:
     """Returns what follows the steps, for a Spark job or for a consumer group."""
     if entry.checkpoint:
         return [_FILE_SINK] if _lacks_rows(entry, label) and not has_history else []
-    return [_name_client_defects(entry, label), _LOST_COMMIT if label == "repeated" else ""]
+    defects = Step.for_release(partial(_name_client_defects, entry, label), Role.NOTE)
+    return [defects, _LOST_COMMIT if label == "repeated" else ""]
 
 
 def _advise_on_unproven_loss(cause: MissingCause, warnings: Advice) -> Advice:
@@ -174,13 +180,13 @@ def advise_on_older_rows() -> Advice:
     )
 
 
-def _name_client_defects(entry: DeclaredApplication, label: str) -> str:
+def _name_client_defects(entry: DeclaredApplication, label: str, version: Version | None) -> str:
     """Neither a producer nor Kafka Streams writes the rows of a table."""
     unrelated = {Component.BROKER}
     if entry.tables:
         unrelated |= {Component.JAVA_PRODUCER, Component.STREAMS}
     causes = [
-        f"{defect.component}, {defect.cite()}"
+        f"{defect.component}, {defect.cite(at_least=version)}"
         for defect in read_defects().values()
         if defect.component not in unrelated and f"delivery/{label}" in defect.classes
     ]

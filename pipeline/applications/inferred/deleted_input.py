@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pipeline.applications.counting.profiles import Profile
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.model.advice import Advice, Step
+from pipeline.model.advice import Advice, Role, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import Partition
@@ -37,8 +37,13 @@ _RESEND = Advice(
     ),
 )
 _REPAIR_PURGE = Advice(
-    "The name suggests a repartition topic, from which Kafka Streams deletes records itself. One possible cause is "
-    f"{get_defect(17635).cite()}.",
+    Step.for_release(
+        lambda version: (
+            "The name suggests a repartition topic, from which Kafka Streams deletes records itself. One possible "
+            f"cause is {get_defect(17635).cite(at_least=version)}."
+        ),
+        Role.NOTE,
+    ),
     Step(
         "Find out which input records lack their output. To let the audit do that, declare the application with "
         "`by` (see docs/guides/declared-applications.md)."

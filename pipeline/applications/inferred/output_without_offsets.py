@@ -148,11 +148,14 @@ def describe_output_without_offsets(surplus: OutputWithoutOffsets) -> Finding:
     title = f"Group {group} committed {records} without offsets before a restart or a rebalance"
     if surplus.is_alarming:
         title += ", and seems to have repeated that output"
-        remedy = (
-            f"Check the release of Kafka Streams. One known cause is {get_defect(18943).cite()}."
+        remedy = Step.for_release(
+            lambda version: (
+                "Check the release of Kafka Streams. One known cause is "
+                f"{get_defect(18943).cite(at_least=version)}."
+            )
         )
     else:
-        remedy = (
+        remedy = Step(
             "If they are duplicates, send the offsets with each transaction, also with the one that is committed "
             "when the instance stops or loses a partition."
         )
@@ -169,7 +172,7 @@ def describe_output_without_offsets(surplus: OutputWithoutOffsets) -> Finding:
                 "Check whether the records in the ranges of this finding appear again later in their topic. To let "
                 "the audit do that, declare the application with `by` (see docs/guides/declared-applications.md)."
             ),
-            Step(remedy),
+            remedy,
         ),
         assumes=[Assumption.NO_OWN_OUTPUT],
         places=[Place(first.topic, first.partition, first.first_offset, "output without offsets")],

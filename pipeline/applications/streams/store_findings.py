@@ -12,7 +12,7 @@ from operator import attrgetter
 
 from pipeline.applications.streams.changelogs import ChangelogRow
 from pipeline.applications.streams.state_stores import StoreRow
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding, Place
 from pipeline.model.grouping import group_rows
@@ -20,7 +20,13 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.replay.known_defects import get_defect
 from schemas.streams import ChangelogStatus, Deletion, StoreStatus
 
-UPGRADE = f"One known cause of aborted writes in a store is a defect of Kafka Streams, {get_defect(20685).cite()}."
+UPGRADE = Step.for_release(
+    lambda version: (
+        "One known cause of aborted writes in a store is a defect of Kafka Streams, "
+        f"{get_defect(20685).cite(at_least=version)}."
+    ),
+    Role.NOTE,
+)
 KEEP_DIRECTORIES = Advice(
     "Do not delete any state directory of this application, because it may hold the only copy of some entries.",
     Step(

@@ -209,19 +209,23 @@ class Hang:
         if is_decided:
             yield Step(texts.ALREADY_DECIDED, stage=Stage.FACT)
             yield Step(self._fill(texts.BRING_LEADER_BACK), stage=Stage.CHECK)
-            yield Step(
-                "If the brokers run different releases, look in the log of that leader for an unsupported version "
-                "of WriteTxnMarkers. If it is there, finish the upgrade and skip the later steps, because a restart "
-                f"does not help. That is {get_defect(20322).cite()}.",
+            yield Step.for_release(
+                lambda version: (
+                    "If the brokers run different releases, look in the log of that leader for an unsupported version "
+                    "of WriteTxnMarkers. If it is there, finish the upgrade and skip the later steps, because a "
+                    f"restart does not help. That is {get_defect(20322).cite(at_least=version)}."
+                ),
                 stage=Stage.CHECK,
             )
         else:
             yield Step(texts.TIMEOUT_MISSED, stage=Stage.FACT)
             if self._txn.max_epoch == MAX_EPOCH - 1:
-                yield Step(
-                    "If the brokers run 4.0.0, upgrade them and skip the later steps, because a restart does not "
-                    f"help. They cannot abort a transaction of producer epoch {MAX_EPOCH - 1} at its timeout. That "
-                    f"is {get_defect(19367).cite()}.",
+                yield Step.for_release(
+                    lambda version: (
+                        "If the brokers run 4.0.0, upgrade them and skip the later steps, because a restart does not "
+                        f"help. They cannot abort a transaction of producer epoch {MAX_EPOCH - 1} at its timeout. That "
+                        f"is {get_defect(19367).cite(at_least=version)}."
+                    ),
                     stage=Stage.CHECK,
                 )
         yield Step(
@@ -239,12 +243,14 @@ class Hang:
     def _resolve(self, basis: Basis) -> Iterator[Step]:
         """Takes the outcome of the records, and yields the steps that end them."""
         if self.is_stuck:
-            yield Step(
-                "Restarting the coordinator does not help. The transaction has producer epoch 32767, and brokers "
-                "with the defect KAFKA-20090 can neither commit nor abort such a transaction. They may also "
-                "leave other transactions open beyond their timeout. Once all brokers have the fix, the coordinator "
-                f"aborts it. {advise_upgrade(get_defect(20090))} Follow the steps below only if you decide against "
-                "the upgrade, or if the consumers cannot wait for it.",
+            yield Step.for_release(
+                lambda version: (
+                    "Restarting the coordinator does not help. The transaction has producer epoch 32767, and brokers "
+                    "with the defect KAFKA-20090 can neither commit nor abort such a transaction. They may also "
+                    "leave other transactions open beyond their timeout. Once all brokers have the fix, the "
+                    f"coordinator aborts it. {advise_upgrade(get_defect(20090), at_least=version)} Follow the steps "
+                    "below only if you decide against the upgrade, or if the consumers cannot wait for it."
+                ),
                 stage=Stage.CAUSE,
             )
             yield Step(texts.CHANGE_ID, stage=Stage.STOP)
@@ -273,7 +279,7 @@ class Hang:
             else self._fill(texts.COMMITTED),
             stage=Stage.FACT,
         )
-        yield Step(WHY_MARKERS_GET_LOST, stage=Stage.PREVENTION)
+        yield WHY_MARKERS_GET_LOST._replace(stage=Stage.PREVENTION)
         yield from self._save()
         if self._txn.can_commit:  # Row 4
             yield Step(f"Do not abort. {self._explain_wrong_abort()}", stage=Stage.COST)

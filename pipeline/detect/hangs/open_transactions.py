@@ -17,7 +17,7 @@ import numpy as np
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import CausedBy, Ending
 from pipeline.detect.common.rows import ONGOING_TRANSACTIONS, PartitionTxnRow
-from pipeline.model.advice import Advice, Step
+from pipeline.model.advice import Advice, Role, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, Finding
 from pipeline.model.text import format_span
@@ -53,17 +53,20 @@ ENDS_WITH_MARKER = Ending(
     offset="marker_offset",
     is_later=True,
 )
-WHY_MARKERS_GET_LOST = (
-    "The logs do not prove why the marker was lost. An unclean leader election can remove it, and then records can be "
-    "gone too. So look for such an election in the controller's log, and for truncated logs in an audit. A coordinator "
-    f"can also skip a partition that has no leader, which is {get_defect(20734).cite()}. To prevent both, keep "
-    "replicas in sync on several brokers."
+WHY_MARKERS_GET_LOST = Step.for_release(
+    lambda version: (
+        "The logs do not prove why the marker was lost. An unclean leader election can remove it, and then records "
+        "can be gone too. So look for such an election in the controller's log, and for truncated logs in an audit. "
+        "A coordinator can also skip a partition that has no leader, which is "
+        f"{get_defect(20734).cite(at_least=version)}. To prevent both, keep replicas in sync on several brokers."
+    ),
+    Role.NOTE,
 )
 STEPS_FOR_LISTED: dict[str | None, str] = {
     Reason.OVERDUE: "compare the clock of the machine that read the cluster with the brokers' clocks. If they agree "
     "and none has jumped, look for errors in the log of the transaction's coordinator",
     Reason.LAST_EPOCH: "check the release of the brokers. It hangs if they have "
-    + get_defect(20090).cite(),
+    + get_defect(20090).cite(at_least=(4, 0)),  # No earlier broker gives out that epoch.
     Reason.OLD_WITHOUT_OWNER: "ask an administrator to run `blocked` for the whole cluster",
 }
 """For a transaction that may hang although its coordinator lists it, or may list it unseen by the user."""

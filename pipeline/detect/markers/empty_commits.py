@@ -24,10 +24,10 @@ from pipeline.detect.common.rows import PartitionTxnRow
 from pipeline.detect.markers.classes import SPLIT
 from pipeline.detect.markers.split_transactions import (
     MIN_USUAL_COMMITS,
-    PREVENT_LATE_END,
     TRANSACTION_RECORDS,
+    advise_against_late_end,
 )
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.finding import INFO, MAJOR, Finding, Place
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
@@ -127,7 +127,7 @@ def _describe(commit: _EmptyCommit, written: list[PartitionTxnRow]) -> Finding:
                 "consumers did with its records. If the application sent the whole transaction again, these records "
                 "are duplicates. If they include offsets, the group may have skipped their input."
             ),
-            PREVENT_LATE_END,
+            Step.for_release(advise_against_late_end, Role.NOTE),
         ),
         refuted_by=f"the application's log, if it shows a successful commit that wrote nothing to {name}",
         places=[

@@ -21,20 +21,17 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.rows import PartitionTxnRow
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.finding import INFO, MAJOR, Finding, Place
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, Span
 from pipeline.replay.known_defects import warn_of_version_2
+from pipeline.replay.version_bounds import Version
 from pipeline.silver.facts import Facts
 from pipeline.silver.totals import TRANSACTION_TOTALS
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import Effect
 
-PREVENT_LATE_END = (
-    "To prevent late EndTxn requests, set transaction.version to 2, and use a client that supports it, such as the "
-    f"Java client. {warn_of_version_2()}"
-)
 MIN_USUAL_COMMITS = 5
 """Fewer commits of one shape do not show what is usual."""
 MAX_UNUSUAL_COMMITS = 100
@@ -211,6 +208,14 @@ def _describe(split: _Split, records: list[PartitionTxnRow]) -> Finding:
     )
 
 
+def advise_against_late_end(at_least: Version | None = None) -> str:
+    """Takes the version that the brokers have at least, and says how to prevent late EndTxn requests."""
+    return (
+        "To prevent late EndTxn requests, set transaction.version to 2, and use a client that supports it, such as "
+        f"the Java client. {warn_of_version_2(at_least)}"
+    )
+
+
 def _advise(split: _Split) -> Advice:
     if split.is_commit:
         repair = (
@@ -226,7 +231,7 @@ def _advise(split: _Split) -> Advice:
         Step("Look in the application's log for the transactions that it ended at that time."),
         Case("If it ended two transactions with these outcomes, there is nothing to repair."),
         Case(repair),
-        PREVENT_LATE_END,
+        Step.for_release(advise_against_late_end, Role.NOTE),
     )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pipeline.detect.served_offsets.comparison import ComparedOffset
 from pipeline.detect.served_offsets.coordinators import Coordinator
 from pipeline.inputs.served_offsets import NO_OFFSET
-from pipeline.model.advice import Advice, Case, Step
+from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.group_tool import GroupTool
 from pipeline.replay.known_defects import Defect, advise_upgrade
 
@@ -61,8 +61,13 @@ def advise_reload(row: ComparedOffset, coordinator: Coordinator, cause: Defect |
         Case("It shows anything else: keep the consumers stopped, and audit again for new steps."),
         Step("Audit the cluster again with the same --output. This finding then ends."),
         Step(start),
-        f"{cause.id} leaves exactly this offset after the group's last transactions. That is a race in the broker, "
-        f"and no fault of the application. {advise_upgrade(cause)}"
+        Step.for_release(
+            lambda version: (
+                f"{cause.id} leaves exactly this offset after the group's last transactions. That is a race in the "
+                f"broker, and no fault of the application. {advise_upgrade(cause, at_least=version)}"
+            ),
+            Role.NOTE,
+        )
         if cause
         else "",
     )
