@@ -99,3 +99,12 @@ CASES = [
 @pytest.mark.parametrize(("runs", "expected"), CASES)
 def test_what_two_runs_know_together(runs, expected):
     assert combine_outcomes(**runs._asdict()) is expected
+
+
+@pytest.mark.parametrize(
+    ("present", "expected"),
+    [(Basis.CLOCKS_UNKNOWN, Basis.NO_COMMIT), (SIGNS, SIGNS), (COMMITTED, Basis.CONTRADICTED)],
+)
+def test_unknown_clocks_refute_no_stored_outcome_but_a_commit_does(present, expected):
+    """Retention can remove the markers that showed the earlier run that the clocks agree."""
+    assert combine_outcomes(Basis.NO_COMMIT, present, has_same_batches=True) is expected

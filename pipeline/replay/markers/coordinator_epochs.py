@@ -17,18 +17,22 @@ from pipeline.replay.markers.intervals import Markers
 
 
 def follow_reassignments(
-    markers: Markers, get_coordinator: Callable[[int], CoordinatorCoverage]
+    markers: Markers, get_coordinator: Callable[[int], CoordinatorCoverage], skew_ms: int
 ) -> Markers:
     """Takes the markers of a partition, and returns them with a coordinator epoch that lags raised by one.
 
     The newest epoch of a coordinator's markers lags if its log has no record of that epoch, but has records of the next
-    one. Epoch 0 never lags, because an operator's abort has it too.
+    one. That shows only in complete history, because the cleaner can remove all records of an epoch. Epoch 0 never
+    lags, because an operator's abort has it too.
     """
     epochs = markers.coordinator_epoch.copy()
     for rows in group_row_numbers(markers.coordinator_partition):
-        logged = get_coordinator(markers.coordinator_partition[rows[0]]).alive
+        coordinator = get_coordinator(markers.coordinator_partition[rows[0]])
         own = markers.coordinator_epoch[rows]
         newest = int(own.max())
-        if newest > 0 and newest not in logged and newest + 1 in logged:
-            epochs[rows[own == newest]] = newest + 1
+        of_newest = rows[own == newest]
+        is_skipped = newest not in coordinator.alive and newest + 1 in coordinator.alive
+        would_be_logged = markers.ms[of_newest].max() > coordinator.frontier_ms + skew_ms
+        if newest > 0 and is_skipped and would_be_logged:
+            epochs[of_newest] = newest + 1
     return markers._replace(coordinator_epoch=epochs)

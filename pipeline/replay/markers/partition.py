@@ -130,7 +130,9 @@ class PartitionHistory:
             coordinator_epoch=txns.marker_coordinator_epoch[order],
             coordinator_partition=txns.coordinator_partition[order],
         )
-        self.markers = follow_reassignments(self.markers, self.get_coordinator)
+        self.markers = follow_reassignments(
+            self.markers, self.get_coordinator, self.tolerances.clock_skew_ms
+        )
         self._read_times()
         self._match_markers(aligned_offsets)
         self.clock_ahead_ms = self.clocks.measure_by_epochs()
