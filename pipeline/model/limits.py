@@ -11,6 +11,7 @@ class Limit(StrEnum):
     REMOVED_HISTORY = "removed_history"
     OLD_MARKERS = "old_markers"
     UNTYPED_MARKERS = "untyped_markers"
+    FOREIGN_LINES = "foreign_lines"
     NEW_MARKERS = "new_markers"
     MARKERS_WITHOUT_COORDINATOR = "markers_without_coordinator"
     LOG_ENDS = "log_ends"

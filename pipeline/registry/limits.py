@@ -24,6 +24,7 @@ from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
 from pipeline.silver.plain_batches import count_plain_batches
 from pipeline.silver.totals import PARTITION_TOTALS
+from pipeline.wire.dump_text.section import NOT_UNDERSTOOD
 from schemas import gold
 from schemas.codes import METADATA_TOPIC
 
@@ -43,6 +44,17 @@ _UNTYPED_MARKERS = Query(
 )
 
 
+class _LineCount(NamedTuple):
+    line_count: int
+
+
+_FOREIGN_LINES = Query(
+    _LineCount,
+    f"SELECT count(*) AS line_count FROM {{unreadable}} WHERE reason = '{NOT_UNDERSTOOD}'",
+    needs=("unreadable",),
+)
+
+
 def count_limits(facts: Facts, findings: Iterable[Finding] = ()) -> dict[str, int]:
     """Returns the count of each `Limit` that applies."""
     logs = [log for log in facts.replayed_logs.values() if log.topic != METADATA_TOPIC]
@@ -56,6 +68,7 @@ def count_limits(facts: Facts, findings: Iterable[Finding] = ()) -> dict[str, in
         ),
         Limit.OLD_MARKERS: sum(row.old_markers for row in totals),
         Limit.UNTYPED_MARKERS: _count_untyped_markers(facts, logs),
+        Limit.FOREIGN_LINES: _count_foreign_lines(facts),
         Limit.NEW_MARKERS: sum(row.new_markers for row in totals),
         Limit.MARKERS_WITHOUT_COORDINATOR: sum(row.markers_without_coordinator for row in totals),
         Limit.LOG_ENDS: sum(not log.is_one_instant for log in logs),
@@ -94,6 +107,13 @@ def _count_untyped_markers(facts: Facts, logs: Iterable[ReplicaFacts]) -> int:
     dumped = {replica.replica_id for replica in facts.plan.replicas if replica.source == TEXT}
     replica_ids = [(log.replica_id,) for log in logs if log.replica_id in dumped]
     return sum(row.batch_count for row in facts.select(_UNTYPED_MARKERS, logs=replica_ids))
+
+
+def _count_foreign_lines(facts: Facts) -> int:
+    """Counts the lines in and after the dump of a file that are neither the tool's nor a known error."""
+    if all(replica.source != TEXT for replica in facts.plan.replicas):
+        return 0
+    return sum(row.line_count for row in facts.select(_FOREIGN_LINES))
 
 
 def _is_assumed_in_sync(facts: Facts, log: ReplicaFacts) -> bool:

@@ -22,6 +22,12 @@ class _Text(NamedTuple):
 
 
 _TEXTS = {
+    Limit.FOREIGN_LINES: _Text(
+        "{} in the dump (if that is an error message, dump again)",
+        "unknown line",
+        "The audit takes such a line for a note or a prompt. If the dump command has failed there, later batches are "
+        "missing. The table bronze.unreadable has the line numbers.",
+    ),
     Limit.UNTYPED_MARKERS: _Text(
         "the type of {} (dump with --deep-iteration)",
         "marker",

@@ -53,6 +53,14 @@ from schemas.gold import SEVERITIES
 
 REPORTED_ELSEWHERE = ("gate.findings", "gate.coverage")
 """The evidence of these expectations is the list of findings, and the list of what could not be checked."""
+_CHECKED_SUBJECTS = {
+    "application_offsets": "applications",
+    "content_duplicate": "record contents",
+    "damaged_log": "log files",
+    "replica_divergence": "replicas",
+    "visibility": "lists of aborts",
+}
+"""What some detectors check. Their codes name faults, which below PASSED would read like findings."""
 _MAX_TOPICS = 20
 DUMP_MAY_BE_CUT = "A dump may end before its log does"
 _IDLE_STATES = {
@@ -365,7 +373,7 @@ def list_partly_checked(summary: Summary, *, with_noun: bool = False) -> list[st
 
 
 def summarise_partly_checked(summary: Summary, explained: Collection[str]) -> list[str]:
-    """A detector that left out only what the kind of copy cannot show is just named, unless it is in `explained`."""
+    """If a detector left out only what the kind of copy cannot show, names just its subject, unless `explained`."""
     extents = summary["detector_extents"]
     codes = sorted(
         code
@@ -376,7 +384,8 @@ def summarise_partly_checked(summary: Summary, explained: Collection[str]) -> li
         summary, Extent.PART, Extent.WITH_EXCEPTIONS, with_noun=True, without=codes
     )
     if codes:
-        texts.append(f"{plural(len(codes), 'Detector')} {', '.join(codes)} checked only a part.")
+        subjects = ", ".join(_CHECKED_SUBJECTS.get(code, code) for code in codes)
+        texts.append(f"Checked only in part: {subjects} (see --details).")
     return texts
 
 

@@ -141,7 +141,14 @@ def dumped_marker_without_type(root):
     )
 
 
+def dump_with_unknown_error(root):
+    dumped_marker_without_type(root)
+    text = root / "dump.txt"
+    text.write_text(f"Here is the dump.\n{text.read_text()}Sitzung vom Bastion-Host getrennt\n")
+
+
 FAULTS = {
+    Limit.FOREIGN_LINES: (dump_with_unknown_error, 1),
     Limit.UNTYPED_MARKERS: (dumped_marker_without_type, 1),
     Limit.WITHOUT_IDEMPOTENCE: (retry_without_idempotence, 2),
     Limit.REMOVED_HISTORY: (duplicate_of_deleted_batch, 1),
