@@ -79,6 +79,9 @@ from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
     PartitionTxnRow,
 )
+from pipeline.detect.hangs.hang_assumptions import (
+    would_end_records,
+)
 from pipeline.detect.hangs.open_transactions import is_same_partition
 from pipeline.detect.markers.classes import (
     CLASSES,
@@ -414,9 +417,7 @@ def lacks_marker(hanging: Finding, finding: Finding) -> bool:
     """Whether a missing marker would have ended the hanging transaction."""
     if not finding.is_of(MISSING) or not is_same_partition(hanging, finding):
         return False
-    ended_ms = finding.last_timestamp_ms
-    began_ms = hanging.first_timestamp_ms
-    return ended_ms is None or began_ms is None or ended_ms >= began_ms
+    return would_end_records(finding.last_timestamp_ms, hanging.first_timestamp_ms)
 
 
 def _is_corrected(facts: Facts, finding: Finding) -> bool:

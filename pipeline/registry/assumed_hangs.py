@@ -16,33 +16,38 @@ from dataclasses import replace
 from operator import attrgetter
 
 from pipeline.detect import hanging_transaction
-from pipeline.detect.marker_audit import lacks_marker
+from pipeline.detect.hangs.hang_assumptions import (
+    MissingMarker,
+    assumes_late_copy,
+)
 from pipeline.detect.markers.classes import MISSING
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.registry.detectors import get_detector
-from pipeline.replay.log_coverage import NOT_COPIED
+from pipeline.replay.log_coverage import NOT_COPIED, PartitionCoverage
 from pipeline.silver.facts import Facts
 
 _ASSUMPTION = Assumption.COPY_FOLLOWED_MARKER
 CONFIRM = "The leader may have the marker that this copy lacks. Before you act, confirm the hang with `blocked`."
+_get_writer = attrgetter("copy", "topic", "partition", "producer_id")
 _get_producer = attrgetter("copy", "producer_id")
 
 
 def share_assumption(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
     """Takes the findings of all detectors, and returns them with the assumption added to those that rest on it."""
-    missing = group_rows((row for row in findings if row.is_of(MISSING)), _get_producer)
+    missing = group_rows((row for row in findings if row.is_of(MISSING)), _get_writer)
 
     def is_assumed_hang(finding: Finding) -> bool:
         """Whether it is a hang with missing markers, and all of those are only assumed to be missing."""
         if finding.code != hanging_transaction.CODE:
             return False
-        if is_seen_on_leader(facts, finding):
-            return False
-        markers = [row for row in missing[_get_producer(finding)] if lacks_marker(finding, row)]
-        return bool(markers) and all(_ASSUMPTION in marker.assumes for marker in markers)
+        markers = (
+            MissingMarker(row.last_timestamp_ms, _ASSUMPTION in row.assumes)
+            for row in missing[_get_writer(finding)]
+        )
+        return assumes_late_copy(get_log(facts, finding), finding.first_timestamp_ms, markers)
 
     hangs = group_rows(filter(is_assumed_hang, findings), _get_producer)
 
@@ -59,11 +64,10 @@ def share_assumption(facts: Facts, findings: Sequence[Finding]) -> list[Finding]
     return [_assume(finding) if rests_on_assumption(finding) else finding for finding in findings]
 
 
-def is_seen_on_leader(facts: Facts, hang: Finding) -> bool:
-    """Whether a fetch has asked the current leader and the coordinators about a hang, which needs no clock."""
+def get_log(facts: Facts, hang: Finding) -> PartitionCoverage:
+    """Returns how far the partition of a hang was read."""
     key = hang.copy, hang.topic or "", hang.partition or 0
-    log = facts.coverage.partitions.get(key, NOT_COPIED)
-    return log.visit is not None and log.follows_noted_ends
+    return facts.coverage.partitions.get(key, NOT_COPIED)
 
 
 def _assume(finding: Finding) -> Finding:

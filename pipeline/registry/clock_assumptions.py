@@ -19,6 +19,10 @@ from pipeline.applications.detectors import (
     streams_state,
 )
 from pipeline.detect import coordinator_state, hanging_transaction
+from pipeline.detect.hangs.hang_assumptions import (
+    assumes_equal_clocks,
+    find_running_copies,
+)
 from pipeline.detect.markers.classes import MISSING
 from pipeline.detect.markers.unjudged_markers import find_wrong_clocks
 from pipeline.detect.replicas.classes import MISSED_MARKER
@@ -26,7 +30,7 @@ from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.grouping import group_rows
-from pipeline.registry.assumed_hangs import is_seen_on_leader
+from pipeline.registry.assumed_hangs import get_log
 from pipeline.registry.detectors import get_detector
 from pipeline.silver.facts import Facts
 
@@ -46,16 +50,17 @@ _ORDER_BY_TIME = (SKIPPED, MISSED_MARKER)
 _get_producer = attrgetter("copy", "producer_id")
 
 
+def is_new_proof(finding: Finding) -> bool:
+    """Whether this run has proven a fault. What a detector repeats from an earlier run keeps that run's assumptions."""
+    return finding.certainty == PROVEN and finding.severity != INFO and not finding.finding_id
+
+
 def add_clock_assumptions(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
-    """Returns all findings. One that a detector repeats from an earlier run keeps the assumptions of that run."""
-    proven = [
-        row
-        for row in findings
-        if row.certainty == PROVEN and row.severity != INFO and not row.finding_id
-    ]
+    """Takes the findings of all detectors, and returns them with the assumption added to those that rest on it."""
+    proven = list(filter(is_new_proof, findings))
     if not proven or not (differences := find_wrong_clocks(facts)):
         return list(findings)
-    running = {log.copy for log in facts.replayed_logs.values() if not log.is_one_instant}
+    running = find_running_copies(facts)
     hangs = group_rows(
         (row for row in proven if _is_dated_hang(facts, row, running)), _get_producer
     )
@@ -88,10 +93,8 @@ def add_clock_assumptions(facts: Facts, findings: Sequence[Finding]) -> list[Fin
 
 
 def _is_dated_hang(facts: Facts, finding: Finding, running: set[int]) -> bool:
-    """A deadline is measured on the coordinator's clock alone."""
-    return (
-        finding.code == hanging_transaction.CODE
-        and finding.copy in running
-        and not finding.is_of(hanging_transaction.PAST_DEADLINE)
-        and not is_seen_on_leader(facts, finding)
+    return finding.code == hanging_transaction.CODE and assumes_equal_clocks(
+        get_log(facts, finding),
+        is_running_copy=finding.copy in running,
+        is_past_deadline=finding.is_of(hanging_transaction.PAST_DEADLINE),
     )

@@ -194,6 +194,11 @@ class PartitionCoverage(NamedTuple):
         )
 
     @property
+    def is_seen_on_leader(self) -> bool:
+        """Whether a fetch has asked the current leader and the coordinators what is open, which needs no clock."""
+        return self.visit is not None and self.follows_noted_ends
+
+    @property
     def observed_until_ms(self) -> int:
         """The latest time at which its broker certainly ran, and up to which the log was copied."""
         return (

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import chain
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
@@ -15,6 +17,12 @@ from pyspark.sql import functions as F
 from pipeline.detect import hanging_transaction
 from pipeline.detect.common.producer_faults import REGRESSED, STALE_MARKER, list_fenced_writes
 from pipeline.detect.common.rows import UNUSUAL_TXNS, PartitionTxnRow
+from pipeline.detect.hangs.hang_assumptions import (
+    MissingMarker,
+    assumes_equal_clocks,
+    assumes_late_copy,
+    find_running_copies,
+)
 from pipeline.detect.hangs.open_transactions import HANGING, UNDECIDED, is_at_risk
 from pipeline.model.query import build_row
 from pipeline.replay.log_coverage import (
@@ -26,7 +34,7 @@ from pipeline.replay.log_coverage import (
     PartitionCoverage,
     Tolerances,
 )
-from pipeline.replay.markers.labels import MarkerAlignment, MissingSign, TxnJudgement
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus, MissingSign, TxnJudgement
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import INPUT
 from pipeline.silver.producers import listed_transactions
@@ -53,6 +61,8 @@ _ZOMBIE = (
     "is_proven boolean"
 )
 _TXNS = f"{silver.PARTITION_TXN.ddl()}, is_text boolean, may_lag boolean, needs_clocks boolean, has_one_clock boolean"
+_MissingMarkers = dict[int, list[MissingMarker]]
+"""By producer id."""
 _SHOWS_WRONG_CLOCK = f"alignment = '{MarkerAlignment.OTHER_CLOCK}' OR clock_ahead_ms IS NOT NULL"
 
 
@@ -88,21 +98,17 @@ def _rate_open(row: dict[str, Any]) -> Iterator[tuple[str, str | None, str | Non
         yield "unknown", kind, NOT_CERTAIN
     elif txn.judgement not in HANGING:
         yield "running", kind, txn.reason
-    elif doubt := _doubt_hang(row):
+    elif doubt := _name_open_assumption(row):
         yield "unknown", kind, doubt
     else:
         yield "hanging", kind, txn.reason
 
 
-def _doubt_hang(row: dict[str, Any]) -> str | None:
-    """Returns why a judgement of `HANGING` may be wrong.
-
-    An audit compares its findings for this (`assumed_hangs.py` and `clock_assumptions.py` in `pipeline.registry`).
-    There are no findings here, so any sign of these two causes is enough.
-    """
+def _name_open_assumption(row: dict[str, Any]) -> str | None:
+    """Takes a hang with the columns of `_add_assumptions`, and returns the assumption that is open, if one is."""
     if row["may_lag"]:
         return MAY_LAG
-    if not row["needs_clocks"] or row["judgement"] == TxnJudgement.PAST_DEADLINE:
+    if not row["needs_clocks"]:
         return None
     if row["has_wrong_clock"]:
         return CLOCKS_DIFFER
@@ -149,7 +155,7 @@ def _list_zombies(row: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
         yield *offsets, REGRESSED, batch["producer_epoch"], owner, batch["is_reliable"]
     is_proven = bool(row["txn"]["is_whole"] and row["txn"]["is_certain"])
     if is_proven and txn.judgement in HANGING:
-        is_proven = _doubt_hang(row["txn"]) is None
+        is_proven = _name_open_assumption(row["txn"]) is None
     for kind in list_fenced_writes(txn, is_regressed=batch is not None):
         if kind == STALE_MARKER:
             yield txn.marker_offset, txn.marker_offset, kind, txn.marker_epoch, owner, is_proven
@@ -185,8 +191,7 @@ def _replay_partitions(
     together = together.withColumn("transactional_ids", F.coalesce("transactional_ids", F.array()))
 
     coverage = extent.partitions.coverage if extent else None
-    replicas = extent.facts.replayed_logs.values() if extent else ()
-    running = {log.copy for log in replicas if not log.is_one_instant}
+    running = find_running_copies(extent.facts) if extent else set()
     replay = partial(_replay_partition, coverage, running)
     txns = map_groups_with_state(together, LOG, "base_offset", replay, _TXNS)
     unusual = chain_views(
@@ -232,33 +237,49 @@ def _replay_partition(
     others = pa.Table.from_batches(attached)
     coverage = coverage or _assume_whole(key, first_batches, others)
     replay = PartitionReplay(Partitions({0: key}, coverage), 0, others)
-    txns, awaited = _split_results(run_replay(replay, chain([first_batches], pieces)))
+    txns, missing = _split_results(run_replay(replay, chain([first_batches], pieces)))
 
     log = coverage.partitions.get(key, NOT_COPIED)
-    is_seen_on_leader = log.visit is not None and log.follows_noted_ends
-    of_log = {
-        "is_text": log.is_text,
-        "needs_clocks": key[0] in running and not is_seen_on_leader,
-        "has_one_clock": log.has_one_clock,
-    }
-    may_lag = pa.array([] if is_seen_on_leader else sorted(awaited), pa.int64())
     for rows in txns:
-        for name, value in of_log.items():
-            rows = rows.append_column(name, pa.repeat(value, len(rows)))
-        yield rows.append_column("may_lag", pc.is_in(rows["producer_id"], may_lag))
+        yield _add_assumptions(rows, log, missing, is_running_copy=key[0] in running)
 
 
-def _split_results(results: Iterable[TableRows]) -> tuple[list[pa.RecordBatch], set[int]]:
-    """Returns the partition transactions, and the producers whose marker is overdue only by the time of the copy."""
+def _add_assumptions(
+    txns: pa.RecordBatch, log: PartitionCoverage, missing: _MissingMarkers, *, is_running_copy: bool
+) -> pa.RecordBatch:
+    """Takes partition transactions, and returns them as `_TXNS`, with what the open ones assume if they hang."""
+    may_lag = np.zeros(len(txns), np.bool_)
+    needs_clocks = np.zeros(len(txns), np.bool_)
+    for row in pc.indices_nonzero(txns["is_open"]).to_pylist():
+        markers = missing.get(txns["producer_id"][row].as_py(), ())
+        may_lag[row] = assumes_late_copy(log, txns["before_ms"][row].as_py(), markers)
+        is_past_deadline = txns["judgement"][row].as_py() == TxnJudgement.PAST_DEADLINE
+        needs_clocks[row] = assumes_equal_clocks(
+            log, is_running_copy=is_running_copy, is_past_deadline=is_past_deadline
+        )
+    return (
+        txns.append_column("is_text", pa.repeat(log.is_text, len(txns)))
+        .append_column("may_lag", pa.array(may_lag))
+        .append_column("needs_clocks", pa.array(needs_clocks))
+        .append_column("has_one_clock", pa.repeat(log.has_one_clock, len(txns)))
+    )
+
+
+def _split_results(results: Iterable[TableRows]) -> tuple[list[pa.RecordBatch], _MissingMarkers]:
+    """Returns the partition transactions, and the markers that are or seem to be missing."""
     txns = []
-    awaited = set()
+    missing = defaultdict(list)
     for table, rows in results:
         if table == silver.PARTITION_TXN:
             txns.append(rows)
         elif table == silver.TRANSACTION_PARTITION:
-            is_awaited = pc.equal(rows["missing_sign"], MissingSign.COPY_TIME.value)
-            awaited.update(rows["producer_id"].filter(is_awaited).to_pylist())
-    return txns, awaited
+            is_missing = pc.equal(rows["status"], MarkerStatus.MISSING.value)
+            for row in rows.filter(pc.or_(is_missing, rows["missing_sign"].is_valid())).to_pylist():
+                marker = MissingMarker(
+                    row["complete_ms"], row["missing_sign"] == MissingSign.COPY_TIME
+                )
+                missing[row["producer_id"]].append(marker)
+    return txns, missing
 
 
 def _assume_whole(key: Key, batches: pa.RecordBatch, attached: pa.Table) -> Coverage:

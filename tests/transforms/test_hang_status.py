@@ -1,9 +1,14 @@
 """What takes the proof from a transaction that the replay has judged to hang."""
 
+import pyarrow as pa
 import pytest
 
 from pipeline.detect.common.rows import PartitionTxnRow
-from pipeline.transforms.partitions import _rate_open
+from pipeline.detect.hangs.hang_assumptions import (
+    MissingMarker,
+)
+from pipeline.replay.log_coverage import NOT_COPIED
+from pipeline.transforms.partitions import _add_assumptions, _rate_open
 
 HANG = PartitionTxnRow(
     0, "orders", 0, 7, True, first_offset=5, judgement="not_in_transaction"
@@ -31,7 +36,6 @@ HANG = PartitionTxnRow(
         ({"may_lag": True}, "unknown"),
         ({"has_wrong_clock": True}, "unknown"),
         ({"has_wrong_clock": True, "needs_clocks": False}, "hanging"),
-        ({"has_wrong_clock": True, "judgement": "past_deadline"}, "hanging"),
         ({"has_all_logs": False}, "unknown"),
         ({"has_all_logs": False, "has_one_clock": True}, "hanging"),
     ],
@@ -39,3 +43,19 @@ HANG = PartitionTxnRow(
 )
 def test_the_status_of_an_open_transaction(changes, status):
     assert [rated[0] for rated in _rate_open(HANG | changes)] == [status]
+
+
+@pytest.mark.parametrize(
+    ("judgement", "markers", "may_lag", "needs_clocks"),
+    [
+        ("past_deadline", [], False, False),
+        ("not_in_transaction", [MissingMarker(20, True)], True, True),
+        ("not_in_transaction", [MissingMarker(15, False), MissingMarker(20, True)], False, True),
+        ("not_in_transaction", [MissingMarker(5, False), MissingMarker(20, True)], True, True),
+    ],
+)
+def test_a_row_assumes_what_its_finding_does(judgement, markers, may_lag, needs_clocks):
+    txn = {"is_open": True, "producer_id": 7, "before_ms": 10, "judgement": judgement}
+    txns = pa.RecordBatch.from_pylist([txn])
+    (row,) = _add_assumptions(txns, NOT_COPIED, {7: markers}, is_running_copy=True).to_pylist()
+    assert (row["may_lag"], row["needs_clocks"]) == (may_lag, needs_clocks)
