@@ -91,8 +91,8 @@ class Assumption(Enum):
     CLOCKS_AGREE = Terms(
         "The clocks whose times the rule compares differ by at most `clock_skew_ms`.",
         "a broker whose clock is further ahead or behind",
-        "Set `clock_skew_ms` above the largest difference between the brokers' clocks, and audit the running cluster "
-        "or a later copy.",
+        "Set `clock_skew_ms` above the largest difference between the brokers' clocks, and at least to 2000. Then "
+        "audit the running cluster or a later copy.",
         is_temporary=True,
     )
     PARTITION_WAS_ADDED = Terms(

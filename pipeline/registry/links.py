@@ -9,6 +9,7 @@ from pipeline.detect import (
     visibility,
 )
 from pipeline.model.finding import Finding
+from pipeline.registry.application_clocks import assume_unlinked_clocks
 from pipeline.registry.assumed_hangs import share_assumption
 from pipeline.registry.clock_assumptions import add_clock_assumptions
 from pipeline.registry.text_assumptions import add_text_assumptions
@@ -20,6 +21,7 @@ def link_findings(facts: Facts, findings: list[Finding]) -> list[Finding]:
     findings = mixed_epochs.drop_explained(facts, findings)
     findings = share_assumption(facts, findings)
     findings = add_clock_assumptions(facts, findings)
+    findings = assume_unlinked_clocks(facts, findings)
     findings = add_text_assumptions(facts, findings)
     findings = name_offset_race(facts, findings)
     findings = replica_divergence.share_advice(findings)

@@ -1,0 +1,101 @@
+"""Says which logs of a copy are shown to have clocks that agree.
+
+A marker that matches its decision links the clock of its leader with that of its coordinator. Logs with the same leader
+share a clock. For example, a transaction that writes to `invoices-0` and commits offsets links both of these leaders
+with its coordinator, and so with each other. Each link allows a difference of `clock_skew_ms`.
+
+Tests: `tests/registry/test_application_clocks.py`.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.model.grouping import group_rows
+from pipeline.model.query import Query
+from pipeline.replay.markers.labels import MarkerAlignment
+from pipeline.silver.facts import Facts
+from schemas.codes import TXN_TOPIC
+
+
+class _Leader(NamedTuple):
+    copy: int
+    topic: str
+    partition: int
+    leader_epoch: int | None
+
+
+class _Broker(NamedTuple):
+    copy: int
+    broker_id: int
+
+
+class _MarkerLink(NamedTuple):
+    copy: int
+    topic: str
+    partition: int
+    marker_leader_epoch: int | None
+    coordinator_partition: int
+    marker_coordinator_epoch: int | None
+
+
+_Clock = _Leader | _Broker
+_MARKER_LINKS = Query(
+    _MarkerLink,
+    f"""SELECT DISTINCT copy, topic, partition, marker_leader_epoch, coordinator_partition, marker_coordinator_epoch
+    FROM {{partition_txn}} WHERE alignment = '{MarkerAlignment.ALIGNED}' AND clock_ahead_ms IS NULL""",
+    needs=("partition_txn",),
+)
+
+
+class ClockLinks:
+    """The clocks of a run, in groups that agree."""
+
+    def __init__(self, facts: Facts) -> None:
+        neighbours: dict[_Clock, set[_Clock]] = defaultdict(set)
+        for first, second in (*_link_by_markers(facts), *_link_to_brokers(facts)):
+            neighbours[first].add(second)
+            neighbours[second].add(first)
+        self._group_of: dict[_Clock, _Clock] = {}
+        for start in neighbours:
+            pending = [start]
+            while pending:
+                clock = pending.pop()
+                if clock not in self._group_of:
+                    self._group_of[clock] = start
+                    pending += neighbours[clock]
+
+    def do_agree(self, first: ReplicaFacts, second: ReplicaFacts) -> bool:
+        """Whether the clocks of the last leaders of two logs are linked."""
+        leaders = (_Leader(*log.key, log.max_leader_epoch) for log in (first, second))
+        return len({self._group_of.get(leader, leader) for leader in leaders}) == 1
+
+
+def _link_by_markers(facts: Facts) -> Iterator[tuple[_Clock, _Clock]]:
+    for row in facts.select(_MARKER_LINKS):
+        yield (
+            _Leader(row.copy, row.topic, row.partition, row.marker_leader_epoch),
+            _Leader(row.copy, TXN_TOPIC, row.coordinator_partition, row.marker_coordinator_epoch),
+        )
+
+
+def _link_to_brokers(facts: Facts) -> Iterator[tuple[_Clock, _Clock]]:
+    """Yields the leaders whose broker is named by the metadata log or by a fetch, or holds the only replica."""
+    replicas = group_rows(facts.replicas, lambda log: log.key)
+    for log in facts.replayed_logs.values():
+        history = facts.plan.histories.get(log.copy)
+        notes = facts.plan.log_dir_by_path[log.log_dir].fetch
+        brokers: dict[int | None, int | None] = {}
+        if history:
+            states = history.list_states(log.topic, log.partition, log.topic_id)
+            brokers = {state.leader_epoch: state.leader for state in states}
+        elif notes and (fetched := notes.get_log(log.topic, log.partition)):
+            brokers = {fetched.leader_epoch: fetched.leader}
+        elif log.is_current and len(replicas[log.key]) == 1:
+            brokers = {log.max_leader_epoch: log.broker_id}
+        for leader_epoch, broker_id in brokers.items():
+            if broker_id is not None:
+                yield _Leader(*log.key, leader_epoch), _Broker(log.copy, broker_id)
