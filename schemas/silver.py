@@ -546,7 +546,7 @@ PARTITION_TXN = Table(
             "string",
             "The reason as a fixed value, where findings or advice depend on it; else null. For an open transaction: "
             "lost_commit, lost_abort, last_epoch, overdue, listed_later, old_without_owner, disputed, broken_log, "
-            "two_clocks or former_leader. For one that the marker of "
+            "two_clocks, time_of_copy or former_leader. For one that the marker of "
             "another transaction ended: late_copy, skipped, may_be_skipped, later_epoch, aborted_by_hand or "
             "surplus_abort.",
             True,

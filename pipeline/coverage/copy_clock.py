@@ -7,10 +7,8 @@ from collections.abc import Sequence
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.inputs.inventory import Plan
 from pipeline.inputs.manifest import find_copy_started_ms
+from pipeline.replay.log_coverage import MAX_PAUSE_MS
 from schemas.codes import INTERNAL_TOPICS
-
-_MAX_PAUSE_MS = 15_000
-"""This is longer than the usual pause between commits, and half of the time that a marker may take by default."""
 
 
 def date_copy(plan: Plan, replicas: Sequence[ReplicaFacts]) -> int | None:
@@ -23,7 +21,7 @@ def date_copy(plan: Plan, replicas: Sequence[ReplicaFacts]) -> int | None:
     manifests = [log_dir.manifest for log_dir in plan.log_dirs]
     started_ms = find_copy_started_ms(manifests)
     newest_ms = max((replica.read_until_ms or 0 for replica in replicas), default=0)
-    if started_ms is None or not newest_ms or newest_ms + _MAX_PAUSE_MS >= started_ms:
+    if started_ms is None or not newest_ms or newest_ms + MAX_PAUSE_MS >= started_ms:
         return started_ms
     if not any(_has_coordinator_written(plan, replica) for replica in replicas):
         return started_ms

@@ -144,13 +144,14 @@ def compute_coverage(
         replicas = [replica for replica in facts if replica.copy == copy]
         settings = undated if copy in outdated else config
         current = CurrentReplicas(plan, copy, replicas, tolerances.patience_ms)
+        # A text that is cut after its heading looks like an empty log.
+        shown_empty = {} if texts else _find_empty_until(log_dirs, replicas)
         empty_until = {
             partition: min(
                 max(until_ms, settings.copy_started_ms or NEVER),
                 current.find_listed_until_ms(TXN_TOPIC, partition),
             )
-            for partition, until_ms in _find_empty_until(log_dirs, replicas).items()
-            if not texts  # A text that is cut after its heading looks like an empty log.
+            for partition, until_ms in shown_empty.items()
         }
         coordinators = {}
         for replica, whole_log in _cover_logs(
@@ -164,13 +165,22 @@ def compute_coverage(
             coverage.partitions[copy, replica.topic, replica.partition] = log
             if replica.topic == TXN_TOPIC:
                 epochs = activities.get(replica.replica_id, {})
-                coordinator = _cover_coordinator(replica, log, epochs, empty_until, tolerances)
+                coordinator = _cover_coordinator(
+                    replica,
+                    log,
+                    epochs,
+                    tolerances,
+                    empty_until=empty_until,
+                    shown_empty=shown_empty,
+                )
                 coordinators[replica.partition] = coordinator
                 coverage.coordinators[copy, replica.partition] = coordinator
         count = counts.get(copy)
         if count is None:
             count = _count_listed_coordinators(plan, copy)
-        coverage.everything[copy] = _merge_coordinators(count, coordinators, empty_until)
+        coverage.everything[copy] = _merge_coordinators(
+            count, coordinators, empty_until, shown_empty
+        )
     add_visits(plan, coverage)
     add_fetch_order(plan, facts, coverage)
     return coverage
@@ -330,8 +340,10 @@ def _cover_coordinator(
     replica: ReplicaFacts,
     log: PartitionCoverage,
     epochs: dict[int, CoordinatorActivity],
-    empty_until: dict[int, int],
     tolerances: Tolerances,
+    *,
+    empty_until: dict[int, int],
+    shown_empty: dict[int, int],
 ) -> CoordinatorCoverage:
     times = np.array([ms for epoch in sorted(epochs) for ms in epochs[epoch].pulse], np.int64)
     read_ms = compute_certain_until(log.read_until_ms, times, log.stamps, tolerances.clock_skew_ms)
@@ -343,6 +355,7 @@ def _cover_coordinator(
         alive=epochs,
         is_read=not log.may_end_early,
         settled_until_ms=max(settled_ms, log.copied_ms, empty_until.get(replica.partition, NEVER)),
+        shown_until_ms=max(settled_ms, shown_empty.get(replica.partition, NEVER)),
         lacks_segment=replica.lacks_segment,
         copied_ms=log.copied_ms,
         is_current=log.is_current,
@@ -356,7 +369,10 @@ def _cover_coordinator(
 
 
 def _merge_coordinators(
-    count: int | None, by_partition: dict[int, CoordinatorCoverage], empty_until: dict[int, int]
+    count: int | None,
+    by_partition: dict[int, CoordinatorCoverage],
+    empty_until: dict[int, int],
+    shown_empty: dict[int, int],
 ) -> CoordinatorCoverage:
     """Returns the coverage that holds for all coordinator partitions of a copy together."""
     is_read = count is not None and all(
@@ -368,6 +384,7 @@ def _merge_coordinators(
     for log in logs:
         for epoch, activity in log.alive.items():
             newest[epoch] = max(newest.get(epoch, activity), activity)
+    shown = shown_empty | {number: log.shown_until_ms for number, log in by_partition.items()}
     settled = empty_until | {number: log.settled_until_ms for number, log in by_partition.items()}
     return CoordinatorCoverage(
         read_until_ms=min((log.read_until_ms for log in logs), default=ALWAYS),
@@ -375,6 +392,7 @@ def _merge_coordinators(
         alive=newest,
         is_read=is_read,
         settled_until_ms=min(settled.values(), default=ALWAYS),
+        shown_until_ms=min(shown.values(), default=ALWAYS),
         lacks_segment=any(log.lacks_segment for log in logs),
         copied_ms=min((log.copied_ms for log in logs), default=NEVER),
         is_current=all(log.is_current for log in logs),

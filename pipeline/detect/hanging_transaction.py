@@ -212,8 +212,8 @@ PROVEN_SUBJECT = "A hanging"
 MARKER_MAY_BE_UNREAD = "a damaged or missing part of the log may hold the marker of {count}"
 NOT_EXPLAINED = "the copied coordinator logs do not explain {count}"
 TRUSTS_TIME_OF_COPY = (
-    "This rests on the time at which the copy began (--copy-started), which the logs cannot confirm. If the brokers' "
-    "clocks were behind that time, the records may belong to a healthy transaction that began during the copy."
+    "This rests on the time at which the copy began (--copy-started). The logs fit that time, but cannot prove it. If "
+    "the copy began much earlier, the records may belong to a long transaction that began during the copy."
 )
 AT_LEAST = "at least "
 DESCRIBE_TRANSACTIONS = (3, 0)
@@ -270,8 +270,7 @@ def find(facts: Facts) -> Iterator[Finding]:
 def _rests_on_time_of_copy(facts: Facts, txn: PartitionTxnRow) -> bool:
     """Whether only the time of the copy shows that the coordinator's log would have a transaction for the records.
 
-    The logs cannot check that time. Those of brokers that had crashed before it look like those of slow clocks. For a
-    hang by a lost marker, see `registry/assumed_hangs.py`.
+    The replay accepts that time only where the logs support it (`TxnEvidence.distrust_time_of_copy`).
     """
     coverage = facts.coverage
     if coverage.tolerances.copy_started_ms is None or txn.after_ms is None:
@@ -340,7 +339,7 @@ def _explain_undecided(txn: PartitionTxnRow) -> str:
     """Returns why transactions like this one may hang. `{count}` stands for their number."""
     if txn.reason_code == Reason.BROKEN_LOG:
         return MARKER_MAY_BE_UNREAD
-    if is_ongoing(txn):
+    if is_ongoing(txn) or txn.reason_code == Reason.TIME_OF_COPY:
         return str(txn.reason)
     return NOT_EXPLAINED
 

@@ -20,6 +20,8 @@ NEVER = -(2**62)
 """A time before every event: history is complete."""
 ALWAYS = 2**62
 """A time after every event: nothing can have followed, the broker was stopped."""
+MAX_PAUSE_MS = 15_000
+"""This is longer than the usual pause between commits, and half of the time that a marker may take by default."""
 _OWN_CLOCK_ERROR_MS = 60_000
 """So far may the clock of a machine that reads the cluster be ahead of the brokers' clocks."""
 
@@ -73,6 +75,7 @@ class CoordinatorCoverage(NamedTuple):
         earlier_offset: It had this end in an earlier copy.
         frontier_epoch: The coordinator epoch whose clock stamped `frontier_ms`, if that is known.
         may_be_former_leader: See `PartitionCoverage`.
+        shown_until_ms: So far the brokers' own files show `settled_until_ms`, without the time of the copy.
     """
 
     read_until_ms: int
@@ -90,6 +93,7 @@ class CoordinatorCoverage(NamedTuple):
     earlier_offset: int = 0
     frontier_epoch: int | None = None
     may_be_former_leader: bool = False
+    shown_until_ms: int = ALWAYS
 
 
 class EarlierEnd(NamedTuple):

@@ -23,7 +23,7 @@ class _Text(NamedTuple):
 
 _TEXTS = {
     Limit.FOREIGN_LINES: _Text(
-        "{} in the dump (if that is an error message, dump again)",
+        "{} in the dump (maybe errors)",
         "unknown line",
         "The audit takes such a line for a note or a prompt. If the dump command has failed there, later batches are "
         "missing. The table bronze.unreadable has the line numbers.",

@@ -2,12 +2,14 @@
 
 import pytest
 
+from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect.hanging_transaction import TRUSTS_TIME_OF_COPY
 from pipeline.model.finding import PROVEN
+from pipeline.registry.extents import list_doubts
 from pipeline.settings.config import Config
 from tests.detect.small import OTHER, late_write, start
 from tests.support import harness
-from tests.support.builders import EMPTY, NOW_MS
+from tests.support.builders import COMPLETE_COMMIT, EMPTY, NOW_MS, ONGOING, PREPARE_COMMIT
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -46,13 +48,58 @@ def test_only_clocks_that_agree_exclude_a_commit(outcome, expected):
     assert outcome == expected
 
 
+def rate_running_copy(root, logs, started_ms):
+    """Returns whether the open records are proven to hang, and on what that rests."""
+    logs.write_to(root, is_clean=False)
+    audit = harness.read(
+        root, Config(transaction_state_partitions=1, copy_started_ms=NOW_MS + started_ms)
+    )
+    faults = [row for row in audit.detect() if row.severity != "info"]
+    if all(row.certainty != PROVEN for row in faults):
+        may_hang = DoubtKind.MAY_HANG in {doubt.kind for doubt in list_doubts(audit)}
+        return "doubt" if faults or may_hang else "clean"
+    (hang,) = (row for row in faults if row.code == "hanging_transaction")
+    return "by the time" if TRUSTS_TIME_OF_COPY in hang.explanation else "by the logs"
+
+
 @shared_fixture
-def dated_hang(root, coordinator_until_ms):
-    late_write(until_ms=coordinator_until_ms, log_append_time=True).write_to(root, is_clean=False)
-    hang = find_hang(root, copy_started_ms=NOW_MS + 300_000)
-    return hang.certainty, TRUSTS_TIME_OF_COPY in hang.explanation
+def dated_hang(root, coordinator_until_ms, partition_until_ms, started_ms):
+    logs = late_write(until_ms=coordinator_until_ms, log_append_time=True)
+    for at in range(10_000, partition_until_ms, 10_000):
+        logs.write(at, 100 + at, transactional=False, log_append_time=True)
+    return rate_running_copy(root, logs, started_ms)
 
 
-@pytest.mark.parametrize(("coordinator_until_ms", "says_so"), [(0, True), (300_000, False)])
-def test_a_hang_that_needs_the_time_of_the_copy_says_so(dated_hang, says_so):
-    assert dated_hang == (PROVEN, says_so)
+@pytest.mark.parametrize(
+    ("coordinator_until_ms", "partition_until_ms", "started_ms", "expected"),
+    [
+        pytest.param(300_000, 0, 300_000, "by the logs", id="the coordinator goes on"),
+        pytest.param(0, 0, 300_000, "doubt", id="no log goes on"),
+        pytest.param(0, 300_000, 300_000, "by the time", id="the partition reaches the time"),
+        pytest.param(0, 300_000, 900_000, "doubt", id="the clocks are ten minutes behind"),
+        pytest.param(0, 40_000, 40_000, "doubt", id="the records are young where the log ends"),
+        pytest.param(0, 1_300_000, 9_000_000, "by the time", id="they have outlived every timeout"),
+    ],
+)
+def test_the_time_of_the_copy_counts_only_where_the_logs_support_it(dated_hang, expected):
+    assert dated_hang == expected
+
+
+@shared_fixture
+def overdue_marker(root, is_compacted):
+    """A healthy partition is copied just before a marker, by a machine whose clock is ten minutes ahead."""
+    logs = start(1, OTHER)
+    logs.state(0, ONGOING, is_cleaned=is_compacted)
+    logs.write(2)
+    logs.state(10, PREPARE_COMMIT, is_cleaned=is_compacted)
+    logs.state(11, EMPTY, OTHER)
+    logs.transaction(1_500, OTHER)
+    logs.state(1_600, COMPLETE_COMMIT)
+    for at in range(10_000, 120_000, 10_000):
+        logs.decide(at, OTHER)
+    return rate_running_copy(root, logs, TEN_MINUTES_MS)
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+def test_compaction_does_not_let_the_time_of_the_copy_prove_a_hang(overdue_marker):
+    assert overdue_marker == "doubt"

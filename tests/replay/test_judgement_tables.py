@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from pipeline.replay.log_coverage import PartitionVisit, ProducerState
+from pipeline.replay.log_coverage import EarlierEnd, PartitionVisit, ProducerState
 from pipeline.replay.markers import txn_judgement, visit_judgement
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import judge_txn
@@ -120,6 +120,13 @@ CORRECTED = {
         change(LATE_WRITE, {"are_clocks_bounded": False}),
         ("unaccounted", Reason.TWO_CLOCKS, None),
     ),
+    "_doubt_if_time_of_copy_is_needed": (
+        change(
+            LATE_WRITE,
+            {"coordinator.shown_until_ms": NOW, "tolerances.copy_started_ms": LATE + 600_000},
+        ),
+        ("unaccounted", Reason.TIME_OF_COPY, None),
+    ),
     "_note_later_transaction": (
         change(LATE_WRITE, FENCED | ACTIVE),
         ("epoch_mismatch", Reason.LISTED_LATER, None),
@@ -225,7 +232,8 @@ def test_the_code_and_the_cases_have_the_rows_of_the_table_in_its_order(module, 
 
 
 @pytest.mark.parametrize(
-    ("copy_started_ms", "expected"), [(LATE, "not_in_transaction"), (None, "unaccounted")]
+    ("copy_started_ms", "expected"),
+    [(LATE, "not_in_transaction"), (LATE + 600_000, "unaccounted"), (None, "unaccounted")],
 )
 def test_records_that_were_cut_before_the_copy_hang_without_a_pair_of_clocks(
     copy_started_ms, expected
@@ -239,3 +247,18 @@ def test_records_that_were_cut_before_the_copy_hang_without_a_pair_of_clocks(
         "tolerances.copy_started_ms": copy_started_ms,
     }
     assert judge_txn(change(LATE_WRITE, CUT | changes)).judgement == expected
+
+
+@pytest.mark.parametrize(
+    "evidence",
+    [
+        {"partition.earlier": EarlierEnd(2_000, NOW + 10_000)},
+        {"partition.quiet_since_ms": NOW},
+        {"partition.broker_until_ms": LATE + 600_000},
+        {"coordinator.shown_until_ms": LATE},
+    ],
+    ids=["a second copy", "a checkpoint", "the broker reaches the time", "the coordinator goes on"],
+)
+def test_what_settles_a_doubt_about_the_time_of_the_copy(evidence):
+    txn, _ = CORRECTED["_doubt_if_time_of_copy_is_needed"]
+    assert judge_txn(change(txn, evidence)).judgement == "not_in_transaction"

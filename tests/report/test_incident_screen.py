@@ -136,7 +136,7 @@ def test_what_the_run_could_not_tell_never_gives_way(findings):
     }
     text = render_screen(run, findings)
     assert sorted(re.findall(r"word-(\d)", text)) == list("012345678")
-    assert all(word in text for word in ("777", "damaged_log", "Limits", "Not run", "Night"))
+    assert all(word in text for word in ("777", "log files", "Limits", "Not run", "Night"))
     assert DUMP_MAY_BE_CUT in text
 
 

@@ -33,6 +33,7 @@ class Reason(StrEnum):
     BROKEN_LOG = "broken_log"
     END_OF_TEXT = "end_of_text"
     TWO_CLOCKS = "two_clocks"
+    TIME_OF_COPY = "time_of_copy"
     FORMER_LEADER = "former_leader"
     LATE_COPY = "late_copy"
     SKIPPED = "skipped"
@@ -55,6 +56,7 @@ SENTENCES = {
     Reason.BROKEN_LOG: "a later part of the partition, which may hold its marker, is damaged or missing",
     Reason.END_OF_TEXT: "its coordinator lists it where the dump ends",
     Reason.TWO_CLOCKS: "no marker shows that the clocks of its leader and its coordinator agree",
+    Reason.TIME_OF_COPY: "only the time of the copy shows that it hangs, and the logs do not confirm that time",
     Reason.FORMER_LEADER: "its leader or its coordinator may have been replaced while the logs were fetched",
     Reason.LATE_COPY: "the marker before it was sent again and came late",
     Reason.SKIPPED: "its own marker never came, and the next one of its producer ended its records",

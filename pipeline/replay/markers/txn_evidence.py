@@ -16,6 +16,7 @@ from pipeline.replay.coordinator.transaction_state import COMPLETE, COMPLETE_COM
 from pipeline.replay.coordinator_activity import CoordinatorActivity, compute_waited_ms
 from pipeline.replay.log_coverage import (
     ALWAYS,
+    MAX_PAUSE_MS,
     NEVER,
     CoordinatorCoverage,
     PartitionCoverage,
@@ -365,6 +366,46 @@ class TxnEvidence(NamedTuple):
         """Whether the coordinator's history is complete since before the first batch."""
         frontier_ms = self.coordinator.frontier_ms
         return frontier_ms == NEVER or self._begins_after(frontier_ms)
+
+    # What the time of the copy adds.
+
+    def distrust_time_of_copy(self) -> TxnEvidence:
+        """Returns the evidence that is left if the given start of the copy may be too late by the brokers' clocks.
+
+        That time then never shows that a marker is overdue, as in `expected_markers.py`. It shows that an idle
+        coordinator wrote nothing more only if the logs support that. The copy still follows an earlier one.
+        """
+        log = self.partition
+        renewed_ms = log.earlier.copied_ms + self.tolerances.patience_ms if log.earlier else NEVER
+        txn = self._replace(partition=log._replace(copied_ms=min(log.copied_ms, renewed_ms)))
+        is_ordered_by_checkpoint = log.quiet_since_ms is not None and self.coordinator.is_current
+        if is_ordered_by_checkpoint or self._do_logs_support_time_of_copy():
+            return txn
+        shown_ms = max(self.coordinator.shown_until_ms, renewed_ms)
+        settled_ms = min(self.coordinator.settled_until_ms, shown_ms)
+        return txn._replace(
+            coordinator=self.coordinator._replace(settled_until_ms=settled_ms),
+            tolerances=self.tolerances._replace(copy_started_ms=None),
+        )
+
+    def _do_logs_support_time_of_copy(self) -> bool:
+        """Whether the partition itself shows that the records are old, and its broker's clock had reached that time.
+
+        A transaction that began during the copy is young where its partition ends. Records that have outlived every
+        timeout there cannot be healthy, whenever the copy began.
+        """
+        tolerances = self.tolerances
+        if self.after_ms is None or tolerances.copy_started_ms is None:
+            return False
+        log = self.partition
+        end_ms = log.broker_until_ms if log.is_one_instant else log.read_until_ms
+        open_ms = max(self.last_ms or NEVER, end_ms) - self.after_ms
+        if open_ms > tolerances.transaction_max_timeout_ms + tolerances.late_buffer_ms:
+            return True
+        is_old = self.is_cut() or open_ms >= tolerances.patience_ms
+        return (
+            is_old and max(end_ms, log.broker_until_ms) + MAX_PAUSE_MS >= tolerances.copy_started_ms
+        )
 
     # The evidence about the outcome.
 

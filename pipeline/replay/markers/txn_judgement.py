@@ -346,12 +346,28 @@ def _doubt_if_clocks_are_unknown(txn: TxnEvidence, result: Judgement) -> Judgeme
     if txn.after_ms is None or (earlier and txn.first_offset < earlier.offset):
         return result  # A checkpoint or an earlier copy shows the order.
     if txn.was_cut_before_copy():
-        # This proof uses the given start of the copy, and not the coordinator's clock.
+        # This proof uses the given start of the copy, which the next correction checks.
         return result
     any_clocks = txn.tolerances._replace(clock_skew_ms=MAX_CLOCK_SKEW_MS)
     if _look_up(txn._replace(tolerances=any_clocks)).judgement in UNLISTED:
         return result
     return Judgement(TxnJudgement.UNACCOUNTED).with_reason(Reason.TWO_CLOCKS)
+
+
+def _doubt_if_time_of_copy_is_needed(txn: TxnEvidence, result: Judgement) -> Judgement:
+    """Makes hanging records `unaccounted` if they may be healthy in a copy that began earlier than it is said to.
+
+    A visit needs no such time. A hang of row 11 or 12 stays, and shares the assumption of its missing marker
+    (`detect/hangs/hang_assumptions.py`).
+    """
+    if result.judgement not in UNLISTED or txn.partition.visit is not None:
+        return result
+    if result.reason_code in (Reason.LOST_COMMIT, Reason.LOST_ABORT):
+        return result
+    undated = txn.distrust_time_of_copy()
+    if _doubt_if_clocks_are_unknown(undated, _look_up(undated)).judgement in UNLISTED:
+        return result
+    return Judgement(TxnJudgement.UNACCOUNTED).with_reason(Reason.TIME_OF_COPY)
 
 
 def _note_later_transaction(txn: TxnEvidence, result: Judgement) -> Judgement:
@@ -394,6 +410,7 @@ CORRECTIONS = (
     _doubt_if_end_is_lost,  # A hang becomes `unaccounted`, and so gets no outcome.
     _doubt_if_leader_is_unconfirmed,  # A hang becomes `unaccounted`, and so gets no outcome.
     _doubt_if_clocks_are_unknown,  # A hang becomes `unaccounted`, and so gets no outcome.
+    _doubt_if_time_of_copy_is_needed,  # A hang becomes `unaccounted`, and so gets no outcome.
     _note_later_transaction,  # A hang stays one, but gets no outcome.
     _note_lost_commit,  # `open` or `unaccounted` stays, but gets an outcome.
     _note_end_of_text,  # Changes only the reason.
