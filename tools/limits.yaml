@@ -16,6 +16,10 @@ Limit:
     counts: Markers in a dump text whose type is neither printed nor shown by their checksum
     unnoticed: A wrong outcome
     remedy: Dump the segments with `--deep-iteration`.
+  foreign_lines:
+    counts: Lines in or after a dump that are neither the tool's nor a known error
+    unnoticed: Any fault in batches that a failed command did not print
+    remedy: Read these lines. If one is an error, dump again.
   new_markers:
     counts: Markers that may be newer than the copied log of their coordinator
     unnoticed: A marker that differs from its decision

@@ -197,6 +197,15 @@ class PartitionCoverage(NamedTuple):
             bool(self.stamps) and self.is_current and not (self.is_end_lost or self.may_end_early)
         )
 
+    def has_clock_reached(self, time_ms: int) -> bool:
+        """Takes a time of another machine, and says whether the logs of its broker go on until about then."""
+        own_ms = NEVER if self.is_one_instant else self.read_until_ms
+        return max(own_ms, self.broker_until_ms) + MAX_PAUSE_MS >= time_ms
+
+    def find_renewed_ms(self, tolerances: Tolerances) -> int:
+        """Returns how far a copy counts as read just because it follows an earlier one."""
+        return self.earlier.copied_ms + tolerances.patience_ms if self.earlier else NEVER
+
     @property
     def is_seen_on_leader(self) -> bool:
         """Whether a fetch has asked the current leader and the coordinators what is open, which needs no clock."""

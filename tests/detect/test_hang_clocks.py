@@ -7,9 +7,9 @@ from pipeline.detect.hanging_transaction import TRUSTS_TIME_OF_COPY
 from pipeline.model.finding import PROVEN
 from pipeline.registry.extents import list_doubts
 from pipeline.settings.config import Config
-from tests.detect.small import OTHER, late_write, start
+from tests.detect.small import OTHER, find_alarms, late_write, start
 from tests.support import harness
-from tests.support.builders import COMPLETE_COMMIT, EMPTY, NOW_MS, ONGOING, PREPARE_COMMIT
+from tests.support.builders import ABORT, COMPLETE_COMMIT, EMPTY, NOW_MS, ONGOING, PREPARE_COMMIT
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -66,7 +66,7 @@ def rate_running_copy(root, logs, started_ms):
 def dated_hang(root, coordinator_until_ms, partition_until_ms, started_ms):
     logs = late_write(until_ms=coordinator_until_ms, log_append_time=True)
     for at in range(10_000, partition_until_ms, 10_000):
-        logs.write(at, 100 + at, transactional=False, log_append_time=True)
+        logs.mark(at, OTHER, ABORT)
     return rate_running_copy(root, logs, started_ms)
 
 
@@ -103,3 +103,22 @@ def overdue_marker(root, is_compacted):
 @pytest.mark.parametrize("is_compacted", [False, True])
 def test_compaction_does_not_let_the_time_of_the_copy_prove_a_hang(overdue_marker):
     assert overdue_marker == "doubt"
+
+
+@shared_fixture
+def alarms_of_early_coordinator(root, version):
+    """Healthy logs. The coordinator is copied first, by a machine whose clock is ten minutes ahead."""
+    logs = start(1)
+    for number in range(20):
+        logs.transaction(5_000 * number, epoch=number if version == 2 else 0, version=version)
+    logs.write_to(root, states=-6, is_clean=False)
+    return find_alarms(
+        root, transaction_state_partitions=1, copy_started_ms=NOW_MS + 90_000 + TEN_MINUTES_MS
+    )
+
+
+@pytest.mark.parametrize("version", [0, 2])
+def test_a_late_time_accuses_no_marker_that_was_written_during_the_copy(
+    alarms_of_early_coordinator,
+):
+    assert alarms_of_early_coordinator == set()

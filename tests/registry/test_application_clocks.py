@@ -43,7 +43,7 @@ def audit_relay(root, *, group_broker=3, has_marker=False, is_clean=False, **set
     brokers[group_broker].segment(OFFSETS_TOPIC, 0, commits)
     for broker in brokers.values():
         broker.finish(clean=is_clean)
-    relay = {"group": "relay", "outputs": TOPIC, "by": "key"}
+    relay = {"group": "relay", "outputs": TOPIC, "by": "key", "outputs_per_input": 1}
     return harness.read(root, Config(applications=[relay], **settings))
 
 

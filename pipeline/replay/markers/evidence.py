@@ -22,7 +22,13 @@ import numpy as np
 
 from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.coordinator_activity import compute_waited_ms
-from pipeline.replay.log_coverage import ALWAYS, NEVER, CoordinatorCoverage, Tolerances
+from pipeline.replay.log_coverage import (
+    ALWAYS,
+    NEVER,
+    CoordinatorCoverage,
+    PartitionCoverage,
+    Tolerances,
+)
 from pipeline.replay.markers.alignment import Alignment
 from pipeline.replay.markers.clock import is_set_back
 from pipeline.replay.markers.intervals import NONE, OPEN_END
@@ -35,6 +41,8 @@ def find_provable_markers(
     get_coordinator: Callable[[int], CoordinatorCoverage],
     tolerances: Tolerances,
     is_bounded: Mask,
+    *,
+    log: PartitionCoverage,
 ) -> Mask:
     """Takes the markers that are evidence by the clocks, and flags those that are evidence whatever the clocks did.
 
@@ -60,7 +68,9 @@ def find_provable_markers(
         completed = matched[alignment.expected.end_ms[alignment.matches[matched]] != OPEN_END]
         last_certain = find_last_certain(alignment, alignment.matches[completed])
         proven_until = -1 if last_certain is None else completed[last_certain]
-        is_recent = markers.ms + tolerances.patience_ms > coordinator.copied_ms
+        is_recent = markers.ms + tolerances.patience_ms > _find_copied_ms(
+            coordinator, log, tolerances
+        )
         may_be_newer = is_recent | is_set_back(markers.ms, skew_ms) | ~is_bounded
         needs_proof = is_same_coordinator & may_be_newer
         for marker in unproven[needs_proof[unproven] & (unproven > proven_until)]:
@@ -73,6 +83,20 @@ def find_provable_markers(
                 is_bounded=is_bounded[marker],
             )
     return is_provable
+
+
+def _find_copied_ms(
+    coordinator: CoordinatorCoverage, log: PartitionCoverage, tolerances: Tolerances
+) -> int:
+    """Returns a time after which a coordinator's log was copied, as far as that holds on the clock of a partition.
+
+    If that clock is behind the given start of the copy, a marker that was written during the copy looks older. A fetch
+    and a checkpoint show the order of the two logs.
+    """
+    is_ordered = log.follows_noted_ends or log.quiet_since_ms is not None
+    if is_ordered or log.has_clock_reached(coordinator.copied_ms):
+        return coordinator.copied_ms
+    return min(coordinator.copied_ms, log.find_renewed_ms(tolerances))
 
 
 def find_last_certain(alignment: Alignment, rows: Longs) -> int | None:

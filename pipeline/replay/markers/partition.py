@@ -231,6 +231,7 @@ class PartitionHistory:
             self.get_coordinator,
             self.tolerances,
             self.clocks.is_bounded,
+            log=self.coverage,
         )
         is_unproven = (self.is_evidence & ~self.is_provable) | self.alignment.may_be_shifted
         self.is_doubtful = evidence.find_doubtful_transactions(

@@ -16,7 +16,6 @@ from pipeline.replay.coordinator.transaction_state import COMPLETE, COMPLETE_COM
 from pipeline.replay.coordinator_activity import CoordinatorActivity, compute_waited_ms
 from pipeline.replay.log_coverage import (
     ALWAYS,
-    MAX_PAUSE_MS,
     NEVER,
     CoordinatorCoverage,
     PartitionCoverage,
@@ -376,7 +375,7 @@ class TxnEvidence(NamedTuple):
         coordinator wrote nothing more only if the logs support that. The copy still follows an earlier one.
         """
         log = self.partition
-        renewed_ms = log.earlier.copied_ms + self.tolerances.patience_ms if log.earlier else NEVER
+        renewed_ms = log.find_renewed_ms(self.tolerances)
         txn = self._replace(partition=log._replace(copied_ms=min(log.copied_ms, renewed_ms)))
         is_ordered_by_checkpoint = log.quiet_since_ms is not None and self.coordinator.is_current
         if is_ordered_by_checkpoint or self._do_logs_support_time_of_copy():
@@ -403,9 +402,7 @@ class TxnEvidence(NamedTuple):
         if open_ms > tolerances.transaction_max_timeout_ms + tolerances.late_buffer_ms:
             return True
         is_old = self.is_cut() or open_ms >= tolerances.patience_ms
-        return (
-            is_old and max(end_ms, log.broker_until_ms) + MAX_PAUSE_MS >= tolerances.copy_started_ms
-        )
+        return is_old and log.has_clock_reached(tolerances.copy_started_ms)
 
     # The evidence about the outcome.
 
