@@ -9,7 +9,7 @@ from pipeline.registry.extents import list_doubts
 from pipeline.settings.config import Config
 from tests.detect.small import OTHER, find_alarms, late_write, start
 from tests.support import harness
-from tests.support.builders import ABORT, COMPLETE_COMMIT, EMPTY, NOW_MS, ONGOING, PREPARE_COMMIT
+from tests.support.builders import COMPLETE_COMMIT, EMPTY, NOW_MS, ONGOING, PREPARE_COMMIT
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -50,7 +50,11 @@ def test_only_clocks_that_agree_exclude_a_commit(outcome, expected):
 
 def rate_running_copy(root, logs, started_ms):
     """Returns whether the open records are proven to hang, and on what that rests."""
-    logs.write_to(root, is_clean=False)
+    broker = logs.write_one_broker(root)
+    # The checkpoint is older than the logs, so it does not show in which order they were copied.
+    broker.finish(
+        clean=False, high_watermarks={key: end - 1 for key, end in broker.log_ends.items()}
+    )
     audit = harness.read(
         root, Config(transaction_state_partitions=1, copy_started_ms=NOW_MS + started_ms)
     )
@@ -65,8 +69,8 @@ def rate_running_copy(root, logs, started_ms):
 @shared_fixture
 def dated_hang(root, coordinator_until_ms, partition_until_ms, started_ms):
     logs = late_write(until_ms=coordinator_until_ms, log_append_time=True)
-    for at in range(10_000, partition_until_ms, 10_000):
-        logs.mark(at, OTHER, ABORT)
+    for at in range(6_000, partition_until_ms + 7_000, 10_000):
+        logs.write(at, 100 + at, transactional=False, log_append_time=True)
     return rate_running_copy(root, logs, started_ms)
 
 
@@ -77,7 +81,7 @@ def dated_hang(root, coordinator_until_ms, partition_until_ms, started_ms):
         pytest.param(0, 0, 300_000, "doubt", id="no log goes on"),
         pytest.param(0, 300_000, 300_000, "by the time", id="the partition reaches the time"),
         pytest.param(0, 300_000, 900_000, "doubt", id="the clocks are ten minutes behind"),
-        pytest.param(0, 40_000, 40_000, "doubt", id="the records are young where the log ends"),
+        pytest.param(0, 20_000, 40_000, "doubt", id="the records are young where the log ends"),
         pytest.param(0, 1_300_000, 9_000_000, "by the time", id="they have outlived every timeout"),
     ],
 )

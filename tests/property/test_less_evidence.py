@@ -8,6 +8,7 @@ import pytest
 
 from pipeline.model.assumptions import Assumption
 from pipeline.registry.extents import find_unmet_needs
+from pipeline.replay.markers.reasons import Reason
 from pipeline.settings.config import Config
 from tests.property.scripted_cluster import HEALTHY, ScriptedCluster
 from tests.support import harness
@@ -105,7 +106,8 @@ def audited(root, seed, version, coordinators):
     (result,) = follow(
         audit, codes=[code for code in (*PRODUCER_RULES, "offset_race") if not unmet[code]]
     )
-    return cluster, result.findings, list_unpassed_topics(audit, result.findings)
+    undated = {row["topic"] for row in audit.runs if row["reason_code"] == Reason.TIME_OF_COPY}
+    return cluster, result.findings, list_unpassed_topics(audit, result.findings), undated
 
 
 @pytest.mark.parametrize("coordinators", COORDINATORS)
@@ -113,7 +115,7 @@ def audited(root, seed, version, coordinators):
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_taking_evidence_away(audited, seed, version, coordinators):
     """Seed 0 changes only the coordinator's log, and so gives the table of the manual."""
-    cluster, findings, unpassed = audited
+    cluster, findings, unpassed, undated = audited
     violations = []
     for story in cluster.stories:
         alarms = [
@@ -139,8 +141,8 @@ def test_taking_evidence_away(audited, seed, version, coordinators):
             promised = read_promise(story, coordinators)
         if result not in promised:
             violations.append(f"{story.topic}: {result} {[row.label for row in alarms]}")
-        if (story.kind, coordinators, result) == ("hang", "whole", "doubt"):
+        if (story.kind, result) == ("hang", "doubt") and coordinators != "absent":
             assumptions = {assumption for row in alarms for assumption in row.assumes}
-            if assumptions != {Assumption.COPY_FOLLOWED_MARKER}:
+            if assumptions != {Assumption.COPY_FOLLOWED_MARKER} and story.topic not in undated:
                 violations.append(f"{story.topic}: the hang assumes {assumptions}")
     assert not violations, "\n".join(violations)
