@@ -61,6 +61,8 @@ _SETTINGS = {
     FailureCause.TIMED_OUT: _ENDPOINTS,
     FailureCause.UNREACHABLE: _ENDPOINTS,
 }
+_STATUS = r"status(?: code(?::| ↳)?)?"
+"""`deltalake` can replace each colon of a message by an arrow."""
 _SIGNS = {
     FailureCause.UNTRUSTED: r"curlCode: (51|60|77)\b|invalid peer certificate|SSL peer certificate",
     FailureCause.NO_BUCKET: r"NO_SUCH_BUCKET|NoSuchBucket|ContainerNotFound"
@@ -69,9 +71,9 @@ _SIGNS = {
     r"|403 (Forbidden|Server failed to auth|This request is not auth)|PERMISSION_DENIED|UNAUTHENTICATED"
     r"|AccessControlException|\[Errno 13\].*HDFS",
     FailureCause.THROTTLED: r"SLOW_DOWN|SlowDown|THROTTLING|SERVICE_UNAVAILABLE|503 Service|ServerBusy"
-    r"|status(?: code:?)? (429|503)\b",
-    FailureCause.SERVER_ERROR: r"INTERNAL_FAILURE|InternalError|status(?: code:?)? 5\d\d\b",
-    FailureCause.TIMED_OUT: r"REQUEST_TIMEOUT|curlCode: 28|status(?: code:?)? 408\b",
+    rf"|{_STATUS} (429|503)\b",
+    FailureCause.SERVER_ERROR: rf"INTERNAL_FAILURE|InternalError|{_STATUS} 5\d\d\b",
+    FailureCause.TIMED_OUT: rf"REQUEST_TIMEOUT|curlCode: 28|{_STATUS} 408\b",
     FailureCause.UNREACHABLE: r"NETWORK_CONNECTION|error sending request|Could(n't| not) (connect|resolve)"
     r"|Connection refused",
     FailureCause.DAMAGED_LOG: r"Kernel error: Json error",

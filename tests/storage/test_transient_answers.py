@@ -5,7 +5,10 @@ import pytest
 from pipeline.storage.failures import describe_failure
 
 
-@pytest.mark.parametrize("wording", ["status {}", "status code: {} Reason", "status code {}"])
+@pytest.mark.parametrize(
+    "wording",
+    ["status {}", "status code: {} Reason", "status code {}", "status code\n  ↳ {} Reason"],
+)
 def test_a_status_without_a_body(wording):
     transient = [
         status
