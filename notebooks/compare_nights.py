@@ -57,6 +57,7 @@ differences = run.sql(
            coalesce(later.severity, earlier.severity) as severity,
            earlier.status as status_before,
            later.status as status_now,
+           later.end_reason,
            coalesce(later.title, earlier.title) as title,
            left(finding_id, 12) as finding_id
     from earlier full join later using (finding_id)

@@ -45,18 +45,21 @@ kta.display(figure)
 # * `markers` is the time from there to CompleteCommit or CompleteAbort. The brokers write the markers during this
 #   time.
 #
-# A transaction counts as `not ended` until it is complete, even if its outcome is already decided.
+# A transaction counts as `not ended` until it is complete, even if its outcome is already decided. A commit that the
+# coordinator could not replicate can still end with ABORT. `cause` is empty if compaction has removed the decision.
+# The next table says how many of the fences are only inferred.
 
 # %%
 endings = run.sql("""
     select if(is_ended, cause, 'not ended') as cause,
+           outcome_name as outcome,
            count(*) as transactions,
            percentile_approx(prepare_ms - ongoing_ms, 0.5) as client_median,
            percentile_approx(prepare_ms - ongoing_ms, 0.99) as client_p99,
            percentile_approx(complete_ms - prepare_ms, 0.5) as markers_median,
            percentile_approx(complete_ms - prepare_ms, 0.99) as markers_p99
     from silver_transaction
-    group by 1
+    group by all
     order by transactions desc
 """)
 kta.display(endings)

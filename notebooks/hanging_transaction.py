@@ -77,8 +77,9 @@ kta.display(pins)
 # %% [markdown]
 # ## The open transactions
 #
-# If `judgement` is `open`, the coordinator still knows the transaction and will end it. Other values say in which way
-# the transaction hangs. `reason` explains the judgement, or says why the audit could not make one.
+# If `judgement` is `open`, the coordinator still knows the transaction and will end it. With `in_flight`, its marker
+# may have come after the copy. `reason` explains each judgement, or says why the audit could not make one. Only the
+# findings above say whether a hang is proven.
 
 # %%
 still_open = run.sql(

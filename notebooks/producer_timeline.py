@@ -92,37 +92,47 @@ kta.display(irregular)
 # ## The timeline
 #
 # The rows are sorted by the brokers' time. In a topic with CreateTime, data carries only the client's time, which may
-# be wrong. So such data is shown without a time, just before the decision that ended it, or at the end if it has no
-# marker. Within one log, the offsets give the true order, whatever the clocks say.
+# be wrong. So such data is shown without a time, just before the decision or the marker that ended it, or at the end if
+# it has neither. Within one log, the offsets give the true order, whatever the clocks say.
 
 # %%
 timeline = run.sql(
     """
     with written as (
-      select p.*, concat(p.topic, '-', p.partition) as log, t.prepare_ms, t.prepare_offset
+      select p.*, concat(p.topic, '-', p.partition) as log, t.prepare_ms, t.prepare_offset,
+             p.alignment = 'ambiguous' or p.judgement in ('in_flight', 'prepare_stuck') as is_unmatched
       from silver_partition_txn p
       left join silver_transaction t
         on t.copy = p.copy and t.transactional_id = p.transactional_id and t.first_step_offset = p.transaction_offset
       where p.transactional_id = :id or p.producer_id = :producer
     ), events as (
-      select copy, first_append_ms as at_ms, producer_id, log, first_offset as offset,
+      select 'data' as kind, copy, first_append_ms as at_ms, producer_id, log, first_offset as offset,
              concat_ws(' to ', nullif(min_epoch, max_epoch), max_epoch) as epoch,
              concat(record_count, if(record_count = 1, ' record', ' records'),
                     if(is_open, ', open: ' || judgement, '')) as what,
-             coalesce(first_append_ms, prepare_ms, marker_ms) as order_ms, prepare_offset - 0.5 as position
+             marker_ms as latest_ms, is_unmatched, prepare_ms, prepare_offset
       from written where record_count > 0
       union all
-      select copy, marker_ms, producer_id, log, marker_offset, string(marker_epoch),
-             coalesce(marker_type_name, 'unreadable') || ' marker', marker_ms, prepare_offset + 0.5
+      select 'marker', copy, marker_ms, producer_id, log, marker_offset, string(marker_epoch),
+             coalesce(marker_type_name, 'unreadable') || ' marker', marker_ms, is_unmatched, prepare_ms, prepare_offset
       from written where marker_offset is not null
       union all
-      select copy, append_ms, producer_id, concat('__transaction_state-', coordinator_partition), offset,
-             string(producer_epoch), concat(cause, ' -> ', coalesce(state_name, 'removed')), append_ms, offset
+      select if(state_name like 'Prepare%', 'decision', 'step'), copy, append_ms, producer_id,
+             concat('__transaction_state-', coordinator_partition), offset, string(producer_epoch),
+             concat(cause, ' -> ', coalesce(state_name, 'removed')), append_ms, null, null, null
       from silver_coordinator_step where transactional_id = :id
+    ), decided as (
+      -- If a marker fits two transactions, or is still due, take the last decision before it.
+      select *,
+             if(is_unmatched, max(if(kind = 'decision', at_ms, null)) over past, prepare_ms) as decided_ms,
+             if(is_unmatched, max(if(kind = 'decision', offset, null)) over past, prepare_offset) as decision
+      from events
+      window past as (partition by copy order by latest_ms nulls last)
     )
     select timestamp_millis(at_ms) as at, producer_id, epoch, log, offset, what
-    from events
-    order by copy, order_ms nulls last, position, log, offset
+    from decided
+    order by copy, coalesce(at_ms, least(decided_ms, latest_ms)) nulls last,
+             case kind when 'data' then decision - 0.5 when 'marker' then decision + 0.5 else offset end, log, offset
     """,
     **who,
 )

@@ -56,7 +56,7 @@ for finding_id in run.problems.finding_id[:1]:
 # ## Your own questions
 #
 # `run.logs` has the logs as Spark DataFrames, and `transforms` has the functions that replay them. For example, this
-# counts how the transactions of each id ended.
+# counts how the transactions of each id ended. Under transaction version 2, a `fence` may be only inferred.
 
 # %%
 endings = (

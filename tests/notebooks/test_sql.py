@@ -35,6 +35,14 @@ def test_queries(spark: SparkSession, output: Path) -> None:
     assert catalog.open_tables(spark, str(output)) == NOW
     rows = {number: _ask(spark, number, NOW) for number in queries}
     assert {number for number, answer_rows in rows.items() if not answer_rows} <= NOTHING_TO_FIND
+    hangs = [
+        row
+        for row in rows[1]
+        if row["code"] == "hanging_transaction" and row["severity"] == "critical"
+    ]
+    assert [(row["partition"], row["first_offset"]) for row in hangs] == [(1, 6), (2, 6), (3, 8)]
+    assert (rows[1][0]["severity"], rows[1][-1]["severity"]) == ("critical", "info")
+    assert sum(row["findings"] for row in rows[2] if row["status"] == "new") == len(rows[1])
     judged = {row["first_offset"]: row["judgement"] for row in rows[3] if row["partition"] == 1}
     assert judged == {6: "not_in_transaction"}
     lags = {row["partition"]: row["lag"] for row in rows[4] if row["topic"] == "h-topic"}
