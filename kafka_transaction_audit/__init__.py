@@ -1,10 +1,17 @@
 """Audits Kafka's transactions from Python.
 
 import kafka_transaction_audit as kta
-run = kta.audit("/copies/tonight")
-run.findings
 
-`read_logs` and `transforms` offer the same rules as functions on Spark DataFrames.
+run = kta.audit(LOGS)       Audits logs or a dump. kta.SAMPLES has some.
+run = kta.open_run(OUTPUT)  Opens a stored audit.
+run.verdict, run.problems   The result, with the most urgent problem first.
+run.show(finding_id)        What happened, and what to do.
+run.draw(finding_id)        Its picture. kta.pictures has more.
+run.tables                  What run.table(NAME) and run.sql(QUERY) can read.
+kta.read_logs(LOGS)         Spark DataFrames for kta.transforms, without an audit.
+kta.mirror(...)             Compares a cluster with its mirror.
+
+For the details of one name, call for example help(kta.audit).
 """
 
 from importlib import import_module

@@ -36,6 +36,10 @@ __all__ = [
 ]
 
 
+def __dir__() -> list[str]:
+    return __all__
+
+
 def draw_producer(
     source: Run | Logs,
     producer_id: int | None,

@@ -7,9 +7,10 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from pyspark.sql import Column
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
+from kafka_transaction_audit import transforms
 from kafka_transaction_audit.pictures import (
     coordinator,
     group,
@@ -22,7 +23,7 @@ from kafka_transaction_audit.pictures import (
 from kafka_transaction_audit.pictures.copies import OneCopy, keep_copy
 from kafka_transaction_audit.pictures.marks import find_marks, mark_finding, mark_findings
 from kafka_transaction_audit.pictures.rows import Mark, NothingToDraw
-from kafka_transaction_audit.pictures.thinning import MAX_MARKS, match_partition
+from kafka_transaction_audit.pictures.thinning import MAX_MARKS, compute_once, match_partition
 from pipeline.detect import duplicate_batch, hanging_transaction, lso_pinned, sequence_gap
 from pipeline.model.finding import Finding
 from pipeline.transforms.logs import Logs
@@ -53,28 +54,30 @@ class Drawer(NamedTuple):
             is_own &= F.col("topic") == topic
             name += f" in topic {topic!r}"
         logs = keep_copy(self.logs, self.logs.batches.where(is_own), name, self.copy)
+        history = _compute_history(logs.batches.where(is_own))
         marks, notes = self._list_marks(
             logs,
-            is_own,
+            history,
             lambda mark: (
                 mark.producer_id == producer_id and mark.is_in_partition and not mark.is_consequence
             ),
         )
-        rows = selection.select_producer(logs.batches.where(is_own), producer_id, marks)
+        rows = selection.select_producer(history, producer_id, marks)
         return producer.draw(rows._replace(notes=[*notes, *rows.notes]))
 
     def draw_transactional_id(self, name: str) -> Figure:
         logs = self._keep_copy_of_id(name)
         producer_ids = selection.list_producer_ids(logs, name)
+        history = _compute_history(logs.batches.where(F.col("producer_id").isin(*producer_ids)))
         marks, notes = self._list_marks(
             logs,
-            F.col("producer_id").isin(*producer_ids),
+            history,
             lambda mark: (
                 not mark.is_consequence
                 and (mark.transactional_id == name or mark.producer_id in producer_ids)
             ),
         )
-        rows = selection.select_transactional_id(logs, name, producer_ids, marks)
+        rows = selection.select_transactional_id(logs, name, history, marks)
         return transactional_id.draw(rows._replace(notes=[*notes, *rows.notes]))
 
     def draw_coordinator(self, name: str | None = None) -> Figure:
@@ -91,12 +94,13 @@ class Drawer(NamedTuple):
         is_own = match_partition(topic, number)
         name = f"batch in partition {topic}-{number}"
         logs = keep_copy(self.logs, self.logs.batches.where(is_own), name, self.copy)
+        history = _compute_history(logs.batches.where(is_own))
         marks, notes = self._list_marks(
             logs,
-            is_own,
+            history,
             lambda mark: mark.is_in_partition and (mark.topic, mark.partition) == (topic, number),
         )
-        rows = selection.select_partition(logs, topic, number, marks)
+        rows = selection.select_partition(logs, topic, number, history, marks)
         return partition.draw(rows._replace(notes=[*notes, *rows.notes]))
 
     def draw_group(self, group_id: str) -> Figure:
@@ -115,18 +119,22 @@ class Drawer(NamedTuple):
         return keep_copy(self.logs, records, f"record of transactional id {name!r}", self.copy)
 
     def _list_marks(
-        self, logs: OneCopy, is_own_batch: Column | None, is_own: Callable[[Mark], bool]
+        self, logs: OneCopy, history: DataFrame | None, is_own: Callable[[Mark], bool]
     ) -> tuple[list[Mark], list[str]]:
         """Returns the first marks of a subject, beginning with the focus, and the notes of its picture so far."""
         marks = [self.focus] if self.focus else []
         if self.known_marks is not None:
             marks += filter(is_own, self.known_marks)
-        elif is_own_batch is not None:
-            marks += find_marks(logs, is_own_batch)
+        elif history is not None:
+            marks += find_marks(logs, history)
         marks = list(dict.fromkeys(marks))
         notes = [f"Only the first {MAX_MARKS} faults are marked."] if marks[MAX_MARKS:] else []
         titles = [mark.title for mark in marks[:1] if mark.title]
         return marks[:MAX_MARKS], [*titles, *logs.notes, *notes]
+
+
+def _compute_history(batches: DataFrame) -> DataFrame:
+    return compute_once(transforms.producer_history(batches))
 
 
 def draw_first(logs: Logs, findings: Sequence[Finding], wanted: Sequence[Finding]) -> Figure | None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pyspark.sql import Column
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from kafka_transaction_audit import transforms
 from kafka_transaction_audit.pictures.copies import OneCopy
 from kafka_transaction_audit.pictures.rows import Mark
-from kafka_transaction_audit.pictures.thinning import MAX_MARKS, PARTITION
+from kafka_transaction_audit.pictures.thinning import MAX_MARKS, PARTITION, compute_once
 from pipeline.detect import duplicate_batch, hanging_transaction, lso_pinned, zombie_write
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.registry.detectors import get_offset_topic
@@ -44,27 +44,28 @@ def mark_findings(findings: Iterable[Finding]) -> list[Mark]:
     ]
 
 
-def find_marks(logs: OneCopy, subject: Column) -> list[Mark]:
-    """Returns the first hangs, zombie writes and duplicates among the batches that meet a condition.
+def find_marks(logs: OneCopy, history: DataFrame) -> list[Mark]:
+    """Takes the `producer_history` of a subject, and returns its first hangs, zombie writes and duplicates.
 
     An open transaction that cannot be judged is marked as unproven, so that it does not look like a running one.
-    The condition may use `topic`, `partition` and `producer_id`.
     """
     # Whole partitions go in, because a function claims less about rows that were filtered by producer.
-    partitions = logs.batches.where(subject).select(*PARTITION).distinct()
-    batches = logs.batches.join(partitions, list(PARTITION), "left_semi")
-    states = logs.transaction_state
-    still_open = transforms.open_transactions(batches, states, logs.extent)
-    faults = {
-        hanging_transaction.CODE: still_open.where("status != 'running'").withColumns(
+    writers = history.select(*PARTITION, "producer_id").distinct()
+    batches = compute_once(logs.batches.join(writers, list(PARTITION), "left_semi"))
+    states = compute_once(logs.transaction_state)
+    # Each function takes seconds, so it runs only if the subject has a batch that it could list.
+    faults = {}
+    if not history.where("is_transactional AND NOT is_control AND marker_offset IS NULL").isEmpty():
+        still_open = transforms.open_transactions(batches, states, logs.extent)
+        faults[hanging_transaction.CODE] = still_open.where("status != 'running'").withColumns(
             {
                 "is_proven": F.col("status") == "hanging",
                 "kind": F.coalesce("kind", F.lit("cannot_be_judged")),
             }
-        ),
-        zombie_write.CODE: transforms.zombie_writes(batches, states, logs.extent),
-        duplicate_batch.CODE: transforms.duplicates(batches),
-    }
+        )
+    faults[zombie_write.CODE] = transforms.zombie_writes(batches, states, logs.extent)
+    if not history.where("is_irregular").isEmpty():
+        faults[duplicate_batch.CODE] = transforms.duplicates(batches)
     return [
         Mark(
             label=_format_label(code, row["kind"], row["is_proven"]),
@@ -75,7 +76,9 @@ def find_marks(logs: OneCopy, subject: Column) -> list[Mark]:
             producer_id=row["producer_id"],
         )
         for code, rows in faults.items()
-        for row in rows.where(subject).orderBy(*PARTITION, "offset").take(MAX_MARKS + 1)
+        for row in rows.join(writers, writers.columns, "left_semi")
+        .orderBy(*PARTITION, "offset")
+        .take(MAX_MARKS + 1)
     ]
 
 

@@ -32,7 +32,7 @@ def draw(rows: ProducerRows) -> Figure:
         focus = next((row for row in [*marked, *irregular] if row in batches), None)
         shown = _choose_opening(batches, focus)
         sequences = [number for row in shown if _is_data(row) for number in _get_sequences(row)]
-        y_range = style.choose_range(sequences or [0], below=0.38, above=0.4)
+        y_range = style.choose_range(sequences or [0], below=0.34, above=0.4)
         _draw_markers(figure, panel, batches, y_range)
         _draw_batches(figure, panel, batches, epochs)
         _draw_faults(figure, panel, batches, rows.marks)
@@ -160,7 +160,7 @@ def _draw_faults(figure: Figure, panel: int, batches: Sequence[Row], marks: Sequ
         if not own:
             continue
         x, y = batch["offset"], heights[batch["offset"]]
-        style.add_ring(figure, x, y, own, panel, rise=(-38, 38)[ring_count % 2])
+        style.add_ring(figure, x, y, own, panel, rise=(-32, 38)[ring_count % 2])
         ring_count += 1
         if (original := batch["original_offset"]) in heights:
             # A batch that overlaps its original repeats it from the middle on.

@@ -22,6 +22,7 @@ from kafka_transaction_audit.pictures.thinning import (
     MAX_MARKS,
     PARTITION,
     collect_rows,
+    compute_once,
     describe_thinning,
     keep_partitions,
     match_any,
@@ -39,9 +40,8 @@ MAX_REBALANCES = 100
 _NEVER = 2**63 - 1
 
 
-def select_producer(batches: DataFrame, producer_id: int, marks: Sequence[Mark]) -> ProducerRows:
-    """Takes the batches of one producer. Its first irregular batches are kept, with the batches that they repeat."""
-    history = _compute_once(transforms.producer_history(batches))
+def select_producer(history: DataFrame, producer_id: int, marks: Sequence[Mark]) -> ProducerRows:
+    """Takes the history of one producer. Its first irregular batches are kept, with the batches that they repeat."""
     history, notes = keep_partitions(history, marks, F.col("is_irregular"))
     order = ~match_marks(marks), *map(F.col, PARTITION), F.col("offset")
     irregular = history.where("is_irregular").orderBy(*order).take(MAX_MARKS + 1)
@@ -65,15 +65,15 @@ def list_producer_ids(logs: OneCopy, transactional_id: str) -> list[int]:
 
 
 def select_transactional_id(
-    logs: OneCopy, transactional_id: str, producer_ids: Sequence[int], marks: Sequence[Mark]
+    logs: OneCopy, transactional_id: str, history: DataFrame, marks: Sequence[Mark]
 ) -> TransactionalIdRows:
-    """Selects all events of a stretch of time, which lies around the first mark, or else at the end."""
+    """Takes the history of an id's producers, and selects all events around the first mark, or else at the end."""
     is_own = F.col("transactional_id") == transactional_id
     own_logs = logs.transaction_state.where(is_own).select("coordinator_partition").distinct()
     # The replay can tell an illegal step only in a whole log.
-    records = logs.transaction_state.join(own_logs, "coordinator_partition", "left_semi")
-    batches_of_id = logs.batches.where(F.col("producer_id").isin(*producer_ids))
-    history = _compute_once(transforms.producer_history(batches_of_id))
+    records = compute_once(
+        logs.transaction_state.join(own_logs, "coordinator_partition", "left_semi")
+    )
     in_order = Window.partitionBy("transactional_id").orderBy("coordinator_partition", "offset")
     numbered = (
         transforms.coordinator_history(records)
@@ -202,11 +202,11 @@ def select_coordinator(records: DataFrame, transactional_id: str | None) -> Coor
 
 
 def select_partition(
-    logs: OneCopy, topic: str, partition: int, marks: Sequence[Mark]
+    logs: OneCopy, topic: str, partition: int, history: DataFrame, marks: Sequence[Mark]
 ) -> PartitionRows:
-    """Selects batches of one partition, each with the last stable offset that followed it."""
+    """Takes the history of a partition's producers, and selects batches with the last stable offset after each."""
     batches = logs.batches.where(match_partition(topic, partition))
-    placed = _add_placed_time(_add_last_stable_offset(batches))
+    placed = _add_placed_time(_add_last_stable_offset(batches, history))
     # The batch at which the present holder began must be among the rows.
     is_holding = F.expr("holder_marker_offset IS NULL AND offset = last_stable_offset")
     rows = _sort(collect_rows(thin(placed, match_marks(marks) | is_holding)))
@@ -231,11 +231,10 @@ def select_partition(
     )
 
 
-def _add_last_stable_offset(batches: DataFrame) -> DataFrame:
+def _add_last_stable_offset(batches: DataFrame, history: DataFrame) -> DataFrame:
     """After a batch, it is the lowest first offset of the transactions that end later, but at most the log's end."""
     transactions = (
-        transforms.producer_history(batches)
-        .where("is_transactional AND NOT is_control")
+        history.where("is_transactional AND NOT is_control")
         .where("marker_offset IS NOT NULL OR outcome = 'OPEN'")
         .groupBy(*PARTITION, "producer_id", "marker_offset")
         .agg(F.min("offset").alias("first_offset"))
@@ -270,15 +269,16 @@ def _add_placed_time(batches: DataFrame) -> DataFrame:
 def select_group(logs: OneCopy, group_id: str, marks: Sequence[Mark]) -> GroupRows:
     """Selects a group's commits. The first ones that go back, or have a sign other than a window, are kept."""
     is_own = F.col("group_id") == group_id
-    commits, records = logs.offset_commits.where(is_own), logs.group_records.where(is_own)
-    batches = logs.batches.where(F.col("topic") == OFFSETS_TOPIC)
+    commits = compute_once(logs.offset_commits.where(is_own))
+    records = compute_once(logs.group_records.where(is_own))
+    batches = compute_once(logs.batches.where(F.col("topic") == OFFSETS_TOPIC))
     signs = (
         transforms.offset_races(commits, batches, records, logs.extent)
         .groupBy("offsets_partition", "offset")
         .agg(F.sort_array(F.collect_set("sign")).alias("signs"))
     )
     history = transforms.offset_history(commits, batches, records)
-    history = _compute_once(history.join(signs, ["offsets_partition", "offset"], "left"))
+    history = compute_once(history.join(signs, ["offsets_partition", "offset"], "left"))
     by_marker = Window.partitionBy("producer_id").orderBy(
         F.coalesce("marker_offset", F.lit(_NEVER))
     )
@@ -306,11 +306,6 @@ def select_group(logs: OneCopy, group_id: str, marks: Sequence[Mark]) -> GroupRo
     if rebalances[MAX_REBALANCES:]:
         notes.append(f"It shows only the nearest {MAX_REBALANCES} rebalances.")
     return GroupRows(group_id, rows, rebalances[:MAX_REBALANCES], marks, notes)
-
-
-def _compute_once(rows: DataFrame) -> DataFrame:
-    """Several queries follow, and each would plan and replay this again. Spark frees the rows when they are unused."""
-    return rows.localCheckpoint()
 
 
 def _sort(rows: list[Row]) -> list[Row]:

@@ -32,6 +32,7 @@ PALETTE = (BLUE, "#b05cd6", "#14a3b0", "#d6609a", "#8f9a27", "#a67c52")
 """For epochs and producers. It has none of the colours above that have a meaning."""
 _NOTE_WIDTH = 140
 _LEAST_SPAN = 5
+_MAX_TICKS = 10
 _UNWANTED_BUTTONS = ("select2d", "lasso2d", "sendChartToCloud")
 """The last would upload the picture, with the names in it."""
 
@@ -143,6 +144,7 @@ def make_figure(
         plot_bgcolor="rgba(0,0,0,0)",
         height=height + top + 104,
         margin={"l": 70, "r": 30, "t": top, "b": 104},
+        showlegend=True,  # By default, Plotly hides a legend of one entry.
         legend={"orientation": "h", "y": 0, "yref": "container", "yanchor": "bottom", "x": 0},
         hovermode="closest",
         hoverlabel={"align": "left", "bgcolor": "#2b3038", "font_color": "#ffffff"},
@@ -225,10 +227,13 @@ def choose_range(values: Iterable[float], below: float = 0.06, above: float = 0.
 
 
 def set_whole_ticks(axis: Any, shown: Sequence[float], title: str) -> None:
-    """Opens an axis of offsets or sequence numbers at a range. A short one gets no ticks between whole numbers."""
-    axis.update(range=shown, title_text=title, title_standoff=6, tickformat=",~f")
-    if shown[1] - shown[0] < 20:
-        axis.update(nticks=min(math.ceil(shown[1] - shown[0]) + 1, 10))
+    """Opens an axis of offsets or sequence numbers at a range, without ticks between whole numbers or below 0."""
+    lowest, highest = shown
+    # Plotly divides the range by `nticks`, and rounds that step up. So no tick fits into the margin below 0.
+    tick_count = min(math.ceil((highest - lowest) / max(-lowest, 0.8)) - 1, _MAX_TICKS)
+    axis.update(
+        range=shown, nticks=tick_count, title_text=title, title_standoff=6, tickformat=",~f"
+    )
 
 
 def draw_nothing(title: str) -> Figure:

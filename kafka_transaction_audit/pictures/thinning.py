@@ -24,6 +24,14 @@ NEIGHBOURS = 12
 """Rows that are kept on both sides of an important one."""
 
 
+def compute_once(rows: DataFrame) -> DataFrame:
+    """Returns the same rows for several queries, each of which would decode and replay them again.
+
+    Spark frees the rows when they are unused.
+    """
+    return rows.localCheckpoint()
+
+
 def collect_rows(rows: DataFrame) -> list[Row]:
     """Returns few rows. `timestamp` becomes `time_ms`, and a column such as `start_time` becomes `start_ms`."""
     columns = [

@@ -73,6 +73,11 @@ def test_a_plot_over_offsets_has_whole_numbers_and_one_over_times_has_times():
         assert ":" in list_ticks(kta.plot(rows, name, "epoch", title=""))[0], name
 
 
+def test_tab_offers_only_public_names():
+    for module in (kta, kta.pictures, kta.transforms):
+        assert set(dir(module)) - {"__version__"} == set(module.__all__)
+
+
 def test_ids_beside_nulls_keep_all_digits():
     assert str(2**62 + 1) in convert_rows(pa.table({"id": [2**62 + 1, None]}))._repr_html_()
 

@@ -107,6 +107,21 @@ def test_a_producer_opens_at_the_duplicate_and_its_original():
     assert ((280, 300), (280, 280)) in [(trace.x, trace.y) for trace in figure.data]
 
 
+def test_a_producer_with_one_epoch_and_no_marker_has_a_legend():
+    figure = producer.draw(ProducerRows(7, [batch(0)]))
+    assert [trace.name for trace in figure.data if trace.showlegend] == ["epoch 0"]
+    assert figure.layout.showlegend
+
+
+@pytest.mark.parametrize("count", [1, 3, 12, 200])
+def test_no_tick_names_a_negative_sequence_or_offset(count):
+    layout = producer.draw(ProducerRows(7, list(map(batch, range(count))))).layout
+    for axis in (layout.xaxis, layout.yaxis):
+        lowest, highest = axis.range
+        least_step = (highest - lowest) / axis.nticks
+        assert least_step > max(-lowest, 0.5)
+
+
 def test_names_stay_text_in_every_picture():
     marks = [Mark(HOSTILE, HOSTILE, 0, HOSTILE, 0, title=HOSTILE)]
     batches = [batch(0, topic=HOSTILE, group_id=HOSTILE, commits=HOSTILE)]

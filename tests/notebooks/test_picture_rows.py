@@ -6,8 +6,9 @@ from unittest.mock import patch
 import pytest
 
 import kafka_transaction_audit as kta
-from kafka_transaction_audit import pictures
+from kafka_transaction_audit import pictures, transforms
 from kafka_transaction_audit.pictures import partition, producer, selection
+from kafka_transaction_audit.pictures.drawer import Drawer
 from tests.support.recordings import recording
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -32,7 +33,7 @@ def test_one_duplicate_among_many_batches_is_drawn_with_its_original(spark, outp
     }
     columns = (f"{values.get(name, name)} AS {name}" for name in one.columns)
     batches = spark.range(count).crossJoin(one).selectExpr(*columns)
-    rows = selection.select_producer(batches, 7, [])
+    rows = selection.select_producer(transforms.producer_history(batches).localCheckpoint(), 7, [])
     assert len(rows.batches) < 300
     assert f"{count:,}" in " ".join(rows.notes)
     figure = producer.draw(rows)
@@ -54,6 +55,7 @@ def test_the_last_stable_offset_is_that_of_the_audit(spark, output):
     assert drawn == set(zip(stored.producer_id, stored.last_stable_offset))
     assert rows.batches[-1]["last_stable_offset"] == 6
     assert "h-notlisted" in rows.owners.values()
+    assert "logs.unreadable" not in " ".join(rows.notes)
 
 
 def test_a_subject_that_the_logs_lack_is_refused(spark, output):
@@ -66,6 +68,7 @@ def test_logs_without_an_audit_have_their_faults_marked(spark):
     logs = kta.read_logs(kta.SAMPLES["shop"], spark=spark)
     figure = pictures.draw_transactional_id(logs, "stock-service-1")
     assert "zombie write: after fence" in list_labels(figure)
+    assert "duplicate batch: exact" in list_labels(pictures.draw_producer(logs, 4))
 
 
 @pytest.mark.full
@@ -78,16 +81,26 @@ def test_a_redacted_run_draws_each_problem_without_its_names(spark):
         assert "torn-id" not in figure.to_json()
 
 
-@pytest.mark.full
-def test_a_damaged_marker_does_not_look_like_a_hang(spark, tmp_path):
+@pytest.fixture
+def damaged_logs(spark, tmp_path):
+    """The sample, with a wrong byte in the last marker of payments-0."""
     shutil.copytree(kta.SAMPLES["shop"], tmp_path / "logs")
     (segment,) = tmp_path.glob("logs/*/payments-0/*.log")
     content = bytearray(segment.read_bytes())
     content[-10] ^= 0xFF
     segment.write_bytes(content)
     with pytest.warns(UserWarning, match="unreadable"):
-        logs = kta.read_logs(tmp_path / "logs", spark=spark)
-    figure = pictures.draw_partition(logs, "payments", 0)
+        return kta.read_logs(tmp_path / "logs", spark=spark)
+
+
+def test_a_picture_says_that_bytes_are_unreadable(damaged_logs):
+    figure = Drawer(damaged_logs, known_marks=[]).draw_partition("payments", 0)
+    assert "logs.unreadable" in figure.layout.title.text
+
+
+@pytest.mark.full
+def test_a_damaged_marker_does_not_look_like_a_hang(damaged_logs):
+    figure = pictures.draw_partition(damaged_logs, "payments", 0)
     assert "logs.unreadable" in figure.layout.title.text
     assert [label for label in list_labels(figure) if "hanging" in label] == []
 

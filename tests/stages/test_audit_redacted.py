@@ -11,6 +11,7 @@ import pyarrow.parquet as pq
 import pytest
 from pyspark.sql import SparkSession
 
+import kafka_transaction_audit as kta
 from pipeline.audit import AuditResult
 from pipeline.ingest.redaction import AS_THEY_ARE
 from pipeline.model.errors import ConfigError, UsageError
@@ -91,6 +92,10 @@ def test_no_name_leaves(
     pseudonym = next(
         row["transactional_id"] for row in list_findings(hidden) if row["transactional_id"]
     )
+    run = kta.open_run(tmp_path / "hidden", spark=spark)
+    picture = kta.pictures.draw_transactional_id(run, pseudonym).to_json()
+    assert pseudonym in picture
+    assert [name for name in sorted(ids) if name in picture] == []
     selecting = Config(
         output=str(tmp_path / "hidden"), selection=Selection(transactional_id=pseudonym)
     )
