@@ -265,13 +265,13 @@ class Run:
         from kafka_transaction_audit.pictures.style import require_plotly
 
         require_plotly()
-        findings = self._read_all_findings()
+        findings = self._add_group_ranges(self._read_all_findings())
         if finding_id is None:
             problems = find_problems(self.summary, self._stored.read_findings())
             wanted = [problem.first for problem in problems[:_MAX_TRIED_PROBLEMS]]
         else:
             wanted = [self._get_finding(finding_id)]
-        if (figure := draw_first(self.logs, findings, wanted)) is not None:
+        if (figure := draw_first(self.logs, findings, self._add_group_ranges(wanted))) is not None:
             return figure
         if finding_id is not None:
             raise UsageError(
@@ -299,6 +299,13 @@ class Run:
         """Returns the findings that answers rest on, whatever a team's gate has selected."""
         self._check_is_stored()
         return self._stored.read_results()[1]
+
+    def _add_group_ranges(self, findings: list[Finding]) -> list[Finding]:
+        """Returns the same findings. Those about a group get their ranges, which its picture shows."""
+        of_groups = [finding for finding in findings if finding.group_id is not None]
+        loaded = load_ranges(self._stored.tables, of_groups) if of_groups else []
+        by_id = {finding.finding_id: finding for finding in loaded}
+        return [by_id.get(finding.finding_id, finding) for finding in findings]
 
     def affected_records(
         self,

@@ -129,7 +129,8 @@ def draw_group(
 def _open(source: Run | Logs, copy: int | None, focus: Mark | None = None) -> Drawer:
     style.require_plotly()
     if isinstance(source, Run):
-        return Drawer(source.logs, mark_findings(source._read_all_findings()), focus, copy)
+        findings = source._add_group_ranges(source._read_all_findings())
+        return Drawer(source.logs, mark_findings(findings), focus, copy)
     if isinstance(source, Logs):
         return Drawer(source, None, focus, copy)
     raise UsageError(

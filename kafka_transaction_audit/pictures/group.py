@@ -14,8 +14,8 @@ from schemas.codes import OFFSETS_TOPIC
 if TYPE_CHECKING:
     from plotly.graph_objects import Figure
 
-_PANEL_HEIGHT = 190
-_NEIGHBOURS = 6
+_PANEL_HEIGHT = 220
+_NEIGHBOURS = 4
 _MAX_REMARKS = 20
 _IN_FORCE = "materialised"
 _LOOKS = {
@@ -23,6 +23,8 @@ _LOOKS = {
     "pending": ("pending commit", "diamond-open", style.BLUE),
     "aborted": ("aborted commit", "x", style.OUTCOME_COLOURS["ABORT"]),
 }
+_MARKERS = {_IN_FORCE: "COMMIT", "aborted": "ABORT"}
+_MAX_CAPTIONS = 20
 _OTHER_LOOK = ("other commit", "diamond-open", style.INK)
 
 
@@ -44,14 +46,18 @@ def draw(rows: GroupRows) -> Figure:
         shown = [row for row in own if x_range[0] <= row["offset"] <= x_range[1]] or own
         y_range = style.choose_range((row["committed_offset"] for row in shown), 0.25, 0.5)
         _draw_windows(figure, panel, own, y_range)
+        _draw_ranges(figure, panel, name, rows.marks)
         _draw_rebalances(figure, panel, rows.rebalances, y_range)
         _draw_level(figure, panel, by_partition[name], end)
-        _draw_commits(figure, panel, own, end)
+        _draw_markers(figure, panel, own)
+        _draw_commits(figure, panel, own, end, has_captions=len(shown) <= _MAX_CAPTIONS)
         style.set_whole_ticks(figure.get_subplot(panel, 1).yaxis, y_range, "committed offset")
         figure.update_xaxes(range=x_range, row=panel)
     for commit, marks in rings:
         panel = names.index(style.name_partition(commit)) + 1
-        style.add_ring(figure, commit["offset"], commit["committed_offset"], marks, panel)
+        style.add_ring(
+            figure, commit["offset"], commit["committed_offset"], marks, panel, rise=48, shift=-70
+        )
     x_title = f"offset in {OFFSETS_TOPIC}-{commits[0]['offsets_partition']}"
     style.set_whole_ticks(figure.get_subplot(len(names), 1).xaxis, x_range, x_title)
     return figure
@@ -134,12 +140,20 @@ def _draw_rebalances(
         "rebalance (g2 is generation 2)",
         panel,
         **lines,
-        mode="lines+text",
+        mode="lines",
         line={"color": colour, "dash": "dot", "width": 1.5},
-        text=[text for row in rebalances for text in ("", f"g{row['generation']}", "")],
+        hovertext=[text for text in texts for _ in range(3)],
+    )
+    style.add_trace(
+        figure,
+        None,
+        panel,
+        x=[row["offset"] for row in rebalances],
+        y=[top] * len(rebalances),
+        mode="text",
+        text=[f"g{row['generation']}" for row in rebalances],
         textposition="top center",
         textfont={"color": colour, "size": 11},
-        hovertext=[text for text in texts for _ in range(3)],
     )
 
 
@@ -166,7 +180,58 @@ def _draw_level(figure: Figure, panel: int, commits: Sequence[Row], end: int) ->
     )
 
 
-def _draw_commits(figure: Figure, panel: int, commits: Sequence[Row], end: int) -> None:
+def _draw_ranges(figure: Figure, panel: int, partition_name: str, marks: Sequence[Mark]) -> None:
+    """Draws a band across the panel for the records of its partition that a fault affects."""
+    ranges = [
+        (mark, span)
+        for mark in marks
+        for span in mark.ranges
+        if mark.is_fault and f"{span.topic}-{span.partition}" == partition_name
+    ]
+    for mark, span in ranges[:_MAX_REMARKS]:
+        effect = span.effect.replace("_", " ") + ("" if mark.is_proven else " (unproven)")
+        offsets = style.format_span(span.first_offset, span.last_offset)
+        figure.add_hrect(
+            span.first_offset,
+            span.last_offset + 1,
+            row=panel,
+            col=1,
+            exclude_empty_subplots=False,
+            fillcolor=style.fade(style.FAULT, 0.14),
+            line_width=0,
+            layer="below",
+            annotation={
+                "text": f"{effect}: {'' if span.is_exact else 'within '}{offsets}",
+                "font_color": style.FAULT,
+            },
+            annotation_position="top left",
+        )
+
+
+def _draw_markers(figure: Figure, panel: int, commits: Sequence[Row]) -> None:
+    for outcome, kind in _MARKERS.items():
+        rows = [
+            row for row in commits if row["outcome"] == outcome and row["marker_offset"] is not None
+        ]
+        style.add_trace(
+            figure,
+            f"{kind} marker",
+            panel,
+            x=[row["marker_offset"] for row in rows],
+            y=[row["committed_offset"] for row in rows],
+            mode="markers",
+            marker={
+                "symbol": style.MARKER_SYMBOLS[kind],
+                "color": style.OUTCOME_COLOURS[kind],
+                "size": 10,
+            },
+            hovertext=list(map(_describe_commit, rows)),
+        )
+
+
+def _draw_commits(
+    figure: Figure, panel: int, commits: Sequence[Row], end: int, *, has_captions: bool
+) -> None:
     waits = style.join_segments(
         [
             (row["offset"], row["committed_offset"]),
@@ -185,7 +250,10 @@ def _draw_commits(figure: Figure, panel: int, commits: Sequence[Row], end: int) 
             panel,
             x=[row["offset"] for row in rows],
             y=[row["committed_offset"] for row in rows],
-            mode="markers",
+            mode="markers+text" if has_captions else "markers",
+            text=[f"{row['committed_offset']:,}" for row in rows],
+            textposition="top right",
+            textfont_size=10,
             marker={"symbol": symbol, "color": colour, "size": 10},
             hovertext=list(map(_describe_commit, rows)),
         )

@@ -11,18 +11,36 @@ from kafka_transaction_audit import transforms
 from kafka_transaction_audit.pictures.copies import OneCopy
 from kafka_transaction_audit.pictures.rows import Mark
 from kafka_transaction_audit.pictures.thinning import MAX_MARKS, PARTITION, compute_once
-from pipeline.detect import duplicate_batch, hanging_transaction, lso_pinned, zombie_write
+from pipeline.detect import (
+    duplicate_batch,
+    hanging_transaction,
+    lso_pinned,
+    served_offset,
+    zombie_write,
+)
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.registry.detectors import get_offset_topic
 from pipeline.report.examples import sort_findings
+from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import CURRENT
+
+_LABELS = {
+    (served_offset.CODE, served_offset.AHEAD.name): "the broker serves more than this offset",
+    (served_offset.CODE, served_offset.BEHIND.name): "the broker serves less than this offset",
+}
+"""These findings point at the correct commit. With the name of their class, it would look like the wrong one."""
 
 
 def mark_finding(finding: Finding) -> Mark:
+    """Returns the mark of a finding. One about a group that has no offset points at the first commit that it cites."""
+    offset_topic, offset = get_offset_topic(finding), finding.first_offset
+    if offset is None and finding.group_id is not None:
+        commits = (place for place in finding.evidence if f"{OFFSETS_TOPIC}-" in (place.file or ""))
+        offset_topic, offset = OFFSETS_TOPIC, next((place.offset for place in commits), None)
     return Mark(
         label=_format_label(finding.code, finding.label, finding.certainty == PROVEN),
-        offset_topic=get_offset_topic(finding),
-        offset=finding.first_offset,
+        offset_topic=offset_topic,
+        offset=offset,
         topic=finding.topic,
         partition=finding.partition,
         producer_id=finding.producer_id,
@@ -32,6 +50,8 @@ def mark_finding(finding: Finding) -> Mark:
         is_fault=finding.severity != INFO,
         is_consequence=finding.code == lso_pinned.CODE,
         title=finding.title,
+        is_proven=finding.certainty == PROVEN,
+        ranges=tuple(span for span in finding.ranges[:MAX_MARKS] if span.kind is None),
     )
 
 
@@ -84,4 +104,4 @@ def find_marks(logs: OneCopy, history: DataFrame) -> list[Mark]:
 
 def _format_label(code: str, kind: str, is_proven: bool) -> str:
     name = code if code.endswith(kind) else f"{code}: {kind}"
-    return name.replace("_", " ") + ("" if is_proven else " (unproven)")
+    return _LABELS.get((code, kind), name.replace("_", " ")) + ("" if is_proven else " (unproven)")

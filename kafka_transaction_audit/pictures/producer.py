@@ -82,10 +82,7 @@ def _draw_batches(figure: Figure, panel: int, batches: Sequence[Row], epochs: li
             name,
             panel,
             **lines,
-            mode="lines+markers+text" if has_captions else "lines+markers",
-            text=[text for row in rows for text in (f"e{row['producer_epoch']}   ", "", "")],
-            textposition="top left",
-            textfont_size=10,
+            mode="lines+markers",
             line={"color": colour, "width": 5},
             marker={
                 "color": colour,
@@ -95,6 +92,18 @@ def _draw_batches(figure: Figure, panel: int, batches: Sequence[Row], epochs: li
             },
             hovertext=[text for text in texts for _ in range(3)],
         )
+        if has_captions:
+            style.add_trace(
+                figure,
+                None,
+                panel,
+                x=[row["offset"] for row in rows],
+                y=[_get_sequences(row)[0] for row in rows],
+                mode="text",
+                text=[f"e{row['producer_epoch']}     " for row in rows],
+                textposition="top left",
+                textfont_size=10,
+            )
 
 
 def _describe_fate(batch: Row) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import UsageError
 from schemas.codes import TXN_TOPIC
 
@@ -25,6 +26,7 @@ class Mark(NamedTuple):
         title: The sentence of its finding.
         is_fault: Otherwise it is only a remark.
         is_consequence: It only says that another fault holds back the last stable offset.
+        ranges: The first ranges of records that a finding about a group affects.
     """
 
     label: str
@@ -39,6 +41,8 @@ class Mark(NamedTuple):
     is_fault: bool = True
     is_consequence: bool = False
     title: str = ""
+    is_proven: bool = True
+    ranges: tuple[AffectedRange, ...] = ()
 
     @property
     def is_in_partition(self) -> bool:

@@ -269,9 +269,8 @@ def _add_placed_time(batches: DataFrame) -> DataFrame:
 def select_group(logs: OneCopy, group_id: str, marks: Sequence[Mark]) -> GroupRows:
     """Selects a group's commits. The first ones that go back, or have a sign other than a window, are kept."""
     is_own = F.col("group_id") == group_id
-    commits = compute_once(logs.offset_commits.where(is_own))
-    records = compute_once(logs.group_records.where(is_own))
-    batches = compute_once(logs.batches.where(F.col("topic") == OFFSETS_TOPIC))
+    commits, records = logs.offset_commits.where(is_own), logs.group_records.where(is_own)
+    batches = logs.batches.where(F.col("topic") == OFFSETS_TOPIC)
     signs = (
         transforms.offset_races(commits, batches, records, logs.extent)
         .groupBy("offsets_partition", "offset")

@@ -178,7 +178,10 @@ def add_trace(figure: Figure, name: str | None, panel: int = 1, /, **properties:
 
 
 def join_segments(segments: Iterable[Sequence[tuple[Any, Any]]]) -> dict[str, list[Any]]:
-    """Takes lists of points, and returns the `x` and `y` of one trace that draws each list as a line of its own."""
+    """Takes lists of points, and returns the `x` and `y` of one trace that draws each list as a line of its own.
+
+    Give that trace no `text`. Plotly loses some texts of a trace with gaps whenever it draws the figure again.
+    """
     points = [point for segment in segments for point in (*segment, (None, None))]
     return {"x": [x for x, _ in points], "y": [y for _, y in points]}
 

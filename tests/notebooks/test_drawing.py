@@ -122,6 +122,11 @@ def test_no_tick_names_a_negative_sequence_or_offset(count):
         assert least_step > max(-lowest, 0.5)
 
 
+def test_captions_are_in_no_trace_with_gaps_because_a_redraw_would_lose_them():
+    figure = producer.draw(ProducerRows(7, [batch(0), batch(1, producer_epoch=1)]))
+    assert [None in trace.x for trace in figure.data if trace.text] == [False, False]
+
+
 def test_names_stay_text_in_every_picture():
     marks = [Mark(HOSTILE, HOSTILE, 0, HOSTILE, 0, title=HOSTILE)]
     batches = [batch(0, topic=HOSTILE, group_id=HOSTILE, commits=HOSTILE)]

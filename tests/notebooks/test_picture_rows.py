@@ -58,6 +58,19 @@ def test_the_last_stable_offset_is_that_of_the_audit(spark, output):
     assert "logs.unreadable" not in " ".join(rows.notes)
 
 
+def test_the_offset_race_opens_at_its_commit_with_the_markers_and_the_affected_records(spark):
+    """The sample's README has the values: 80 was committed, 85 was aborted, and the next member began at 85."""
+    run = kta.audit(kta.SAMPLES["offset-race"], spark=spark)
+    figure = run.draw(run.problems.query("group_id == 'invoices'").finding_id.iloc[0])
+    (ring,) = [note for note in figure.layout.annotations if note.arrowcolor]
+    first, last = figure.layout.xaxis.range
+    assert ring.y == 90
+    assert ring.x - 20 < first < ring.x < last < ring.x + 20
+    assert [trace.y for trace in figure.data if trace.name == "ABORT marker"] == [(85,)]
+    (band,) = pictures.draw_group(run, "shipping").layout.shapes
+    assert (band.y0, band.y1) == (80, 85)
+
+
 def test_a_subject_that_the_logs_lack_is_refused(spark, output):
     with pytest.raises(kta.UsageError, match="nobody"):
         pictures.draw_group(kta.open_run(output, spark=spark), "nobody")
