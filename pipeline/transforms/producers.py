@@ -46,7 +46,7 @@ def producer_history(batches: DataFrame) -> DataFrame:
         batches: `Logs.batches`, or your own rows with those columns.
     """
     rows = keep_one_replica(read_batches(batches), _LOG).where("producer_id >= 0")
-    events = find_steps(_compute_once(_select_suspects(batches))).selectExpr(
+    events = find_steps(_select_suspects(batches)).selectExpr(
         "replica_id", "producer_id", "`offset` AS base_offset", "kind", "other_offset"
     )
     history = _add_outcome(_add_previous(rows)).join(
@@ -77,26 +77,24 @@ def duplicates(batches: DataFrame) -> DataFrame:
         batches: `Logs.batches`, or your own rows with those columns.
     """
     suspects = _add_outcome(_select_suspects(batches), marker_fields=", unbroken_from")
-    suspects = _compute_once(suspects.selectExpr("*", f"struct({_OF_DUPLICATE}) AS batch"))
+    suspects = suspects.selectExpr("*", f"struct({_OF_DUPLICATE}) AS batch")
     repeats = find_steps(suspects, ["batch"]).where(f"kind IN {format_list(REPEATS)}")
-    aborted = suspects.where("outcome = 'ABORT'").selectExpr(
-        *_PRODUCER_KEY, "base_offset AS `offset`"
-    )
-    rows = repeats.unionByName(aborted, allowMissingColumns=True)
     return DUPLICATES.show(
-        map_groups_with_state(rows, _PRODUCER_KEY, "offset", _list_duplicates, _FOUND)
+        map_groups_with_state(repeats, _PRODUCER_KEY, "offset", _list_duplicates, _FOUND)
     )
 
 
-def _list_duplicates(_: tuple[Any, ...], pieces: Pieces) -> Iterator[pa.Table]:
-    """Takes the repeats and the aborted batches of one producer, and yields the rows of `_FOUND`."""
-    aborted = set()
+def _list_duplicates(key: tuple[Any, ...], pieces: Pieces) -> Iterator[pa.Table]:
+    """Takes the key and the repeats of one producer, and yields the rows of `_FOUND`."""
+    replica_id, _ = key
+    outcomes = {}
     repeats = {}
     for row in (row for piece in pieces for row in piece.to_pylist()):
-        if row["kind"] is None:
-            aborted.add((row["replica_id"], row["offset"]))
-        else:
-            repeats[row["offset"]] = row | row["batch"]
+        for original in row.pop("overlapped"):
+            outcomes[original["base_offset"]] = original["batch"]["outcome"]
+        outcomes[row["offset"]] = row["batch"]["outcome"]
+        repeats[row["offset"]] = row | row["batch"]
+    aborted = {(replica_id, offset) for offset, outcome in outcomes.items() if outcome == "ABORT"}
     events = (build_row(SequenceEvent, row) for row in repeats.values())
     found = [_describe(event, repeats[event.offset]) for event in find_duplicates(events, aborted)]
     yield pa.Table.from_pylist(found, parse_ddl(_FOUND))
@@ -136,7 +134,7 @@ def read_batches(batches: DataFrame) -> DataFrame:
 def find_regressed_batches(batches: DataFrame) -> DataFrame:
     """Returns the rows of `silver.sequence_event` whose batch has a lower epoch than an earlier one."""
     carried = ["copy", "topic", "partition", "is_reliable"]
-    events = find_steps(_compute_once(_select_suspects(batches)), carried)
+    events = find_steps(_select_suspects(batches), carried)
     return events.where(f"kind = '{REGRESSED}'")
 
 
@@ -154,17 +152,6 @@ def _select_suspects(batches: DataFrame) -> DataFrame:
     )
     logs = keep_one_replica(flagged.where("is_suspect_log"), _LOG)
     return add_unbroken_from(logs, _LOG, _KNOWN_LAST_OFFSET).where("is_suspect_producer")
-
-
-def _compute_once(suspects: DataFrame) -> DataFrame:
-    """Returns the same rows, for a query that reads them in several places.
-
-    Spark reuses a shuffle only if all its readers want the same columns and rows. So the shuffle gets each row in one
-    piece, into which Spark pushes no filter. Unlike `cache`, this is lazy and leaves nothing in the session.
-    """
-    others = ", ".join(f"`{name}`" for name in suspects.columns if name not in _PRODUCER_KEY)
-    packed = suspects.selectExpr(*_PRODUCER_KEY, f"array(struct({others})) AS packed")
-    return packed.repartition(*_PRODUCER_KEY).selectExpr(*_PRODUCER_KEY, "inline(packed)")
 
 
 def _add_previous(rows: DataFrame) -> DataFrame:

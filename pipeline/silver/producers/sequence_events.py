@@ -65,7 +65,7 @@ def derive_sequence_event(
 
 
 def find_steps(batches: DataFrame, carried: Sequence[str] = ()) -> DataFrame:
-    """Runs `sequence_windows.SEQUENCE_VIEWS` and collects what each step repeats into one list.
+    """Takes the batches of some producers, and returns their irregular steps by `sequence_windows.SEQUENCE_VIEWS`.
 
     `carried` names further columns of the batches, which their steps keep.
     """
@@ -78,10 +78,4 @@ def find_steps(batches: DataFrame, carried: Sequence[str] = ()) -> DataFrame:
         # Spark Connect sends back the whole plan of each statement, and Protobuf parses only 100 levels of it.
         views = join_views(views)
     columns = (*sequence_windows.REPLICA_COLUMNS, *sequence_windows.BATCH_COLUMNS)
-    rows = chain_views(views, batches=batches.select(*columns, *carried))
-    repeat = F.struct(
-        *(F.col(column).alias(name) for name, column in sequence_windows.REPEATED.items())
-    )
-    repeats = F.collect_list(F.when(F.col("other_offset").isNotNull(), repeat))
-    step_columns = [name for name in rows.columns if name not in sequence_windows.REPEATED.values()]
-    return rows.groupBy(*step_columns).agg(F.sort_array(repeats).alias("repeated"))
+    return chain_views(views, batches=batches.select(*columns, *carried))

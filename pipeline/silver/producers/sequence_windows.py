@@ -30,7 +30,8 @@ _PRODUCER = "PARTITION BY replica_id, producer_id"
 _ORDER = "ORDER BY base_offset"
 _BEFORE = f"{_ORDER} ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING"
 _SO_FAR = f"{_ORDER} ROWS BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW"
-_SAME_START = f"{_PRODUCER}, producer_epoch, base_sequence {_ORDER}"
+_WHOLE = f"{_ORDER} ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING"
+_EPOCH = f"{_PRODUCER}, producer_epoch"
 
 END_SEQUENCE = (
     f"CASE WHEN base_sequence >= 0 THEN (last_offset - base_offset + base_sequence) % {_WRAP} END"
@@ -50,13 +51,7 @@ BATCH_COLUMNS = (
 )
 REPLICA_COLUMNS = ("replica_id", "history_start_offset", "is_offsets")
 CARRIED = "/* carried */"
-"""Marks where the last view can select further columns of the batches."""
-REPEATED = {
-    "first_offset": "repeat_first_offset",
-    "last_offset": "repeat_last_offset",
-    "other_offset": "repeat_of_offset",
-}
-"""Fields of an item of `sequence_event.repeated`, and the columns of the query that hold them."""
+"""Marks where a step and the batches that it overlaps can keep further columns."""
 
 SEQUENCE_VIEWS = {
     "with_epoch": f"""
@@ -69,8 +64,7 @@ SEQUENCE_VIEWS = {
             LAG(last_offset) OVER ({_PRODUCER} {_ORDER}) AS previous_offset,
             LAG(partition_leader_epoch) OVER ({_PRODUCER} {_ORDER}) AS previous_leader_epoch,
             CASE WHEN producer_epoch = LAG(producer_epoch) OVER ({_PRODUCER} {_ORDER})
-                THEN LAG(end_sequence) OVER ({_PRODUCER} {_ORDER}) END AS previous_end,
-            MAX(producer_epoch) OVER ({_PRODUCER} {_SO_FAR}) AS highest_epoch
+                THEN LAG(end_sequence) OVER ({_PRODUCER} {_ORDER}) END AS previous_end
         FROM {{with_epoch}} WHERE NOT is_control""",
     "with_wrap": f"""
         -- Between two batches the nearer way counts. Only 2147483647 wraps to 0, where a producer also starts anew.
@@ -92,75 +86,78 @@ SEQUENCE_VIEWS = {
             base_sequence + (SUM(wraps) OVER ({_PRODUCER} {_SO_FAR}) - wrap_inside) * {_WRAP} AS first_sequence,
             end_sequence + SUM(wraps) OVER ({_PRODUCER} {_SO_FAR}) * {_WRAP} AS last_sequence
         FROM {{with_counted_wrap}}""",
-    "with_highest": f"""
-        SELECT *,
-            MAX(CASE WHEN producer_epoch = highest_epoch THEN last_sequence END)
-                OVER ({_PRODUCER}, highest_epoch {_SO_FAR}) AS highest_sequence,
-            first_sequence = LAG(first_sequence) OVER ({_SAME_START})
-                AND last_sequence IS NOT DISTINCT FROM LAG(last_sequence) OVER ({_SAME_START})
-                AND crc IS NOT DISTINCT FROM LAG(crc) OVER ({_SAME_START}) AS has_same_bytes
-        FROM {{unwrapped}}""",
     "with_reached": f"""
+        -- Of the earlier batches in the highest epoch: the highest sequence, and the last batch at sequence 0.
         SELECT *,
-            LAG(highest_epoch) OVER ({_PRODUCER} {_ORDER}) AS reached_epoch,
-            LAG(highest_sequence) OVER ({_PRODUCER} {_ORDER}) AS previous_sequence
-        FROM {{with_highest}}""",
+            MAX(IF(producer_epoch IS NULL, NULL, STRUCT(producer_epoch AS epoch, last_sequence AS sequence)))
+                OVER ({_PRODUCER} {_BEFORE}) AS reached,
+            MAX(IF(base_sequence = 0, STRUCT(producer_epoch, base_offset, first_sequence, last_sequence, crc), NULL))
+                OVER ({_PRODUCER} {_BEFORE}) AS last_start
+        FROM {{unwrapped}}""",
     "with_step": """
         SELECT *,
             CASE WHEN base_offset < history_start_offset THEN NULL
                 WHEN producer_epoch < previous_epoch THEN 'epoch_regressed'
                 WHEN is_offsets OR base_sequence < 0 THEN NULL
-                WHEN reached_epoch IS NULL AND base_sequence > 0 THEN 'first'
-                WHEN producer_epoch = reached_epoch AND first_sequence <= previous_sequence THEN 'back'
+                WHEN reached.epoch IS NULL AND base_sequence > 0 THEN 'first'
+                WHEN producer_epoch = reached.epoch AND first_sequence <= reached.sequence THEN 'back'
                 -- A hole between the two batches (damage, cleaning) may hold what seems to be missing.
                 WHEN COALESCE(previous_offset, -1) < history_start_offset THEN NULL
-                WHEN producer_epoch = reached_epoch AND first_sequence > previous_sequence + 1 THEN 'gap'
-                WHEN producer_epoch > reached_epoch AND base_sequence > 0 THEN 'bump_not_zero'
-            END AS step
+                WHEN producer_epoch = reached.epoch AND first_sequence > reached.sequence + 1 THEN 'gap'
+                WHEN producer_epoch > reached.epoch AND base_sequence > 0 THEN 'bump_not_zero'
+            END AS step,
+            producer_epoch = last_start.producer_epoch AND first_sequence = last_start.first_sequence
+                AND last_sequence <=> last_start.last_sequence AND crc <=> last_start.crc AS has_same_bytes
         FROM {with_reached}""",
     "with_life": f"""
         SELECT *,
             COUNT(CASE WHEN step = 'back' AND base_sequence = 0 AND has_same_bytes IS NOT TRUE THEN 1 END)
-                OVER ({_PRODUCER}, producer_epoch {_SO_FAR}) AS life,
+                OVER ({_EPOCH} {_SO_FAR}) AS life,
             MAX(first_sequence = 0 AND base_offset >= history_start_offset)
-                OVER ({_PRODUCER}, producer_epoch {_BEFORE}) AS has_first_batch,
-            GREATEST(MAX(last_sequence - first_sequence + 1) OVER ({_PRODUCER}), 1) AS block_size
+                OVER ({_EPOCH} {_BEFORE}) AS has_first_batch,
+            GREATEST(MAX(last_sequence - first_sequence + 1) OVER ({_EPOCH} {_WHOLE}), 1) AS block_size
         FROM {{with_step}}""",
-    "original": """
+    "with_original": f"""
         -- A batch that came again many times is compared with its first copy only.
-        SELECT replica_id, producer_id, producer_epoch, life, first_sequence, last_sequence,
-            MIN(base_offset) AS base_offset, MAX(block_size) AS block_size
-        FROM {with_life} WHERE base_offset >= history_start_offset AND NOT is_offsets
-        GROUP BY replica_id, producer_id, producer_epoch, life, first_sequence, last_sequence""",
+        SELECT *,
+            base_offset = MIN(IF(base_offset >= history_start_offset AND NOT is_offsets, base_offset, NULL))
+                OVER ({_EPOCH}, life, first_sequence, last_sequence) AS is_original
+        FROM {{with_life}}""",
     "in_block": """
-        -- The blocks of sequences in which an overlapping batch can begin. Without this key, the join is quadratic.
+        -- An original gets a row in each block of sequences in which an overlapping batch can begin. Without blocks,
+        -- the comparison would be quadratic. An irregular batch gets one more row, whose `original_block` is null.
+        SELECT *, COALESCE(original_block, first_sequence DIV block_size) AS block,
+            INT(original_block IS NULL) AS is_step
+        FROM {with_original} LATERAL VIEW EXPLODE(CONCAT(
+            IF(is_original AND last_sequence IS NOT NULL,
+                SEQUENCE((first_sequence - block_size + 1) DIV block_size, last_sequence DIV block_size), ARRAY()),
+            IF(step IS NULL, ARRAY(), ARRAY(NULL))
+        )) AS original_block""",
+    "with_block": f"""
+        -- The frame of a step has the originals of its block, and that of an original is empty.
+        -- A join would do the same, but Spark would plan and compute all the windows above for each of its sides.
         SELECT *,
-            EXPLODE(SEQUENCE((first_sequence - block_size + 1) DIV block_size, last_sequence DIV block_size)) AS block
-        FROM {original}""",
+            COLLECT_LIST(STRUCT(base_offset, first_sequence, last_sequence {CARRIED})) OVER (
+                {_EPOCH}, life, block ORDER BY is_step RANGE BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
+            ) AS originals
+        FROM {{in_block}}""",
     "compared": """
-        SELECT later.*,
-            earlier.base_offset AS repeat_of_offset,
-            later.base_offset + CASE WHEN earlier.first_sequence > later.first_sequence
-                THEN earlier.first_sequence - later.first_sequence ELSE 0 END AS repeat_first_offset,
-            later.last_offset - CASE WHEN earlier.last_sequence < later.last_sequence
-                THEN later.last_sequence - earlier.last_sequence ELSE 0 END AS repeat_last_offset,
-            earlier.first_sequence = later.first_sequence AND earlier.last_sequence = later.last_sequence AS is_exact
-        FROM {with_life} AS later LEFT JOIN {in_block} AS earlier
-            ON earlier.replica_id = later.replica_id AND earlier.producer_id = later.producer_id
-            AND earlier.producer_epoch = later.producer_epoch
-            AND earlier.block = later.first_sequence DIV later.block_size
-            AND earlier.life = CASE WHEN later.step IN ('back', 'epoch_regressed') THEN later.life END
-            AND earlier.base_offset < later.base_offset
-            AND earlier.first_sequence <= later.last_sequence AND earlier.last_sequence >= later.first_sequence
-        WHERE later.step IS NOT NULL""",
-    "with_repeat": f"""
         SELECT *,
-            MIN(CASE WHEN is_exact THEN repeat_of_offset END) OVER ({_PRODUCER}, base_offset) AS exact_offset,
-            MIN(repeat_of_offset) OVER ({_PRODUCER}, base_offset) AS overlap_offset,
-            ROW_NUMBER() OVER (
-                {_PRODUCER}, base_offset, repeat_first_offset, repeat_last_offset ORDER BY repeat_of_offset
-            ) AS repeat_number
-        FROM {{compared}}""",
+            FILTER(originals, earlier -> step IN ('back', 'epoch_regressed') AND earlier.base_offset < base_offset
+                AND earlier.first_sequence <= last_sequence AND earlier.last_sequence >= first_sequence) AS overlapped
+        FROM {with_block} WHERE is_step = 1""",
+    "with_repeat": """
+        SELECT *,
+            ARRAY_MIN(overlapped.base_offset) AS overlap_offset,
+            ARRAY_MIN(FILTER(
+                overlapped, earlier -> earlier.first_sequence = first_sequence AND earlier.last_sequence = last_sequence
+            ).base_offset) AS exact_offset,
+            SORT_ARRAY(TRANSFORM(overlapped, earlier -> STRUCT(
+                base_offset + GREATEST(earlier.first_sequence - first_sequence, 0) AS first_offset,
+                last_offset - GREATEST(last_sequence - earlier.last_sequence, 0) AS last_offset,
+                earlier.base_offset AS other_offset
+            ))) AS parts
+        FROM {compared}""",
     "event": f"""
         SELECT replica_id, producer_id, producer_epoch, base_offset AS `offset`, last_offset,
             CASE WHEN step <> 'back' THEN step
@@ -168,18 +165,20 @@ SEQUENCE_VIEWS = {
                 WHEN overlap_offset IS NOT NULL THEN 'overlap'
                 ELSE 'reset' END AS kind,
             COALESCE(first_sequence, -1) AS first_sequence, COALESCE(last_sequence, -1) AS last_sequence,
-            previous_epoch, previous_sequence, previous_offset, previous_leader_epoch,
-            COALESCE(exact_offset, overlap_offset) AS other_offset,
-            repeat_first_offset, repeat_last_offset, repeat_of_offset,
+            previous_epoch, reached.sequence AS previous_sequence, previous_offset, previous_leader_epoch,
+            COALESCE(exact_offset, overlap_offset) AS other_offset, overlapped,
+            -- If several originals hold the same part, the first one counts.
+            FILTER(parts, (part, number) -> NOT (part.first_offset <=> GET(parts, number - 1).first_offset
+                AND part.last_offset <=> GET(parts, number - 1).last_offset)) AS repeated,
             CASE WHEN history_start_offset <> 0 AND has_first_batch IS NOT TRUE THEN history_start_offset END
                 AS unknown_below,
             partition_leader_epoch AS leader_epoch, is_transactional, max_timestamp_ms AS timestamp_ms {CARRIED}
         FROM {{with_repeat}}
         -- The next step of a later life is plain, although it lies below what an earlier life reached.
         -- So is one after a wrap that the cleaner has removed.
-        WHERE repeat_number = 1 AND (
+        WHERE (
             step = 'back' AND overlap_offset IS NULL AND base_sequence = (previous_end + 1) % {_WRAP}
                 AND (life > 0 OR (history_start_offset <> 0 AND has_first_batch IS NOT TRUE))
         ) IS NOT TRUE""",
 }
-"""From `{batches}` of producers to irregular steps, with one row for each item of `REPEATED` and at least one."""
+"""From `{batches}` of producers to their irregular steps. `overlapped` has the originals that a step repeats."""
