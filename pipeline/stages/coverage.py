@@ -63,7 +63,8 @@ def find_coverage(
 ) -> ActiveRun:
     """Measures the coverage of a new run, together with what its earlier nights know."""
     step.begin_stage("finding how far each log was read")
-    if reader:
+    # The size of a night or a fetch is known only now.
+    if reader or step.config.cluster.bootstrap_server:
         step.cleanup.enter_context(tune_session(step.spark, ingested.count_read_bytes()))
     tables = RunTables(started.config.output, started.origin.run_id, is_being_written=True)
     run = measure_coverage(

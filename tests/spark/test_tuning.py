@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 from unittest import mock
 
 import pytest
 from pyspark.sql import SparkSession
 
+import kafka_transaction_audit as kta
 from jobs import run
+from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError
 from pipeline.spark.tuning import (
     PLANNED_ONCE_BYTES,
@@ -106,3 +109,23 @@ def test_a_session_that_a_small_audit_starts_can_take_a_large_one(
     ):
         run.execute(config, is_sample=True)
     assert (session.conf.get(PARTITIONS), session.conf.get(ADAPTIVE)) == ("64", "true")
+
+
+def test_a_small_cluster_gets_the_settings_of_a_small_input(session, tmp_path):
+    """Its size is not known when the audit begins."""
+    session.conf.unset(ADAPTIVE)
+    fetched = build_plan([str(kta.SAMPLES["offset-race"])])
+
+    def stop(*_, **__):
+        raise AuditError(f"{ADAPTIVE}={session.conf.get(ADAPTIVE)}")
+
+    with (
+        mock.patch("pipeline.cluster.fetch.audit_input.check_cluster", return_value=None),
+        mock.patch(
+            "pipeline.cluster.fetch.audit_input.fetch_input", return_value=nullcontext(fetched)
+        ),
+        mock.patch("pipeline.stages.coverage.measure_coverage", stop),
+        pytest.raises(AuditError, match=f"{ADAPTIVE}=false"),
+    ):
+        kta.audit(bootstrap_servers="127.0.0.1:1", output=tmp_path, spark=session)
+    assert session.conf.get(ADAPTIVE, None) is None
