@@ -156,9 +156,7 @@ def main() -> None:
     if args.beside:
         print("The other checkout:")
         other = measure(large, args.folder, has_ledger=True, checkout=args.beside.absolute())
-        print(
-            f"This checkout takes {whole['s    in all'] / other['s    in all']:.2f} of that time."
-        )
+        fleet.print_shares(whole, other)
     print_summary(
         tenth=tenth,
         whole=whole,

@@ -22,10 +22,11 @@ from pathlib import Path
 import psutil
 
 from benchmarks import generate, plan, plant
+from benchmarks.processor_time import ProcessorTime
 from pipeline.model.installation import ROOT
 from tests.e2e.processes import run_standalone_cluster
 
-_SAMPLE_INTERVAL_S = 0.5
+_SAMPLE_INTERVAL_S = 0.25
 
 
 def write_fleet(folder: Path, scale: float, hot_share: float) -> Path:
@@ -86,7 +87,9 @@ def measure_audit(
         stdout=subprocess.DEVNULL,
     )
     peaks: dict[str, int] = {}
+    processor_time = ProcessorTime(audit.pid)
     while audit.poll() is None:
+        processor_time.read_s()
         for role, size_mib in _read_peaks_mib(audit.pid):
             peaks[role] = max(peaks.get(role, 0), size_mib)
         time.sleep(_SAMPLE_INTERVAL_S)
@@ -101,8 +104,19 @@ def measure_audit(
         **{f"s    {stage}": end - start for (stage, start), (_, end) in pairwise(starts)},
         "s    start, report and end": elapsed_s - timing["elapsed_s"],
         "s    in all": elapsed_s,
+        "s    of the processors": processor_time.read_s(),
         **{f"MiB  {role}": size_mib for role, size_mib in sorted(peaks.items())},
     }
+
+
+def print_shares(own: dict[str, float], other: dict[str, float]) -> None:
+    """Takes the figures of `measure_audit` for this checkout and another one, and prints how their times compare."""
+    elapsed, processor = (
+        own[name] / other[name] for name in ("s    in all", "s    of the processors")
+    )
+    print(
+        f"This checkout takes {elapsed:.2f} of that time, and {processor:.2f} of that processor time."
+    )
 
 
 def _read_peaks_mib(driver_id: int) -> Iterator[tuple[str, int]]:

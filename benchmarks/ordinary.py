@@ -31,8 +31,8 @@ def write_input(folder: Path, shape: str, scale: float) -> Path:
     return logs
 
 
-def measure(logs: Path, checkout: Path, *, keeps_output: bool) -> float:
-    """Audits the logs, prints the figures, and returns the seconds."""
+def measure(logs: Path, checkout: Path, *, keeps_output: bool) -> dict[str, float]:
+    """Audits the logs, and prints and returns the figures."""
     output = Path(tempfile.mkdtemp(prefix=f"output-{logs.name}-", dir=logs.parent))
     figures = fleet.measure_audit(
         logs, output, f"local[{_CORES}]", "--run-id", _RUN_ID, checkout=checkout
@@ -46,7 +46,7 @@ def measure(logs: Path, checkout: Path, *, keeps_output: bool) -> float:
         print(f"The output is in {output}.")
     else:
         shutil.rmtree(output)
-    return figures["s    in all"]
+    return figures
 
 
 def main() -> None:
@@ -62,10 +62,11 @@ def main() -> None:
     args.folder.mkdir(parents=True, exist_ok=True)
     for shape in args.only:
         logs = write_input(args.folder.absolute(), shape, args.scale)
-        audit_s = measure(logs, ROOT, keeps_output=args.keep)
+        figures = measure(logs, ROOT, keeps_output=args.keep)
+        audit_s = figures["s    in all"]
         if args.beside:
-            other_s = measure(logs, args.beside.absolute(), keeps_output=args.keep)
-            print(f"This checkout takes {audit_s / other_s:.2f} of that time.")
+            other = measure(logs, args.beside.absolute(), keeps_output=args.keep)
+            fleet.print_shares(figures, other)
         if not args.no_peer:
             peer_s = peer.print_together(list(logs.rglob("*.log")), at_once=_CORES)
             print(
