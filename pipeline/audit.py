@@ -119,7 +119,7 @@ def _replay(run: ActiveRun, step: AuditStep) -> None:
 
     with JobThreads(_STAGES_AT_ONCE) as pool:
         # reads: offset_commit, group_metadata, batch
-        # writes: committed_offset, group_period, group_incident, group_state
+        # writes: committed_offset, offset_summary, group_period, group_incident, group_state
         offsets = pool.submit(replay_offsets, run)
 
         # reads: batch, txn_state, offset_commit
@@ -147,7 +147,7 @@ def _replay(run: ActiveRun, step: AuditStep) -> None:
 
         # reads: batch, batch_summary, sidecar, transaction, owner, replica
         # writes: partition_txn, transaction_partition, sequence_event, lso, producer_epoch, content_repeat,
-        #     producer_state
+        #     partition_summary, producer_state
         # Here a hang is decided (`partition_txn.judgement`), and a duplicate is found (`sequence_event.kind`).
         replay_producers(run)
 
@@ -160,8 +160,8 @@ def _replay(run: ActiveRun, step: AuditStep) -> None:
         # writes: changelog, state_store
         streams = pool.submit(check_streams_state, run)
 
-        # reads: committed_offset, partition_txn, transaction_partition, batch, replica
-        # writes: transaction_input, transaction_output, transaction_ledger, group_topic
+        # reads: committed_offset, offset_summary, partition_txn, transaction_partition, batch, replica
+        # writes: transaction_input, input_summary, transaction_output, transaction_ledger, group_topic
         write_ledger(run, step.begin_stage)
 
         streams.result()

@@ -9,6 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from schemas.codes import OFFSETS_TOPIC
+from schemas.summaries import define_summary
 from schemas.table import (
     COSTLY_KEY,
     IS_CARRIED,
@@ -286,6 +287,8 @@ TRANSACTION_INPUT = Table(
     why_key_unchecked=COSTLY_KEY,
 )
 
+INPUT_SUMMARY = define_summary("input_summary", TRANSACTION_INPUT)
+
 TRANSACTION_OUTPUT = Table(
     "silver",
     "transaction_output",
@@ -500,4 +503,4 @@ GROUP_TOPIC = Table(
 )
 
 SHARED_PRODUCER = "shared_producer"
-TABLES = (TRANSACTION_INPUT, TRANSACTION_OUTPUT, TRANSACTION_LEDGER, GROUP_TOPIC)
+TABLES = (TRANSACTION_INPUT, INPUT_SUMMARY, TRANSACTION_OUTPUT, TRANSACTION_LEDGER, GROUP_TOPIC)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from schemas import applications, cluster, groups, streams, truncations
 from schemas.bronze import BATCH
 from schemas.codes import CONTROL_CODES, OFFSETS_TOPIC, STATE_CODES, STEP_CAUSES, TXN_TOPIC
+from schemas.summaries import define_summary
 from schemas.table import (
     COSTLY_KEY,
     IS_CARRIED,
@@ -1007,15 +1008,20 @@ CONTENT_REPEAT = Table(
     why_key_unchecked=KEY_OF_INPUT,
 )
 
+PARTITION_SUMMARY = define_summary("partition_summary", PARTITION_TXN)
+OFFSET_SUMMARY = define_summary("offset_summary", COMMITTED_OFFSET)
+
 TABLES = (
     REPLICA,
     COORDINATOR_STEP,
     TRANSACTION,
     OWNER,
     PARTITION_TXN,
+    PARTITION_SUMMARY,
     TRANSACTION_PARTITION,
     SEQUENCE_EVENT,
     COMMITTED_OFFSET,
+    OFFSET_SUMMARY,
     REPLICA_COMPARISON,
     CONTENT_REPEAT,
     LSO,

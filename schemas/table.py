@@ -141,7 +141,8 @@ class Table(NamedTuple):
         is_documented: Users can rely on its columns, and it has a view.
         parts: Where rows of several kinds are stored together: kind -> columns that its rows use. Such a table has a
             column `kind`.
-        summarises: A larger table that gives the same answers. It is read for a run that has no rows of this one.
+        summarises: A larger table that gives the same answers. It is read for a run that has no rows of this one,
+            and wherever earlier nights count.
     """
 
     layer: str

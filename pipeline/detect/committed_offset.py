@@ -87,6 +87,7 @@ from pipeline.wire.sidecars.visit_file import UnstableOffset
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import Effect
+from schemas.summaries import count_rows
 
 CODE = "committed_offset"
 
@@ -217,21 +218,21 @@ class _GroupPartition(NamedTuple):
 
 _NOTABLE_HISTORIES = Query(
     _GroupPartition,
-    """
+    f"""
     WITH history AS (
         SELECT copy, group_id, topic, partition, max_by(offsets_partition, record_offset) AS offsets_partition,
-            count_if(is_turn) AS turn_count, min(if(is_turn, record_offset, NULL)) AS first_turn_offset,
+            {count_rows("is_turn")} AS turn_count, min(if(is_turn, record_offset, NULL)) AS first_turn_offset,
             max(record_offset) AS last_record_offset, max_by(committed_offset, record_offset) AS committed_offset,
             bool_or(outcome = 'deleted' AND previous_record_offset IS NOT NULL) AS has_tombstone
         FROM (
             SELECT *, outcome = 'materialised' AND is_transactional <> previous_is_transactional AS is_turn
-            FROM {committed_offset} WHERE outcome IN ('materialised', 'deleted', 'no_group')
+            FROM {{offset_summary}} WHERE outcome IN ('materialised', 'deleted', 'no_group')
         )
         GROUP BY copy, group_id, topic, partition
     )
     SELECT * FROM (
         SELECT *, committed_offset > log_end_offset AS is_beyond_end
-        FROM history LEFT JOIN {log_ends} USING (copy, topic, partition)
+        FROM history LEFT JOIN {{log_ends}} USING (copy, topic, partition)
     )
     WHERE turn_count > 0 OR is_beyond_end OR has_tombstone""",
     needs=("committed_offset",),

@@ -58,7 +58,7 @@ def compute_group_metrics(
 ) -> DataFrame:
     """Returns the columns of `gold.metric` without `run_id`.
 
-    The arguments are one run's rows of `silver.replica`, `silver.committed_offset` and `bronze.group_metadata`.
+    The arguments are one run's rows of `silver.replica`, `silver.offset_summary` and `bronze.group_metadata`.
     """
     return chain_views(
         _METRICS,

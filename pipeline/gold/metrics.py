@@ -5,6 +5,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import reduce
+
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
@@ -48,6 +51,7 @@ _TRANSACTION_COLUMNS = (
     "complete_leader_epoch",
     "is_ended",
 )
+_MARKER_COLUMNS = ("copy", "transactional_id", "prepare_ms", "marker_ms")
 _APPLICATION = f"coalesce(label, '{OTHER}') AS application"
 
 _METRICS = {
@@ -111,25 +115,32 @@ _METRICS = {
 
 def write_metrics(run: ActiveRun) -> None:
     """Replaces the run's rows of `gold.metric`."""
+    if parts := list(_list_parts(run)):
+        run.write(reduce(lambda rows, more: rows.unionByName(more), parts), gold.METRIC)
+    else:
+        run.write_empty(gold.METRIC)
+
+
+def _list_parts(run: ActiveRun) -> Iterator[DataFrame]:
+    """Yields the metrics of transactions, groups and pipelines, as far as the run has any of these."""
     replicas = run.read(silver.REPLICA, _REPLICA_COLUMNS)
-    rows = compute_metrics(
-        run.read(silver.TRANSACTION, _TRANSACTION_COLUMNS),
-        run.read(
-            silver.TRANSACTION_PARTITION, ("copy", "transactional_id", "prepare_ms", "marker_ms")
-        ),
-        replicas,
-        run.config.health.application_pattern,
-        id_count=measure_ids(run.select).ids,
-    )
-    sources = silver.COMMITTED_OFFSET, bronze.GROUP_METADATA
-    if any(run.tables.scan(table).files for table in sources):
-        commits = run.read(sources[0], COMMIT_COLUMNS)
-        group_records = run.read(sources[1], GROUP_RECORD_COLUMNS)
-        rows = rows.unionByName(compute_group_metrics(replicas, commits, group_records))
+    if run.has_rows(silver.TRANSACTION, silver.TRANSACTION_PARTITION):
+        yield compute_metrics(
+            run.read(silver.TRANSACTION, _TRANSACTION_COLUMNS),
+            run.read(silver.TRANSACTION_PARTITION, _MARKER_COLUMNS),
+            replicas,
+            run.config.health.application_pattern,
+            id_count=measure_ids(run.select).ids,
+        )
+    if run.has_rows(silver.OFFSET_SUMMARY, bronze.GROUP_METADATA):
+        yield compute_group_metrics(
+            replicas,
+            run.read(silver.OFFSET_SUMMARY, COMMIT_COLUMNS),
+            run.read(bronze.GROUP_METADATA, GROUP_RECORD_COLUMNS),
+        )
     if run.config.pipelines:
         copy = min((log.copy for log in run.replicas), default=0)
-        rows = rows.unionByName(compute_pipeline_metrics(run.read(DELIVERY), copy))
-    run.write(rows, gold.METRIC)
+        yield compute_pipeline_metrics(run.read(DELIVERY), copy)
 
 
 def compute_pipeline_metrics(deliveries: DataFrame, copy: int) -> DataFrame:

@@ -122,31 +122,40 @@ class _Producer(NamedTuple):
     producers: int
 
 
-_PRODUCERS = Query(
-    _Producer,
-    f"""
-    WITH written AS (
-        SELECT *, coalesce(transactional_id, concat('producer ', producer_id)) AS name
-        FROM {{partition_txn}} WHERE record_count > 0
-    ), producer AS (
-        SELECT name, sum(record_count) AS total FROM written GROUP BY name
-    ), busiest AS (
-        SELECT * FROM producer ORDER BY total DESC, name LIMIT {_MAP_SIZE}
-    ), cell AS (
-        SELECT /*+ BROADCAST(busiest, shown) */ name, total, place, sum(record_count) AS value
-        FROM written JOIN busiest USING (name) LEFT JOIN {{shown}} AS shown USING (replica_id)
-        GROUP BY name, total, place
+def _build_producers_query(rows: str, key: str, name: str) -> Query[_Producer]:
+    """Takes the SQL for some partition transactions, and for the key and the name of their producers.
+
+    The query chooses the busiest producers first, because a list for each of a million producers is slow.
+    """
+    sql = f"""
+        WITH written AS (
+            SELECT {key} AS key, replica_id, record_count FROM {rows} AND record_count > 0
+        ), producer AS (
+            SELECT key, sum(record_count) AS total FROM written GROUP BY key
+        ), busiest AS (
+            SELECT * FROM producer ORDER BY total DESC, string(key) LIMIT {_MAP_SIZE}
+        ), cell AS (
+            SELECT /*+ BROADCAST(busiest, shown) */ key, total, place, sum(record_count) AS value
+            FROM written JOIN busiest USING (key) LEFT JOIN {{shown}} AS shown USING (replica_id)
+            GROUP BY key, total, place
+        )
+        -- Counting the totals lets Spark use the shuffle of `producer` twice.
+        SELECT *, {name} AS name, (SELECT count(total) FROM producer) AS producers FROM (
+            SELECT key, total, collect_list(if(place IS NULL, NULL, struct(place AS name, value))) AS records
+            FROM cell GROUP BY key, total
+        )"""
+    return Query(
+        _Producer, sql, needs=("shown",), inputs={"shown": "place string, replica_id bigint"}
     )
-    -- Counting the totals lets Spark use the shuffle of `producer` twice.
-    SELECT *, (SELECT count(total) FROM producer) AS producers FROM (
-        SELECT name, total, collect_list(if(place IS NULL, NULL, struct(place AS name, value))) AS records
-        FROM cell GROUP BY name, total
-    )
-    """,
-    needs=("shown",),
-    inputs={"shown": "place string, replica_id bigint"},
+
+
+_PRODUCERS_WITH_ID = _build_producers_query(
+    "{partition_summary} WHERE transactional_id IS NOT NULL", "transactional_id", "key"
 )
-"""It chooses the busiest producers first, because a list for each of a million producers is slow."""
+_PRODUCERS_WITHOUT_ID = _build_producers_query(
+    "{partition_txn} WHERE transactional_id IS NULL", "producer_id", "concat('producer ', key)"
+)
+"""Short-lived producers can be millions. Spark adds them up much faster by their number than by a name."""
 
 
 def measure_writes(select: Select, partitions: Sequence[PartitionTotals]) -> Writes:
@@ -157,7 +166,13 @@ def measure_writes(select: Select, partitions: Sequence[PartitionTotals]) -> Wri
             records[row.name] += row.records
     shown = sorted(sorted(records, key=lambda place: (-records[place], place))[:_MAP_SIZE])
     logs = [(row.name, row.replica_id) for row in partitions if row.name in shown]
-    producers = sorted(select(_PRODUCERS, shown=logs), key=lambda row: (-row.total, row.name))
+    with_id: list[_Producer] = []
+    without_id: list[_Producer] = []
+    if any(row.has_records_with_id for row in partitions):
+        with_id += select(_PRODUCERS_WITH_ID, shown=logs)
+    if any(row.has_records_without_id for row in partitions):
+        without_id += select(_PRODUCERS_WITHOUT_ID, shown=logs)
+    producers = sorted(with_id + without_id, key=lambda row: (-row.total, row.name))[:_MAP_SIZE]
     # Only the coordinators read the internal topics.
     aborted = [
         row
@@ -165,7 +180,7 @@ def measure_writes(select: Select, partitions: Sequence[PartitionTotals]) -> Wri
         if row.aborted_records is not None and row.topic not in (TXN_TOPIC, OFFSETS_TOPIC)
     ]
     return Writes(
-        producers=producers[0].producers if producers else 0,
+        producers=sum(rows[0].producers for rows in (with_id, without_id) if rows),
         partitions=len(records),
         busiest_producers=[Producer(row.name, sorted(row.records)) for row in producers],
         busiest_partitions=shown,

@@ -75,7 +75,7 @@ COMMITTED_PARTITIONS = Query(
     CommittedPartition,
     """SELECT copy, topic, partition, offsets_partition, bool_or(is_transactional) AS has_transactions,
         bool_or(NOT is_transactional) AS has_plain_commits
-    FROM {committed_offset} GROUP BY ALL""",
+    FROM {offset_summary} GROUP BY ALL""",
     needs=("committed_offset",),
 )
 

@@ -72,6 +72,10 @@ class ActiveRun(NamedTuple):
     def run_id(self) -> str:
         return self.tables.run_id
 
+    def has_rows(self, *tables: Table) -> bool:
+        """Whether this run has stored rows in any of some tables. Delta's log shows that, without a Spark job."""
+        return any(self.tables.scan(table).files for table in tables)
+
     def read(self, table: Table, columns: Sequence[str] = (), span: Span = Span.RUN) -> DataFrame:
         """Returns the rows of a table, with all its columns or with some."""
         return to_frame(self.spark, self.tables.scan(table, span, columns))
@@ -94,7 +98,7 @@ class ActiveRun(NamedTuple):
 
     def list_state_tables(self, *state_tables: Table) -> list[Table]:
         """Returns the tables that the run has to write. A full audit only empties those that hold rows with its id."""
-        return [table for table in state_tables if self.night or self.tables.scan(table).files]
+        return [table for table in state_tables if self.night or self.has_rows(table)]
 
     def write(self, rows: DataFrame, table: Table, function: Function | None = None) -> None:
         """Replaces this run's rows of a table. See `writer.replace` for the function."""

@@ -13,6 +13,7 @@ from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver import times
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, ControlType
+from schemas.summaries import count_rows
 
 UNJUDGED_ALIGNMENTS = (MarkerAlignment.OTHER_CLOCK, MarkerAlignment.AMBIGUOUS)
 """One wrong clock can leave all markers unjudged, so these rows are counted and never fetched."""
@@ -134,6 +135,7 @@ class PartitionTotals(NamedTuple):
     """The totals of a partition in one copy. From `transactions` on, they are about transactions with data.
 
     Attributes:
+        has_records_with_id: It has records of a producer whose transactional id is known.
         old_markers: This and the next two count the markers that could not be compared with a decision.
         undated_commits: Commits that did not raise the epoch, and whose records have no time from a broker.
         clock_ahead_ms: The lowest and the highest value of that column.
@@ -147,6 +149,8 @@ class PartitionTotals(NamedTuple):
     irregular_txns: int
     last_irregular_offset: int | None
     records: int | None
+    has_records_with_id: bool
+    has_records_without_id: bool
     is_transactional: bool
     aborted_records: int | None
     has_unjudged_markers: bool
@@ -171,31 +175,35 @@ class PartitionTotals(NamedTuple):
         return f"{self.topic}-{self.partition}"
 
 
+_IS_UNDATED_COMMIT = f"""has_data AND marker_type = {ControlType.COMMIT:d} AND marker_epoch = max_epoch
+    AND first_append_ms IS NULL"""
 PARTITION_TOTALS = Query(
     PartitionTotals,
     f"""
     SELECT copy, topic, partition, max(replica_id) AS replica_id,
-        count(last_irregular_offset) AS irregular_txns, max(last_irregular_offset) AS last_irregular_offset,
+        {count_rows("last_irregular_offset IS NOT NULL")} AS irregular_txns,
+        max(last_irregular_offset) AS last_irregular_offset,
         sum(if(record_count > 0, record_count, NULL)) AS records,
+        count_if(record_count > 0 AND transactional_id IS NOT NULL) > 0 AS has_records_with_id,
+        count_if(record_count > 0 AND transactional_id IS NULL) > 0 AS has_records_without_id,
         any(is_transactional) AS is_transactional,
         sum(if(is_transactional AND marker_type = {ControlType.ABORT:d}, record_count, NULL)) AS aborted_records,
         any(alignment IN {format_list(UNJUDGED_ALIGNMENTS)}) AS has_unjudged_markers,
         array(min(clock_ahead_ms), max(clock_ahead_ms)) AS clock_ahead_ms,
         count_if({IS_EMPTY_COMMIT}) > 0 AS has_empty_commit,
-        count_if(alignment IN {format_list(OLD_ALIGNMENTS)}) AS old_markers,
-        count_if(alignment = '{MarkerAlignment.IN_FLIGHT}') AS new_markers,
-        count_if(alignment = '{MarkerAlignment.NOT_COPIED}') AS markers_without_coordinator,
+        {count_rows(f"alignment IN {format_list(OLD_ALIGNMENTS)}")} AS old_markers,
+        {count_rows(f"alignment = '{MarkerAlignment.IN_FLIGHT}'")} AS new_markers,
+        {count_rows(f"alignment = '{MarkerAlignment.NOT_COPIED}'")} AS markers_without_coordinator,
         max(if(has_data AND marker_type = {ControlType.ABORT:d}, marker_offset, NULL)) AS last_abort_offset,
-        count_if(
-            has_data AND marker_type = {ControlType.COMMIT:d} AND marker_epoch = max_epoch AND first_append_ms IS NULL
-        ) AS undated_commits,
+        {count_rows(_IS_UNDATED_COMMIT)} AS undated_commits,
         count_if(has_data AND {IS_VERSION_2_COMMIT}) > 0 AS has_version_2_commit,
         count_if(has_data AND ({MAY_LACK_OWN_MARKER})) > 0 AS may_lack_own_marker,
         count_if(has_data AND ({HAS_MIXED_EPOCHS})) > 0 AS has_mixed_epochs,
-        count_if(has_data) AS transactions, min(if(has_data AND is_open, first_offset, NULL)) AS lso,
+        {count_rows("has_data")} AS transactions, min(if(has_data AND is_open, first_offset, NULL)) AS lso,
         max(if(has_data, {LENGTH}, NULL)) AS longest, min(if(has_data, marker_offset, NULL)) AS first_marker_offset,
         max(if(has_data, marker_offset, NULL)) AS last_marker_offset
-    FROM (SELECT *, {HAS_DATA} AS has_data FROM {{partition_txn}}) GROUP BY copy, topic, partition
+    FROM (SELECT *, {HAS_DATA} AS has_data FROM {{partition_summary}}) GROUP BY copy, topic, partition
     """,
     needs=("partition_txn",),
 )
+"""It may use only what `pipeline/silver/producers/partition_summary.py` keeps."""

@@ -12,6 +12,7 @@ from pipeline.applications.ledger import inputs as ledger_inputs
 from pipeline.applications.ledger import outputs as ledger_outputs
 from pipeline.applications.ledger import topics as ledger_topics
 from pipeline.applications.ledger import transactions as ledger_transactions
+from pipeline.applications.ledger.input_summary import INPUTS
 from pipeline.model.query import Span
 from pipeline.replay.markers.partition import Key
 from pipeline.silver.ledger_logs import (
@@ -22,11 +23,13 @@ from pipeline.silver.ledger_logs import (
 )
 from pipeline.silver.run import ActiveRun
 from pipeline.silver.stateful import locate_logs, replay_logs
+from pipeline.silver.summaries import add_summary
 from pipeline.tables.job_names import JobThreads
 from pipeline.tables.spark_reader import make_local_frame, map_scans
 from schemas import applications, silver
 from schemas.applications import (
     GROUP_TOPIC,
+    INPUT_SUMMARY,
     TRANSACTION_INPUT,
     TRANSACTION_LEDGER,
     TRANSACTION_OUTPUT,
@@ -80,7 +83,7 @@ def _write_inputs(
 
     batches = locate_logs(run, ledger_inputs.SOURCES, task_ids)
     replayed = replay_logs(batches, start, attached=commits)
-    run.write_all(replayed, TRANSACTION_INPUT)
+    run.write_all(add_summary(replayed, INPUTS), TRANSACTION_INPUT, INPUT_SUMMARY)
 
 
 def _write_outputs(run: ActiveRun, logs: Mapping[Key, LedgerLog]) -> None:
@@ -102,8 +105,8 @@ def _write_transactions(run: ActiveRun, *, has_transactions: bool) -> None:
 
 def _write_group_topics(run: ActiveRun) -> None:
     topics = ledger_topics.derive_group_topic(
-        transaction_input=ledger_topics.drop_carried_counts(
-            run.read(TRANSACTION_INPUT, ledger_topics.INPUT_COLUMNS, Span.COUNTS)
+        input_summary=ledger_topics.drop_carried_counts(
+            run.read(INPUT_SUMMARY, ledger_topics.INPUT_COLUMNS, Span.COUNTS)
         ),
         transaction_output=run.read(TRANSACTION_OUTPUT, ledger_topics.OUTPUT_COLUMNS, Span.COUNTS),
         replica=run.read(silver.REPLICA),

@@ -11,8 +11,10 @@ from pipeline.silver.offsets.offset_rows import (
     CommittedOffsetReplay,
     describe_offsets_logs,
 )
+from pipeline.silver.offsets.offset_summary import OFFSETS
 from pipeline.silver.run import ActiveRun
 from pipeline.silver.stateful import locate_logs, replay_logs
+from pipeline.silver.summaries import add_summary
 from schemas import groups, silver
 from schemas.nights import GROUP_STATE
 
@@ -38,5 +40,9 @@ def replay_offsets(run: ActiveRun) -> None:
         state_table=GROUP_STATE if night else None,
     )
     run.write_all(
-        replayed, silver.COMMITTED_OFFSET, *groups.TABLES, *run.list_state_tables(GROUP_STATE)
+        add_summary(replayed, OFFSETS),
+        silver.COMMITTED_OFFSET,
+        silver.OFFSET_SUMMARY,
+        *groups.TABLES,
+        *run.list_state_tables(GROUP_STATE),
     )

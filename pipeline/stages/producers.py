@@ -21,6 +21,7 @@ from pipeline.silver.producers.earlier_rows import (
     select_new_events,
 )
 from pipeline.silver.producers.nightly import NightlyPartitionReplay
+from pipeline.silver.producers.partition_summary import PARTITION_TXNS
 from pipeline.silver.producers.partitions import (
     PRODUCERS,
     REPLICAS,
@@ -32,6 +33,7 @@ from pipeline.silver.producers.partitions import (
 from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import ActiveRun
 from pipeline.silver.stateful import locate_logs, replay_logs
+from pipeline.silver.summaries import add_summary
 from pipeline.tables.spark_reader import (
     make_local_frame,
     map_scans,
@@ -83,8 +85,9 @@ def replay_partitions(run: ActiveRun) -> None:
         state_table=PRODUCER_STATE if run.night else None,
     )
     run.write_all(
-        replayed,
+        add_summary(replayed, PARTITION_TXNS),
         silver.PARTITION_TXN,
+        silver.PARTITION_SUMMARY,
         silver.TRANSACTION_PARTITION,
         silver.LSO,
         silver.PRODUCER_EPOCH,

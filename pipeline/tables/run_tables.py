@@ -141,10 +141,20 @@ class RunTables:
     ) -> Scan:
         """Does what `scan` does. With `replica_ids`, earlier nights may leave out the rows of other replicas."""
         table = search.table
-        by_log = search.table.history
+        if table.summarises is None:
+            return self._plan_table(table, search, span, replica_ids)
+        # A summary stands for all rows of one run, so it cannot follow the rules by which nights share their rows.
+        scan = self._plan_table(table.summarises, search, span, replica_ids)
+        is_whole_run = list(scan.parts) == [Part(self.run_id, scan.files)]
+        if is_whole_run and (summary := self._plan_run(table, self.run_id)).files:
+            return scan._replace(parts=[summary])
+        return scan
+
+    def _plan_table(
+        self, table: Table, search: Search, span: Span, replica_ids: Collection[int] | None
+    ) -> Scan:
+        by_log = table.history
         self.require(table)
-        if table.summarises and not stored.list_files(table, self.output, self.run_id):
-            table = table.summarises
         if span in (Span.PREVIOUS, Span.BEFORE_HOLE):
             return Scan(self.output, search, self._plan_previous(table, span))
         if span is Span.RUN or not isinstance(by_log, ByLog):

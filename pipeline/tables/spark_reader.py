@@ -37,7 +37,10 @@ _FEW_ROWS = 20_000
 """A smaller table is read as one partition, which Spark aggregates and sorts without a shuffle."""
 _MAX_SENT_ROWS = 2_000
 _MAX_SENT_BYTES = 512 << 10
-"""The driver reads remote files within both limits once, and sends their rows to Spark with the query."""
+"""The driver reads files within both limits once, and sends their rows to Spark with the query.
+
+Each scan of a file would cost Spark a copy of Hadoop's settings, which takes longer than reading so few rows.
+"""
 
 
 def plan_file_tasks(
@@ -85,9 +88,10 @@ def to_frame(
 ) -> DataFrame:
     """Returns the rows of `scan.pieces`. It is faster to filter the result than to give the scan a condition.
 
-    Spark's own Parquet reader takes local files. Python tasks read the rest, so the session needs neither Delta's nor
-    an object store's JARs. Spark cannot tell these tasks what a query needs. So give the scan only the needed columns,
-    and name the needed replicas. The result may still have rows of other replicas.
+    The driver reads a small table. Of a larger one, Spark's own Parquet reader takes local files. Python tasks read
+    the rest, so the session needs neither Delta's nor an object store's JARs. Spark cannot tell these tasks what a
+    query needs. So give the scan only the needed columns, and name the needed replicas.
+    The result may still have rows of other replicas.
     """
     columns = scan.search.columns
     repeats = scan.repeats
@@ -249,7 +253,16 @@ def _read_files(spark: SparkSession, scan: Scan) -> DataFrame:
     files = scan.files
     if not files:
         return create_frame(spark, search.schema.empty_table(), _format_ddl(search))
-    for folder in stored.list_folders(search.table, scan.output):
+    is_small = (
+        sum(file.row_count or _FEW_ROWS for file in files) <= _MAX_SENT_ROWS
+        and sum(file.size_bytes for file in files) <= _MAX_SENT_BYTES
+    )
+    if is_small:
+        return create_frame(spark, scan.read().combine_chunks(), _format_ddl(search)).coalesce(1)
+    folders = stored.list_folders(search.table, scan.output)
+    if search.table.summarises:
+        folders += stored.list_folders(search.table.summarises, scan.output)
+    for folder in folders:
         if not store.is_remote(folder) and all(_is_plain(file, folder) for file in files):
             # Without the scheme, a Hadoop cluster would look in its default file system.
             source = spark.read.schema(_format_ddl(search)).option(
@@ -264,12 +277,6 @@ def _read_files(spark: SparkSession, scan: Scan) -> DataFrame:
             if {RUN, KIND}.isdisjoint(search.columns):
                 return rows.drop(RUN, KIND)
             return _select(rows, search.columns)
-    is_small = (
-        sum(file.row_count or _FEW_ROWS for file in files) <= _MAX_SENT_ROWS
-        and sum(file.size_bytes for file in files) <= _MAX_SENT_BYTES
-    )
-    if is_small:
-        return create_frame(spark, scan.read().combine_chunks(), _format_ddl(search)).coalesce(1)
     return _read_in_tasks(spark, scan)
 
 

@@ -31,5 +31,6 @@ def make_facts(config=None, **rows):
     for table in bronze.TABLES:
         tables.put_rows(table, (in_log | row for row in rows.get(table.name, ())))
     for table in set(TABLES) - {*bronze.TABLES, silver.REPLICA}:
-        tables.put_rows(table, rows.get(table.name, ()))
+        if not table.summarises:
+            tables.put_rows(table, rows.get(table.name, ()))
     return replace(cluster, config=config or Config(), select=tables.select, tables=tables)

@@ -5,8 +5,12 @@ from contextvars import ContextVar
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.applications.ledger.input_summary import INPUTS
 from pipeline.model.query import Span
 from pipeline.registry.detectors import DETECTORS
+from pipeline.silver.offsets.offset_summary import OFFSETS
+from pipeline.silver.producers.partition_summary import PARTITION_TXNS
+from pipeline.silver.summaries import summarise
 from pipeline.stages.applications import write_ledger
 from pipeline.stages.cluster import write_cluster_tables
 from pipeline.stages.coordinators import replay_coordinators
@@ -40,6 +44,7 @@ STAGES = (
     check_deliveries,
 )
 """The stages that write the silver tables."""
+SUMMARIES = {summary.table.summarises: summary for summary in (PARTITION_TXNS, OFFSETS, INPUTS)}
 _is_in_stage = ContextVar("is_in_stage", default=False)
 
 
@@ -137,6 +142,8 @@ class Tables(Asker):
     def put_rows(self, table, rows):
         """Sets the rows that queries see. No stage reads them."""
         self.rows[table.name] = pa.Table.from_pylist(list(rows), build_arrow_schema(table))
+        if summary := SUMMARIES.get(table):
+            self.rows[summary.table.name] = pa.table(summarise(self.rows[table.name], summary))
 
     def read(self, table, columns, only=None):
         rows = self[table.name]

@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 from pipeline.model.query import Argument, Query, RowT, Select, Span, format_list
 from pipeline.silver.facts import Facts
 from schemas.applications import (
+    INPUT_SUMMARY,
     TRANSACTION_INPUT,
     TRANSACTION_LEDGER,
     TRANSACTION_OUTPUT,
@@ -58,6 +59,10 @@ _INPUTS = _define_source(
     WHERE choice = 1 OR is_latest""",
 )
 """Only the newest night knows the lag, so its latest commits stay, if need be as carried rows."""
+
+_INPUT_SUMMARY = _define_source(
+    INPUT_SUMMARY, "SELECT *, 1L AS row_count FROM {transaction_input}", transaction_input=_INPUTS
+)
 
 _TRANSACTIONS = _define_source(
     TRANSACTION_LEDGER,
@@ -117,6 +122,7 @@ _OUTPUTS = _define_source(
 
 _SOURCES = {
     TRANSACTION_INPUT.name: _INPUTS,
+    INPUT_SUMMARY.name: _INPUT_SUMMARY,
     TRANSACTION_LEDGER.name: _TRANSACTIONS,
     TRANSACTION_OUTPUT.name: _OUTPUTS,
 }

@@ -12,6 +12,7 @@ from pipeline.model.query import Query, Span
 from pipeline.replay.application import COMMITTER_AGGREGATES, ApplicationIndex, Committer
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC
+from schemas.summaries import count_rows
 
 GROUPS = {"groups": "copy int, group_id string"}
 """The input of a query that is about some groups only."""
@@ -192,27 +193,29 @@ class Profile(NamedTuple):
 
 _SELECT_COMMITS = """
     SELECT *, if(committed_offset <=> first_offset OR is_carried, NULL, ending_batch_size) AS batch_size
-    FROM {transaction_input} WHERE outcome IN ('committed', 'superseded')"""
+    FROM {input_summary} WHERE outcome IN ('committed', 'superseded')"""
 """Only a commit that moved has a `batch_size`. It is above 0 if the commit points at the last record of a batch."""
 
-_SUM_ALIKE_COMMITS = """
+_HAS_UNKNOWN_OWNER = """is_transactional AND NOT ownership <=> 'owned' AND NOT ownership <=> 'unowned'
+    AND is_carried IS NOT TRUE"""
+
+_SUM_ALIKE_COMMITS = f"""
     SELECT copy, group_id, owner_member_id, topic, transactional_id, ownership, owner_process_id, group_protocol,
         producer_id, max(offsets_partition) AS offsets_partition,
         max(record_offset) AS last_record_offset, min(append_ms) AS first_ms, max(append_ms) AS last_ms,
         min(if(is_carried, NULL, record_offset)) AS first_counted_offset,
-        count_if(is_transactional) AS transactional_count,
-        count_if(NOT is_transactional AND record_count > 0) AS plain_move_count,
+        {count_rows("is_transactional")} AS transactional_count,
+        {count_rows("NOT is_transactional AND record_count > 0")} AS plain_move_count,
         bool_or(NOT is_transactional AND count_reason IN ('commits_compacted', 'commits_missing')
             AND is_carried IS NOT TRUE) AS has_lost,
         max(group_member_count) > 0 AS has_members,
-        count_if(is_transactional AND NOT ownership <=> 'owned' AND NOT ownership <=> 'unowned'
-            AND is_carried IS NOT TRUE) AS unknown_owner_count,
+        {count_rows(_HAS_UNKNOWN_OWNER)} AS unknown_owner_count,
         bool_or(is_latest AND committed_offset BETWEEN 0 AND log_start_offset - 1) AS is_overtaken,
-        count(batch_size) AS located_count, count_if(batch_size > 0) AS batch_end_count,
-        count_if(batch_size > 1) AS long_batch_end_count,
+        {count_rows("batch_size IS NOT NULL")} AS located_count, {count_rows("batch_size > 0")} AS batch_end_count,
+        {count_rows("batch_size > 1")} AS long_batch_end_count,
         min(if(batch_size > 1, batch_size, NULL)) AS min_batch_size, max(batch_size) AS max_batch_size,
         min(lag_count) AS min_lag, max(lag_count) AS max_lag, max(aborted_count) AS max_aborted
-    FROM {commits} GROUP BY ALL"""
+    FROM {{commits}} GROUP BY ALL"""
 """Reduces the commits to few rows. All texts are keys, because with a text among the aggregates, Spark would sort."""
 
 _MARK_PRODUCERS = """

@@ -8,6 +8,7 @@ from pyspark.sql import functions as F
 from pipeline.applications.ledger.ranks import Ranking, parse_columns
 from schemas.applications import SHARED_PRODUCER, InputReason, LedgerOutcome, OutputReason
 from schemas.codes import OFFSETS_TOPIC
+from schemas.summaries import count_rows
 
 INPUT_COLUMNS = (
     "copy",
@@ -24,6 +25,7 @@ INPUT_COLUMNS = (
     "lag_count",
     "is_latest",
     "is_carried",
+    "row_count",
 )
 OUTPUT_COLUMNS = (
     "copy",
@@ -44,15 +46,15 @@ _IS_COMMITTED = f"outcome = '{LedgerOutcome.COMMITTED}'"
 
 
 def derive_group_topic(
-    *, transaction_input: DataFrame, transaction_output: DataFrame, replica: DataFrame
+    *, input_summary: DataFrame, transaction_output: DataFrame, replica: DataFrame
 ) -> DataFrame:
     """Returns `silver.group_topic`.
 
     Rows for each partition or topic are few, so one task takes them, which saves planning a shuffle. Rows for each
     producer can be many, if producers are short-lived.
     """
-    inputs = _sum_input_topics(transaction_input)
-    outputs = _sum_output_topics(transaction_input, transaction_output, replica)
+    inputs = _sum_input_topics(input_summary)
+    outputs = _sum_output_topics(input_summary, transaction_output, replica)
     return inputs.unionByName(outputs, allowMissingColumns=True).withColumn(
         "is_exact", F.col("count_reason").isNull()
     )
@@ -70,8 +72,8 @@ def _sum_input_topics(commits: DataFrame) -> DataFrame:
     by_partition = parse_columns(
         "sum(record_count) AS record_count",
         f"if(count({initial}) = count_if({_IS_FIRST}), sum({initial}), NULL) AS initial_count",
-        "count_if(is_transactional) AS transaction_count",
-        "count_if(NOT is_transactional) AS plain_commit_count",
+        f"{count_rows('is_transactional')} AS transaction_count",
+        f"{count_rows('NOT is_transactional')} AS plain_commit_count",
         "min(append_ms) AS first_ms",
         "max(append_ms) AS last_ms",
         f"min(if({_IS_FIRST}, NULL, {_INPUT.rank('count_reason')})) AS reason_rank",
