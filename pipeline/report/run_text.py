@@ -397,10 +397,16 @@ def _list_detectors(
         if state.extent in extents and code not in without:
             by_reason[summary["unmet_needs"].get(code, state.text)].append(code)
     return [
-        (f"{plural(len(codes), 'Detector')} " if with_noun else "")
-        + f"{', '.join(codes)}: {reason}"
+        f"{_name_on_screen(codes) if with_noun else ', '.join(codes)}: {reason}"
         for reason, codes in sorted(by_reason.items())
     ]
+
+
+def _name_on_screen(codes: list[str]) -> str:
+    """Takes the codes of some detectors, and returns the subject of a line about them."""
+    if all(code in _CHECKED_SUBJECTS for code in codes):
+        return ", ".join(_CHECKED_SUBJECTS[code] for code in codes).capitalize()
+    return f"{plural(len(codes), 'Detector')} {', '.join(codes)}"
 
 
 def list_idle_suppressions(summary: Summary) -> Iterator[str]:
