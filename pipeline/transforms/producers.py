@@ -14,6 +14,7 @@ from pipeline.model.query import build_row, format_list
 from pipeline.replay.next_marker import format_next_marker
 from pipeline.silver.producers.sequence_events import find_steps
 from pipeline.silver.producers.sequence_windows import END_SEQUENCE
+from pipeline.silver.stateful import split_groups
 from pipeline.storage.arrow import parse_ddl
 from pipeline.transforms.columns import BATCHES, CONTROL_TYPE
 from pipeline.transforms.groups import Pieces, map_groups_with_state
@@ -79,14 +80,19 @@ def duplicates(batches: DataFrame) -> DataFrame:
     suspects = _add_outcome(_select_suspects(batches), marker_fields=", unbroken_from")
     suspects = suspects.selectExpr("*", f"struct({_OF_DUPLICATE}) AS batch")
     repeats = find_steps(suspects, ["batch"]).where(f"kind IN {format_list(REPEATS)}")
+    # The rows of a log are together already, so this key needs no further shuffle.
     return DUPLICATES.show(
-        map_groups_with_state(repeats, _PRODUCER_KEY, "offset", _list_duplicates, _FOUND)
+        map_groups_with_state(repeats, _LOG, ["producer_id", "offset"], _replay_log, _FOUND)
     )
 
 
-def _list_duplicates(key: tuple[Any, ...], pieces: Pieces) -> Iterator[pa.Table]:
-    """Takes the key and the repeats of one producer, and yields the rows of `_FOUND`."""
-    replica_id, _ = key
+def _replay_log(_: tuple[Any, ...], pieces: Pieces) -> Iterator[pa.Table]:
+    for (replica_id, _producer_id), repeats in split_groups(pieces, _PRODUCER_KEY):
+        yield _list_duplicates(replica_id, repeats)
+
+
+def _list_duplicates(replica_id: int, pieces: Pieces) -> pa.Table:
+    """Takes the repeats of one producer in a log, and returns the rows of `_FOUND`."""
     outcomes = {}
     repeats = {}
     for row in (row for piece in pieces for row in piece.to_pylist()):
@@ -97,7 +103,7 @@ def _list_duplicates(key: tuple[Any, ...], pieces: Pieces) -> Iterator[pa.Table]
     aborted = {(replica_id, offset) for offset, outcome in outcomes.items() if outcome == "ABORT"}
     events = (build_row(SequenceEvent, row) for row in repeats.values())
     found = [_describe(event, repeats[event.offset]) for event in find_duplicates(events, aborted)]
-    yield pa.Table.from_pylist(found, parse_ddl(_FOUND))
+    return pa.Table.from_pylist(found, parse_ddl(_FOUND))
 
 
 def _describe(event: SequenceEvent, batch: dict[str, Any]) -> dict[str, Any]:

@@ -54,18 +54,17 @@ CARRIED = "/* carried */"
 """Marks where a step and the batches that it overlaps can keep further columns."""
 
 SEQUENCE_VIEWS = {
-    "with_epoch": f"""
-        SELECT *,
+    "with_previous": f"""
+        SELECT *, {END_SEQUENCE} AS end_sequence,
             MAX(producer_epoch) OVER ({_PRODUCER} {_BEFORE}) AS previous_epoch,
-            {END_SEQUENCE} AS end_sequence
+            LAST(CASE WHEN NOT is_control THEN
+                STRUCT(last_offset, partition_leader_epoch, producer_epoch, {END_SEQUENCE} AS end_sequence)
+            END) IGNORE NULLS OVER ({_PRODUCER} {_BEFORE}) AS previous
         FROM {{batches}}""",
-    "data_batch": f"""
-        SELECT *,
-            LAG(last_offset) OVER ({_PRODUCER} {_ORDER}) AS previous_offset,
-            LAG(partition_leader_epoch) OVER ({_PRODUCER} {_ORDER}) AS previous_leader_epoch,
-            CASE WHEN producer_epoch = LAG(producer_epoch) OVER ({_PRODUCER} {_ORDER})
-                THEN LAG(end_sequence) OVER ({_PRODUCER} {_ORDER}) END AS previous_end
-        FROM {{with_epoch}} WHERE NOT is_control""",
+    "data_batch": """
+        SELECT *, previous.last_offset AS previous_offset, previous.partition_leader_epoch AS previous_leader_epoch,
+            IF(producer_epoch = previous.producer_epoch, previous.end_sequence, NULL) AS previous_end
+        FROM {with_previous} WHERE NOT is_control""",
     "with_wrap": f"""
         -- Between two batches the nearer way counts. Only 2147483647 wraps to 0, where a producer also starts anew.
         SELECT *,
