@@ -52,8 +52,7 @@ def make_loss_finder(output: str, run_id: str) -> Callable[[Table], str | None]:
             yield from (stored.name_folder(source), "silver/progress")
 
     def find_lost_folder(table: Table) -> str | None:
-        # Figures are computed again, and the large table can take the place of its summary.
-        if table.since > release or table is gold.FIGURE or table.summarises:
+        if table.since > release or table is gold.FIGURE:  # Figures are computed again.
             return None
         if table.history is OneRun.ONLY_NIGHTS and "night" not in summary:
             return None

@@ -74,12 +74,13 @@ class RunTables:
 
     def _find_lost_folder(self, table: Table) -> str | None:
         find = self._memo.compute_once("finder", lambda: make_loss_finder(self.output, self.run_id))
-        return find(table) if table in schemas.TABLES else None
+        return find(table.summarises or table) if table in schemas.TABLES else None
 
     def find_loss(self, table: Table) -> str | None:
         """Looks a table up in `lost`, and also notices if it was created or restored without the rows of this run."""
         if self._is_being_written:
             return None
+        table = table.summarises or table  # The large table can take the place of a lost summary.
         files = stored.list_files(table, self.output, self.run_id)
         if (folder := self._find_lost_folder(table)) or files:
             return folder
@@ -141,6 +142,7 @@ class RunTables:
     ) -> Scan:
         """Does what `scan` does. With `replica_ids`, earlier nights may leave out the rows of other replicas."""
         table = search.table
+        self.require(table)
         if table.summarises is None:
             return self._plan_table(table, search, span, replica_ids)
         # A summary stands for all rows of one run, so it cannot follow the rules by which nights share their rows.
@@ -154,7 +156,6 @@ class RunTables:
         self, table: Table, search: Search, span: Span, replica_ids: Collection[int] | None
     ) -> Scan:
         by_log = table.history
-        self.require(table)
         if span in (Span.PREVIOUS, Span.BEFORE_HOLE):
             return Scan(self.output, search, self._plan_previous(table, span))
         if span is Span.RUN or not isinstance(by_log, ByLog):

@@ -31,11 +31,7 @@ def list_tables(comment):
     patterns = [word for word in re.split(r",[\s#]+", comment) if " " not in word]
     matches = [select_matching(NAMES, pattern) for pattern in patterns]
     assert all(matches), comment
-    names = set().union(*matches)
-    # A large table can take the place of its summary.
-    return names | {
-        table.summarises.name for table in TABLES if table.summarises and table.name in names
-    }
+    return set().union(*matches)
 
 
 STAGES = {
