@@ -201,6 +201,16 @@ def test_regular_transactions_do_not_hide_clocks_that_are_far_apart():
     assert torn.matches.tolist() == list(range(24))
 
 
+@pytest.mark.parametrize(("earlier_epoch", "is_untimed"), [(0, True), (2, False)])
+def test_an_abort_with_a_forgotten_coordinator_epoch_shows_no_clock(earlier_epoch, is_untimed):
+    """The last transaction lost its marker. Minutes later, an operator aborted it on the next leader."""
+    coordinator = {"prepare_leader_epoch": earlier_epoch, "complete_leader_epoch": earlier_epoch}
+    txns = [*make_txns((0, 230), 80, **coordinator), txn(75_000, 75_001, ABORT, **coordinator)]
+    markers = make_markers((30, 280), coordinator_epoch=earlier_epoch)
+    alignment = align([*markers, marker(300_000, ABORT, leader_epoch=2)], txns)
+    assert alignment.is_untimed.tolist() == [False, False, is_untimed]
+
+
 def test_version_2_is_matched_by_time_at_the_last_epoch():
     txns = make_txns((0, 5_000), transaction_version=2, prepare_epoch=32767)
     assert match(make_markers((10, 5_010), producer_epoch=32767), txns) == [0, 1]

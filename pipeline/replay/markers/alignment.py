@@ -382,6 +382,7 @@ class Alignment:
         is_wanted &= is_by_time & ~is_timely & ~self.is_ambiguous
         if not is_wanted.any():
             return
+        is_wanted &= ~self._find_stale_aborts(is_wanted)
         index = TimeIndex(markers, self.expected, self.skew_ms)
         for group in group_row_numbers(*markers.get_clocks()):
             timely_count = int(is_timely[group].sum())
@@ -402,6 +403,21 @@ class Alignment:
             if is_wanted[group].any():
                 self.matches[group] = -1
                 self.is_untimed[group] = True
+
+    def _find_stale_aborts(self, among: Mask) -> Mask:
+        """Flags the ABORTs with a lower coordinator epoch than an earlier marker of their producer.
+
+        No clock makes such a marker that of a later transaction. An operator's tool writes it if the leader has
+        forgotten the producer's coordinator epoch (Kafka: `TransactionsCommand`).
+        """
+        markers = self.markers
+        involved = np.flatnonzero(np.isin(markers.producer_id, markers.producer_id[among]))
+        involved = involved[markers.coordinator_epoch[involved] != NONE]
+        is_stale = np.zeros_like(among)
+        for group in group_row_numbers(markers.producer_id[involved]):
+            epochs = markers.coordinator_epoch[involved[group]]
+            is_stale[involved[group]] = epochs < np.maximum.accumulate(epochs)
+        return np.asarray(is_stale & (markers.type == ABORT))
 
     def _list_unmarked(self) -> Longs:
         """Returns the decided transactions of version 0 and 1 that have no marker of their outcome."""
