@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
 from pipeline.coverage import report
 from pipeline.coverage.doubts import Doubt
+from pipeline.detect import hanging_transaction
 from pipeline.detect.common.detector import Need
 from pipeline.inputs.inventory import EXPORT
 from pipeline.model.detector_state import DetectorState, Extent
+from pipeline.model.finding import Finding
 from pipeline.registry.detectors import BY_CODE, DETECTORS
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -48,8 +51,15 @@ def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
     return result
 
 
-def list_doubts(facts: Facts) -> list[Doubt]:
-    """Returns the reasons why the verdict cannot be `passed`, even if nothing is found."""
+def list_doubts(facts: Facts, findings: Iterable[Finding] = ()) -> list[Doubt]:
+    """Returns the reasons why the verdict cannot be `passed`, even if nothing is found.
+
+    `findings` are those of the run, with their statuses. A hang from an earlier run can settle a doubt of this one.
+    """
+    hangs = [
+        row for row in findings if (row.code, row.status) == (hanging_transaction.CODE, "open")
+    ]
+    facts = replace(facts, earlier_findings=hangs)
     in_order = (BY_CODE[code] for code in sorted(BY_CODE))
     return report.list_doubts(
         facts, [doubt for detector in in_order for doubt in detector.coverage.list_doubts(facts)]

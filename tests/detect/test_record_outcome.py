@@ -4,7 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect.hangs.advice import OUTCOME_UNKNOWN, STOP_BEFORE_ABORT, STOP_PRODUCER
+from pipeline.registry.extents import list_doubts
 from tests.detect.small import OTHER, STATE_TOPIC, TAGS, TOPIC, start
 from tests.support import builders, harness, log_layout
 from tests.support.archives import unpack_archive
@@ -466,3 +468,22 @@ def test_an_abort_after_a_lost_commit_is_reported_although_no_hang_was_proven(
         (5, 7, "lost")
     ]
     assert {row.status for row in second.findings if row.topic == "tolls"} == {"resolved"}
+
+
+@shared_fixture
+def may_hang_after_compaction(root):
+    """The partitions in which the second night doubts a transaction: by itself, and after the first night."""
+    nights = [read_fault("lost-commit-old-protocol", root, f"night-{number}") for number in (1, 2)]
+    _, second = follow(*nights, codes={"hanging_transaction"})
+    return [
+        [
+            doubt.partitions
+            for doubt in list_doubts(nights[1], findings)
+            if doubt.kind is DoubtKind.MAY_HANG
+        ]
+        for findings in ([], second.findings)
+    ]
+
+
+def test_a_hang_that_an_earlier_night_has_proven_is_no_doubt(may_hang_after_compaction):
+    assert may_hang_after_compaction == [[{("tickets", 1)}], []]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from pipeline.applications.detectors import declared_application
 from pipeline.coverage.doubts import Doubt, store_doubts
@@ -31,7 +31,7 @@ def describe_run(
     run: ActiveRun,
     origin: Origin,
     unmet_needs: dict[str, str | None],
-    findings: Iterable[Finding] = (),
+    findings: Sequence[Finding] = (),
 ) -> RunFacts:
     """Says what the run read and what it could check. `unmet_needs` says why each detector did not run, if so."""
     facts = run.to_facts()
@@ -41,7 +41,7 @@ def describe_run(
     doubts = store_doubts(
         [
             *list_lost_logs(run, origin),
-            *extents.list_doubts(facts),
+            *extents.list_doubts(facts, findings),
             *_list_night_doubts(run, accepted),
         ]
     )
