@@ -32,6 +32,9 @@ _BEFORE = f"{_ORDER} ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING"
 _SO_FAR = f"{_ORDER} ROWS BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW"
 _WHOLE = f"{_ORDER} ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING"
 _EPOCH = f"{_PRODUCER}, producer_epoch"
+_REPEAT_SIZE = """IF(step IN ('back', 'epoch_regressed') AND last_sequence IS NOT NULL,
+    SHIFTLEFT(1L, 4 * LENGTH(HEX(GREATEST(last_sequence - first_sequence, 0)))), NULL)"""
+"""For a batch that may repeat others: the number of its records, rounded up to 16, 256, 4096 and so on."""
 
 END_SEQUENCE = (
     f"CASE WHEN base_sequence >= 0 THEN (last_offset - base_offset + base_sequence) % {_WRAP} END"
@@ -114,7 +117,8 @@ SEQUENCE_VIEWS = {
                 OVER ({_EPOCH} {_SO_FAR}) AS life,
             MAX(first_sequence = 0 AND base_offset >= history_start_offset)
                 OVER ({_EPOCH} {_BEFORE}) AS has_first_batch,
-            GREATEST(MAX(last_sequence - first_sequence + 1) OVER ({_EPOCH} {_WHOLE}), 1) AS block_size
+            CEIL(AVG(last_sequence - first_sequence + 1) OVER ({_EPOCH} {_WHOLE})) AS mean_size,
+            COLLECT_SET({_REPEAT_SIZE}) OVER ({_EPOCH} {_WHOLE}) AS repeat_sizes
         FROM {{with_step}}""",
     "with_original": f"""
         -- A batch that came again many times is compared with its first copy only.
@@ -122,27 +126,37 @@ SEQUENCE_VIEWS = {
             base_offset = MIN(IF(base_offset >= history_start_offset AND NOT is_offsets, base_offset, NULL))
                 OVER ({_EPOCH}, life, first_sequence, last_sequence) AS is_original
         FROM {{with_life}}""",
+    "with_places": f"""
+        -- Without blocks of sequences, the comparison would be quadratic. A step is placed in the block in which it
+        -- begins, and an original in each block in which an overlapping step can begin. Small steps get small blocks,
+        -- which hold few originals. No block is smaller than the mean batch, so most originals are in few blocks.
+        SELECT *, IF({_REPEAT_SIZE} IS NULL, NULL, GREATEST({_REPEAT_SIZE}, mean_size)) AS own_size,
+            FLATTEN(TRANSFORM(
+                ARRAY_DISTINCT(TRANSFORM(repeat_sizes, size -> GREATEST(size, mean_size))),
+                size -> TRANSFORM(
+                    SEQUENCE((first_sequence - size + 1) DIV size, last_sequence DIV size),
+                    block -> STRUCT(size AS size, block AS block, 0 AS is_step)
+                )
+            )) AS places
+        FROM {{with_original}}""",
     "in_block": """
-        -- An original gets a row in each block of sequences in which an overlapping batch can begin. Without blocks,
-        -- the comparison would be quadratic. An irregular batch gets one more row, whose `original_block` is null.
-        SELECT *, COALESCE(original_block, first_sequence DIV block_size) AS block,
-            INT(original_block IS NULL) AS is_step
-        FROM {with_original} LATERAL VIEW EXPLODE(CONCAT(
-            IF(is_original AND last_sequence IS NOT NULL,
-                SEQUENCE((first_sequence - block_size + 1) DIV block_size, last_sequence DIV block_size), ARRAY()),
-            IF(step IS NULL, ARRAY(), ARRAY(NULL))
-        )) AS original_block""",
+        SELECT * FROM {with_places} LATERAL VIEW INLINE(CONCAT(
+            IF(is_original AND last_sequence IS NOT NULL, places, ARRAY()),
+            IF(step IS NULL, ARRAY(),
+                ARRAY(STRUCT(own_size AS size, first_sequence DIV own_size AS block, 1 AS is_step)))
+        )) AS block_size, block, is_step""",
     "with_block": f"""
         -- The frame of a step has the originals of its block, and that of an original is empty.
         -- A join would do the same, but Spark would plan and compute all the windows above for each of its sides.
         SELECT *,
             COLLECT_LIST(STRUCT(base_offset, first_sequence, last_sequence {CARRIED})) OVER (
-                {_EPOCH}, life, block ORDER BY is_step RANGE BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
+                {_EPOCH}, life, block_size, block
+                ORDER BY is_step RANGE BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
             ) AS originals
         FROM {{in_block}}""",
     "compared": """
         SELECT *,
-            FILTER(originals, earlier -> step IN ('back', 'epoch_regressed') AND earlier.base_offset < base_offset
+            FILTER(originals, earlier -> earlier.base_offset < base_offset
                 AND earlier.first_sequence <= last_sequence AND earlier.last_sequence >= first_sequence) AS overlapped
         FROM {with_block} WHERE is_step = 1""",
     "with_repeat": """
