@@ -126,3 +126,20 @@ def test_a_late_time_accuses_no_marker_that_was_written_during_the_copy(
     alarms_of_early_coordinator,
 ):
     assert alarms_of_early_coordinator == set()
+
+
+@shared_fixture
+def rating_with_end_of_copy(root, version):
+    """Healthy logs. The coordinator is copied two minutes before the partition, and the user gives that later time."""
+    logs = start(1)
+    for number in range(20):
+        logs.transaction(5_000 * number, epoch=number if version == 2 else 0, version=version)
+    del logs.states[-3:]
+    for at in range(100_000, 220_000, 10_000):
+        logs.write(at, at, transactional=False, log_append_time=True)
+    return rate_running_copy(root, logs, 210_000)
+
+
+@pytest.mark.parametrize("version", [0, 2])
+def test_the_end_of_a_slow_copy_accuses_no_marker(rating_with_end_of_copy):
+    assert rating_with_end_of_copy == "clean"

@@ -147,6 +147,9 @@ def list_untimed(facts: Facts) -> Iterator[Doubt]:
     differences = find_clock_differences(facts).values()
     largest = max(differences, key=attrgetter("sufficient_skew_ms"), default=None)
     ending = f": {largest.describe()}. {largest.advise()}" if largest else f". {_MEASURE}"
+    is_fetched = all(log_dir.fetch for log_dir in facts.plan.log_dirs)
+    if facts.config.copy_started_ms is not None and not is_fetched:
+        ending += ". If you gave --copy-started, check that first: a time that is too late has the same effect"
     for topic, rows in sorted(group_rows(untimed, attrgetter("topic")).items()):
         count = sum(row.marker_count for row in rows)
         yield Doubt(

@@ -90,11 +90,11 @@ def _find_copied_ms(
 ) -> int:
     """Returns a time after which a coordinator's log was copied, as far as that holds on the clock of a partition.
 
-    If that clock is behind the given start of the copy, a marker that was written during the copy looks older. A fetch
-    and a checkpoint show the order of the two logs.
+    If that clock is behind, or the given start of the copy is too late, a marker that was written during the copy looks
+    older. Only a fetch, a checkpoint or an earlier copy shows the order of the two logs.
     """
     is_ordered = log.follows_noted_ends or log.quiet_since_ms is not None
-    if is_ordered or log.has_clock_reached(coordinator.copied_ms):
+    if is_ordered:
         return coordinator.copied_ms
     return min(coordinator.copied_ms, log.find_renewed_ms(tolerances))
 
