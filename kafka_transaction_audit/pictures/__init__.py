@@ -81,7 +81,8 @@ def draw_coordinator(
     source: Run | Logs, transactional_id: str | None = None, *, copy: int | None = None
 ) -> Figure:
     """Draws the coordinator's states and transitions with their counts and times, for all ids or for one."""
-    return _open(source, copy).draw_coordinator(transactional_id)
+    name = None if transactional_id is None else str(transactional_id)
+    return _open(source, copy).draw_coordinator(name)
 
 
 def draw_partition(
@@ -123,7 +124,7 @@ def draw_group(
     if offset is not None:
         offset = _parse_number(offset, "offset")
         focus = Mark(f"offset {offset}", OFFSETS_TOPIC, offset, is_fault=False)
-    return _open(source, copy, focus).draw_group(group_id)
+    return _open(source, copy, focus).draw_group(str(group_id))
 
 
 def _open(source: Run | Logs, copy: int | None, focus: Mark | None = None) -> Drawer:

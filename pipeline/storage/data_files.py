@@ -98,7 +98,8 @@ def _explain_damage(file: DataFile) -> Iterator[None]:
         cause = "it is missing" if isinstance(error, FileNotFoundError) else str(error)[:200]
         raise StorageError(
             sanitise(
-                f"{file.address} cannot be read ({cause}). Restore the file, or run the audit again"
+                f"{file.address} cannot be read ({cause}). Restore the file, or run the audit again. "
+                "An incremental audit then needs --read-all"
             )
         ) from error
 
