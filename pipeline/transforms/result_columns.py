@@ -247,7 +247,8 @@ OPEN_TRANSACTIONS = Layout(
 
 ZOMBIE_WRITES = Layout(
     "zombie_writes",
-    "Each write of a producer or coordinator that had been fenced.",
+    "Each write of a producer or coordinator that had been fenced. A batch that is not transactional counts only if "
+    "a higher epoch precedes it in its partition.",
     (
         COPY,
         TOPIC,
