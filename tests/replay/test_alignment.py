@@ -211,6 +211,17 @@ def test_an_abort_with_a_forgotten_coordinator_epoch_shows_no_clock(earlier_epoc
     assert alignment.is_untimed.tolist() == [False, False, is_untimed]
 
 
+@pytest.mark.parametrize(("unmarked_ms", "is_shifted"), [(50_000, True), (200_000, False)])
+def test_old_markers_show_a_clock_only_if_their_order_allows_it(unmarked_ms, is_shifted):
+    """The first three precede the coordinator's history. By chance, their pauses are those of later transactions."""
+    times = (100_000, 107_000, 120_000)
+    markers = [*make_markers(times, -99_990), *make_markers(times, 10, leader_epoch=1)]
+    txns = make_txns(sorted((*times, unmarked_ms)))
+    is_old = np.arange(6) < 3
+    alignment = align(markers, txns, is_evidence=~is_old, may_precede=is_old)
+    assert alignment.is_shifted.tolist() == [is_shifted] * 3 + [False] * 3
+
+
 def test_version_2_is_matched_by_time_at_the_last_epoch():
     txns = make_txns((0, 5_000), transaction_version=2, prepare_epoch=32767)
     assert match(make_markers((10, 5_010), producer_epoch=32767), txns) == [0, 1]

@@ -383,6 +383,7 @@ class Alignment:
         if not is_wanted.any():
             return
         is_wanted &= ~self._find_stale_aborts(is_wanted)
+        is_wanted &= is_evidence | self._fits_in_order(unmarked, is_timely)
         index = TimeIndex(markers, self.expected, self.skew_ms)
         for group in group_row_numbers(*markers.get_clocks()):
             timely_count = int(is_timely[group].sum())
@@ -403,6 +404,25 @@ class Alignment:
             if is_wanted[group].any():
                 self.matches[group] = -1
                 self.is_untimed[group] = True
+
+    def _fits_in_order(self, unmarked: Longs, is_timely: Mask) -> Mask:
+        """Flags the markers that can belong to an unmarked transaction by the order of the two logs.
+
+        That transaction has to lie between those of the producer's nearest markers whose clocks are shown to agree.
+        """
+        markers, expected = self.markers, self.expected
+        is_firm = is_timely & (self.originals < 0)
+        for group in group_row_numbers(*markers.get_clocks()):
+            is_firm[group] &= is_firm[group].sum() >= MIN_VOTERS
+        offsets = take_or_none(expected.prepare_offset, self.matches)
+        before = np.where(is_firm, offsets, -1)
+        after = np.where(is_firm, offsets, OPEN_END)
+        for group in group_row_numbers(markers.producer_id):
+            before[group] = np.maximum.accumulate(before[group])
+            after[group[::-1]] = np.minimum.accumulate(after[group[::-1]])
+        by_order = GroupedValues(expected.get_keys(unmarked), expected.prepare_offset[unmarked])
+        keys = markers.get_keys(np.arange(len(offsets)))
+        return by_order.find(keys, before, "right") < by_order.find(keys, after, "left")
 
     def _find_stale_aborts(self, among: Mask) -> Mask:
         """Flags the ABORTs with a lower coordinator epoch than an earlier marker of their producer.
