@@ -121,3 +121,9 @@ def hanging_output(spark, tmp_path_factory):
 def shared_values(request, tmp_path_factory):
     """The values of a module's shared fixtures, for all of its tests that were selected."""
     return build_values(request, tmp_path_factory)
+
+
+@pytest.fixture
+def scanned_by_spark(monkeypatch):
+    """Has Spark read even a small table from its files, as it does a large one."""
+    monkeypatch.setattr("pipeline.tables.spark_reader._MAX_SENT_ROWS", 0)

@@ -28,7 +28,7 @@ from tests.support import stored_output
 from tests.support.recordings import recording
 from tests.support.stored_output import COORDINATOR, PARTITION_HISTORY
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("scanned_by_spark")]
 
 RUN = "tuesday"
 TABLES = (bronze.ENTRY, COORDINATOR, PARTITION_HISTORY, gold.FINDING, gold.RUN)

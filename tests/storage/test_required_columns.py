@@ -41,6 +41,6 @@ def test_the_first_null_begins_a_new_file_and_optimize_joins_both(output):
     assert set(RunTables(output, "r").read(LSO)[COLUMN].to_pylist()) == VALUES
 
 
-def test_spark_reads_both_files(spark, output):
+def test_spark_reads_both_files(spark, output, scanned_by_spark):
     rows = to_frame(spark, RunTables(output, "r").scan(LSO)).collect()
     assert {row[COLUMN] for row in rows} == VALUES

@@ -28,7 +28,7 @@ from schemas.table import ByLog, Column
 from tests.storage.released import RELEASES, RUNS, SERIES, unpack
 from tests.support.stored_output import write_table
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("scanned_by_spark")]
 
 NEWEST = RUNS[-1]
 STORED = [table for table in schemas.TABLES if table.since <= (1, 2)]

@@ -15,7 +15,7 @@ from pipeline.tables.spark_reader import make_local_frame, to_frame
 from schemas.table import Column, OneRun, Table
 from tests.spark.audits import kill_at
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("scanned_by_spark")]
 THING = Table(
     "gold",
     "thing",
