@@ -1029,6 +1029,7 @@ TABLES = (
     *truncations.TABLES,
     *groups.TABLES,
     *applications.TABLES,
+    applications.INPUT_SUMMARY,
     *streams.TABLES,
     *cluster.TABLES,
 )

@@ -42,7 +42,7 @@ def write_ledger(run: ActiveRun, begin_stage: Callable[[str], None]) -> None:
     """Needs `silver.committed_offset` and the tables of the producers. Without any commit, it starts no Spark job."""
     addresses = list(run.select(COMMITTED_PARTITIONS))
     if not addresses:
-        run.write_empty(*applications.TABLES)
+        run.write_empty(*applications.TABLES, INPUT_SUMMARY)
         return
     begin_stage(STAGE)
     logs = describe_logs(run.to_facts())
