@@ -46,8 +46,6 @@ _OF_ALL_PARTS = {
 }
 """These columns are aggregated over the commits of all groups and over the outputs."""
 _OUTCOME_RANK = f"{_OUTCOMES.rank('outcome')} AS outcome_rank"
-_ID_HASH = "if(transactional_id IS NULL, NULL, xxhash64(transactional_id)) AS id_hash"
-"""It stands for the id until the rows are added up. With a text among the aggregates, Spark would sort."""
 
 
 def derive_transaction_ledger(
@@ -91,9 +89,9 @@ def derive_transaction_ledger(
         f"{_INPUT.name('least(input_rank, unread_rank)')} AS input_reason",
         _OUTPUT.name(f"least({', '.join(output_ranks)})") + " AS output_reason",
     )
-    ledger = explained.selectExpr(
+    return explained.selectExpr(
         "*",
-        "if(group_id IS NULL, output_id_hash, input_id_hash) AS id_hash",
+        "if(group_id IS NULL, output_id, input_id) AS transactional_id",
         "if(transaction_key >= 0, transaction_key, NULL) AS transaction_offset",
         f"""CASE WHEN transaction_key >= 0 THEN '{Link.COORDINATOR}' WHEN transaction_key < 0 THEN '{Link.EPOCH}'
             ELSE '{Link.UNKNOWN}' END AS link""",
@@ -102,13 +100,6 @@ def derive_transaction_ledger(
         "if(output_reason IS NULL, found_output_records, NULL) AS output_records",
         "input_reason IS NULL AND output_reason IS NULL AS is_exact",
     )
-    return ledger.join(_list_ids(transaction_input, transaction_output), "id_hash", "left")
-
-
-def _list_ids(commits: DataFrame, outputs: DataFrame) -> DataFrame:
-    """Returns each transactional id with its hash."""
-    ids = commits.select("transactional_id").union(outputs.select("transactional_id"))
-    return ids.distinct().selectExpr("*", _ID_HASH)
 
 
 def _sum_inputs(commits: DataFrame) -> DataFrame:
@@ -120,7 +111,7 @@ def _sum_inputs(commits: DataFrame) -> DataFrame:
             for name, function in _OF_ALL_PARTS.items()
         ),
         f"int(count(*) {of_transaction}) AS group_count",
-        "max(id_hash) AS input_id_hash",
+        "max(transactional_id) AS input_id",
         "min(record_offset) AS record_offset",
         "min(append_ms) AS append_ms",
         "count(*) AS range_count",
@@ -137,7 +128,6 @@ def _sum_inputs(commits: DataFrame) -> DataFrame:
         .selectExpr(
             "*",
             _OUTCOME_RANK,
-            _ID_HASH,
             "if(transaction_key IS NULL, marker_offset, NULL) AS unlinked_marker",
         )
         .repartition(*_TRANSACTION)  # One shuffle serves the aggregate, the window and the join.
@@ -152,7 +142,7 @@ def _sum_outputs(outputs: DataFrame) -> DataFrame:
     is_cut = f"{is_offsets} AND count_reason = '{OutputReason.HISTORY_CUT}'"
     sums = parse_columns(
         *(f"{function}({name}) AS output_{name}" for name, function in _OF_ALL_PARTS.items()),
-        "max(id_hash) AS output_id_hash",
+        "max(transactional_id) AS output_id",
         "sum(record_count) AS found_output_records",
         f"min(if({is_offsets}, NULL, {_OUTPUT.rank('count_reason')})) AS output_rank",
         f"""min(coalesce({_INPUT.rank_if(is_cut, InputReason.COMMITS_COMPACTED)},
@@ -160,7 +150,7 @@ def _sum_outputs(outputs: DataFrame) -> DataFrame:
     )
     return (
         outputs.where("transaction_key IS NOT NULL")
-        .selectExpr("*", _OUTCOME_RANK, _ID_HASH)
+        .selectExpr("*", _OUTCOME_RANK)
         .repartition(
             *_TRANSACTION
         )  # Nearly every row of a file has its own key, so combining them first gains nothing.
