@@ -3,6 +3,7 @@
 import random
 import re
 from contextlib import closing
+from itertools import product
 from pathlib import Path
 from shutil import rmtree
 
@@ -32,15 +33,16 @@ from schemas.applications import INPUT_SUMMARY, TRANSACTION_INPUT, TRANSACTION_O
 from tests.support.harness_tables import SUMMARIES
 
 BY_GROUP = Summary(INPUT_SUMMARY, ["group_id"], lambda _: [], ["append_ms"], sums=["record_count"])
-SUBJECT_COUNT = 400
+SUBJECT_COUNT = 1200
 ROWS_PER_SUBJECT = 30
 VALUES_BY_TYPE = {
     "boolean": [True, True, False],
-    "int": [0, 1, 2],
+    "int": [0, 1, 2, 3],
     "long": [-1, 0, 1, 2, 3],
     "string": ["a", "b"],
 }
 VALUES_BY_NAME = {
+    "copy": [0, 1],
     "outcome": ["committed", "committed", "materialised", "materialised", "superseded", "deleted"],
     "count_reason": ["first_commit", "commits_compacted", "rewind"],
     "ownership": ["owned", "unowned", "unknown"],
@@ -95,14 +97,15 @@ def make_rows(table):
         if column.type in VALUES_BY_TYPE
     }
     for subject in range(SUBJECT_COUNT):
+        choices["group_id"] = [f"billing-{subject}", f"shipping-{subject}"]
+        choices["replica_id"] = [2 * subject, 2 * subject + 1]
         usual = {name: chance.choice(values) for name, values in choices.items()}
         usual["is_latest"] = False
-        place = {"copy": 0, "replica_id": subject, "group_id": f"group-{subject}"}
-        if table is silver.PARTITION_TXN:
-            place |= {"topic": "a", "partition": subject}
         for offset in chance.sample(range(ROWS_PER_SUBJECT), ROWS_PER_SUBJECT):
             name = chance.choice(list(choices))
-            row = usual | {name: chance.choice(choices[name]), "record_offset": offset} | place
+            row = usual | {name: chance.choice(choices[name]), "record_offset": offset}
+            if table is silver.PARTITION_TXN:  # A replica is of one partition in one copy.
+                row |= {"copy": 0, "topic": "a", "partition": row["replica_id"]}
             yield row if row["is_latest"] else row | {"lag_count": None}
 
 
@@ -114,8 +117,11 @@ def store(output, run_id, table, rows):
 def output(tmp_path_factory):
     """Two runs with the same large tables. Only the run `new` has summaries."""
     output = str(tmp_path_factory.mktemp("summaries"))
-    log = {"copy": 0, "is_replayed": True, "log_end_offset": 9, "read_until_ms": 0}
-    logs = [log | {"topic": topic, "partition": number} for topic in "ab" for number in range(3)]
+    log = {"is_replayed": True, "log_end_offset": 9, "read_until_ms": 0}
+    logs = [
+        log | {"copy": copy, "topic": topic, "partition": number}
+        for copy, topic, number in product(range(2), "ab", range(4))
+    ]
     tables = {table: to_table(table, make_rows(table)) for table in SUMMARIES}
     for table, summary in SUMMARIES.items():
         kept = summarise(tables[table], summary)
