@@ -10,8 +10,9 @@ from __future__ import annotations
 
 import hashlib
 import json
+import posixpath
 from collections.abc import Collection
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any, NamedTuple
 
 from pydantic import TypeAdapter
@@ -23,7 +24,7 @@ from pipeline.model.version import VERSION
 from pipeline.run.steps import step_settings
 from pipeline.run.steps.run_state import RunState, decode_state, encode_state, list_fields
 from pipeline.settings.config import Config
-from pipeline.storage import store, unfinished
+from pipeline.storage import commits, store, unfinished
 from pipeline.tables import stored
 from schemas import bronze, silver
 from schemas.table import Table
@@ -64,6 +65,7 @@ class StepRecord:
         rows: The number of the run's rows in each table that this step or an earlier one wrote.
         settings: See `step_settings.dump_settings`.
         withheld: The settings that `detect` has to be given again.
+        summary_checksums: For each summary table, the checksum of the names of the run's files.
     """
 
     origin: Origin
@@ -72,6 +74,7 @@ class StepRecord:
     rows: dict[str, int]
     settings: dict[str, Any]
     withheld: list[str]
+    summary_checksums: dict[str, str] = field(default_factory=dict)
 
 
 class Handover(NamedTuple):
@@ -120,7 +123,12 @@ def write_record(step: str, record: StepRecord, output: str) -> StepRecord:
     """Stores that a step is complete. Returns its record, to which the rows of its tables are added."""
     run_id = record.origin.run_id
     rows = {table.full_name: _count_rows(table, output, run_id) for table in TABLES[step]}
-    record = replace(record, rows=record.rows | rows)
+    summary_checksums = {
+        table.full_name: _compute_files_checksum(table, output, run_id)
+        for table in TABLES[step]
+        if table.summarises
+    }
+    record = replace(record, rows=record.rows | rows, summary_checksums=summary_checksums)
     values = _describe_format() | {"step": step} | asdict(record)
     text = json.dumps(values | {"checksum": _compute_checksum(json.dumps(values).encode())})
     store.write_bytes(store.join(output, FOLDER, run_id, f"{step}.json"), text.encode())
@@ -174,6 +182,8 @@ def find_ingested_run(own: Config) -> str:
 def take_over(own: Config, options: Collection[str] | None = None) -> Handover:
     """Finds the step before `own.stage`, and checks that its run can be continued. The caller holds the lock.
 
+    If a summary table was changed since `replay`, the run's rows are removed from it.
+
     Args:
         own: The settings that the step was called with. Without a run id, they mean the run whose ingest began last.
         options: See `step_settings.select_given`.
@@ -190,6 +200,7 @@ def take_over(own: Config, options: Collection[str] | None = None) -> Handover:
         record = _read_record("replay", output, run_id)
     _check_state(record, output)
     _check_rows(record, output)
+    _remove_changed_summaries(record, output)
     try:
         earlier = step_settings.load_settings(record.settings, own)
     except ValueError:
@@ -294,12 +305,31 @@ def _check_rows(record: StepRecord, output: str) -> None:
     run_id = record.origin.run_id
     for step, tables in TABLES.items():
         for table in tables:
-            count = record.rows.get(table.full_name)
+            count = None if table.summarises else record.rows.get(table.full_name)
             if count is not None and count != (stored_count := _count_rows(table, output, run_id)):
                 raise OutputChanged(
                     f"{table.full_name} has {stored_count:,} rows of run {run_id}, "
                     f"but {step} wrote {count:,}. Restore the table, or repeat {step}."
                 )
+
+
+def _remove_changed_summaries(record: StepRecord, output: str) -> None:
+    """Removes the run from each summary that has other files than `replay` wrote. Its large table is then read instead.
+
+    Counting would not do, because the summaries of different inputs often have the same number of rows.
+    """
+    run_id = record.origin.run_id
+    for table in TABLES["replay"]:
+        checksum = record.summary_checksums.get(table.full_name)
+        if checksum is not None and checksum != _compute_files_checksum(table, output, run_id):
+            commits.remove_runs(stored.locate(table, output), [run_id])
+
+
+def _compute_files_checksum(table: Table, output: str, run_id: str) -> str:
+    """Returns a checksum of the run's files in a table. Their names are unique, and stay if the output is moved."""
+    files = stored.list_files(table, output, run_id)
+    names = sorted((posixpath.basename(file.address), file.live_count) for file in files)
+    return _compute_checksum(json.dumps(names).encode())
 
 
 def _count_rows(table: Table, output: str, run_id: str) -> int:

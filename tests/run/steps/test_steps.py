@@ -190,6 +190,23 @@ def test_deleted_rows_are_noticed(replayed, capsys):
     assert has_parts(read_message(capsys), "bronze ... ingest")
 
 
+def test_the_summary_of_another_attempt_is_not_used(outputs, replayed):
+    """Such a summary often has the same number of rows."""
+    rows = stored.read_small_table(silver.PARTITION_SUMMARY, str(replayed))
+    others = [tuple((row | {"is_open": False, "record_count": 0}).values()) for row in rows]
+    stored.replace_rows(others, silver.PARTITION_SUMMARY, str(replayed), RUN)
+    assert run_step("detect", replayed) == 1
+    assert_same_run(replayed, outputs / "whole")
+
+
+def test_a_moved_summary_is_kept_and_a_removed_one_is_not_needed(replayed):
+    own = Config(stage="detect", output=str(replayed))
+    handover.take_over(own, ())
+    assert stored.list_runs(silver.PARTITION_SUMMARY, own.output) == {RUN}
+    shutil.rmtree(stored.locate(silver.PARTITION_SUMMARY, own.output))
+    assert handover.take_over(own, ()).record.origin.run_id == RUN
+
+
 @pytest.mark.parametrize(
     ("file", "content", "code", "words"),
     [
