@@ -23,7 +23,7 @@ DUMP_DEEPLY = "If the input is a dump, make it again with --deep-iteration."
 _SUBJECT = "the transaction"
 _BY_COORDINATOR = frozenset({"client", "late_request", "timeout", "fence"})
 _WITHOUT_DECISION = {
-    MarkerAlignment.NOT_COPIED: f"Its partition of {TXN_TOPIC} is not in the copy.",
+    MarkerAlignment.NOT_COPIED: f"The copy lacks all or part of its partition of {TXN_TOPIC}.",
     MarkerAlignment.CONTEXT: "The logs are not complete that far back.",
     MarkerAlignment.IN_FLIGHT: "The copy of the coordinator's log ends before that marker.",
 }

@@ -222,8 +222,8 @@ def describe_open(copy: CopyTables, partition_txn: Row) -> str:
     elif transaction is None:
         reason = f" ({partition_txn['reason']})" if partition_txn["reason"] else ""
         is_missing = judgement == TxnJudgement.OWNER_NOT_COPIED
-        why = f", because its partition of {TXN_TOPIC} is not in the copy" if is_missing else reason
-        sentences.append(f"No deadline is known{why}.")
+        lack = f", because the copy lacks all or part of its partition of {TXN_TOPIC}"
+        sentences.append(f"No deadline is known{lack if is_missing else reason}.")
     if copy.partitions[partition_txn["topic"], partition_txn["partition"]]["is_damaged"]:
         sentences.append("The log is damaged, so its marker may be among the unreadable bytes.")
     return " ".join(sentences)
