@@ -126,6 +126,23 @@ class FatedCluster(Model):
         written = self._markers.get((txn.transactional_id, name[0]), outcome)
         return written is None or super().write_marker(name, txn, written, coordinator_epoch, epoch)
 
+    def links_clocks_of_hang(self, night: int) -> bool:
+        """Whether a marker links the leader that took the batch of `hang` with its coordinator in a night."""
+        txn, entries = self.transactions["hang"], self.partitions["hang", 0].entries
+        batch = next(entry for entry in entries if entry.producer_id == txn.producer_id)
+        until_ms = to_ms(NIGHT_S * (night + 1))
+        epoch = max(entry.leader_epoch for entry in txn.home.entries if entry.true_ms < until_ms)
+        producer_ids = {
+            own.producer_id for own in self.transactions.values() if own.home is txn.home
+        }
+        return any(
+            (entry.leader_epoch, entry.coordinator_epoch) == (batch.leader_epoch, epoch)
+            for entry in entries
+            if entry.kind == "marker"
+            and entry.producer_id in producer_ids
+            and entry.true_ms < until_ms
+        )
+
     def write_night(self, night: int, root: Path) -> Path:
         """Writes the copy of one night. Each log is copied at its own moment."""
         rng, seconds = random.Random(f"{self._seed} {night}"), NIGHT_S * (night + 1)

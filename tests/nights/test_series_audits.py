@@ -14,6 +14,7 @@ import pytest
 from pipeline import audit
 from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.coverage.nights.night import FullRead
+from pipeline.registry.extents import list_doubts
 from pipeline.run.nights import night
 from pipeline.settings.config import Config
 from pipeline.tables import stored
@@ -61,8 +62,9 @@ class Series(NamedTuple):
     runs: list[Run]
     full: list[dict[str, dict]]
     known_ids: set[str]
-    last_copy: Path
+    copies: list[Path]
     output: Path
+    cluster: FatedCluster
 
 
 def index_alarms(rows) -> dict[str, dict]:
@@ -93,7 +95,7 @@ def run_series(seed: int, root: Path, **settings) -> Series:
         for number, copy in enumerate(COPIES)
     ]
     known_ids = {key for findings in full for key in findings}
-    return Series(runs, [full[copy] for copy in COPIES], known_ids, copies[-1], output)
+    return Series(runs, [full[copy] for copy in COPIES], known_ids, copies, output, cluster)
 
 
 def list_false_alarms(series: Series) -> list[str]:
@@ -156,7 +158,18 @@ def test_a_hang_keeps_its_proven_outcome_until_its_abort_resolves_it(series):
     hangs = [run.find("hanging_transaction", "hang") for run in series.runs]
     assert [hang["status"] for hang in hangs] == ["new", "open", "open", "open", "resolved"]
     assert {hang["record_outcome"] for hang in hangs} == {"not_committed"}
-    assert series.full[2][hangs[0]["finding_id"]]["record_outcome"] == "unknown"
+
+
+def test_after_compaction_a_full_audit_proves_the_hang_only_with_linked_clocks(series):
+    finding_id = series.runs[0].find("hanging_transaction", "hang")["finding_id"]
+    if series.cluster.links_clocks_of_hang(night=2):
+        assert series.full[2][finding_id]["record_outcome"] == "unknown"
+    else:
+        assert finding_id not in series.full[2]
+        assert any(
+            doubt.kind is DoubtKind.MAY_HANG and ("hang", 0) in doubt.partitions
+            for doubt in list_doubts(harness.read(series.copies[2]))
+        )
 
 
 def test_a_duplicate_across_two_nights_stays_open_until_retention_removes_it(series):
@@ -194,9 +207,9 @@ def test_a_series_outlives_expired_runs_damage_lost_tables_and_other_settings(tm
     assert series.runs[-1].find("hanging_transaction", "late")["status"] == "open"
 
     def audit_again(run_id, **settings):
-        return audit_night(series.last_copy, series.output, run_id, keep_runs=1, **settings)
+        return audit_night(series.copies[-1], series.output, run_id, keep_runs=1, **settings)
 
-    segment = next(series.last_copy.glob(f"*/late-0/{log_layout.segment_name(0)}"))
+    segment = next(series.copies[-1].glob(f"*/late-0/{log_layout.segment_name(0)}"))
     data = bytearray(segment.read_bytes())
     data[30] ^= 1
     segment.write_bytes(data)
