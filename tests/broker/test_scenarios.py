@@ -103,6 +103,8 @@ def test_data_outside_any_transaction_hangs(lab: Lab) -> None:
         Fault("manual_abort", "manual_abort", topic, partition, offset)
         for partition, offset in ((1, markers[0]), (0, markers[1]))
     ]
+    # Without version 2, it takes three later markers of its coordinator to prove that no transaction had begun.
+    lab.write_traffic()
     lab.check(topic, [*by_hand, outside])
 
 
