@@ -162,7 +162,7 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
     rebalances = [row for row in metrics if row["name"] == "group_rebalances"]
     assert sum(row["value"] for row in rebalances if row["application"] == "classic") == 4
 
-    describe, terminate = re.findall(
+    describe, terminate, confirm = re.findall(
         r"^ +(kafka-transactions.*)", show("held-0", is_joined=False), re.MULTILINE
     )
     assert any(terminate in finding["advice"] for finding in list_findings(result))
@@ -172,3 +172,4 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
         assert re.search(rf"(?m)^Members\D+{count:.0f}\b", show("consumer"))
         lab.ask.run_line(terminate)
         wait_until(lambda: _count_received(lab, "reader", "held", 0, OFFSET_BEGINNING) == 9)
+        assert "Empty" in lab.ask.run_line(confirm).split()
