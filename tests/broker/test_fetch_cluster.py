@@ -71,14 +71,25 @@ def test_a_fetch_finds_what_the_disks_of_a_fleet_show(version, tmp_path):
             if row["code"] == "hanging_transaction" and row["severity"] != "info"
         }
         assert (hangs, list_doubts(audit)) == ({hang.place for hang in fleet.hangs.values()}, [])
-    disks = harness.find(tmp_path / "disks", Config(copy_started_ms=started_ms))
-    fetched, copied = list_alarms(audit.findings), list_alarms(disks)
-    # Only a disk has the batch below the log start. Only the visit proves the hangs that no marker follows.
+    disks = harness.read(tmp_path / "disks", Config(copy_started_ms=started_ms))
+    fetched, copied = list_alarms(audit.findings), list_alarms(disks.findings)
+    # Only a disk has the batch below the log start.
     assert {row[:3] for row in copied - fetched} <= {
         ("hanging_transaction", "not_in_transaction", "purged"),
         ("write_outside_transaction", "after_completion", "purged"),
     }
-    assert {row[2:4] for row in fetched - copied} <= {
+    # Only the visit proves the hangs that no marker follows. The disks leave a doubt about each.
+    doubts = " ".join(list_doubts(disks))
+    proven = {row[2:4] for row in copied if row[0] == "hanging_transaction"}
+    for hang in fleet.hangs.values():
+        place = f"{hang.topic}-{hang.partition}@{hang.first_offset}"
+        assert (hang.topic, hang.first_offset) in proven or place in doubts, place
+    # The hang in __consumer_offsets also blocks a group's offset, whose finding names the group's input.
+    blocked_offsets = {
+        row for row in fetched if row[:3] == ("committed_offset", "blocked", "archive")
+    }
+    assert len(blocked_offsets) == 1
+    assert {row[2:4] for row in fetched - copied - blocked_offsets} <= {
         (hang.topic, hang.first_offset) for hang in fleet.hangs.values()
     }
 
