@@ -66,7 +66,7 @@ def test_a_proof_of_a_version_holds_for_the_leader_that_gave_it(lab: Lab) -> Non
     assert _list_lower_bounds(before, TXN_TOPIC) == set()
     assert _list_lower_bounds(before, OFFSETS_TOPIC) == {(2, 1), (4, 1)}
     assert new.unknown_until_ms == NEVER
-    assert new.at(started_ms) == (3, 8)
+    assert new.at(raised_ms - SKEW_MS - 1) == (3, 8)
     assert new.at(raised_ms + 60_000) == (4, 2)
     assert all(
         proof.from_ms >= raised_ms - SKEW_MS for proof in new.proofs if proof.version > (3, 8)
