@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 
 import pytest
@@ -140,26 +141,25 @@ class _Words:
 
     def send(self, lines: int) -> None:
         for number in range(lines):
-            self._producer.produce(INPUT, f"once word-{number % 7}", partition=number % PARTITIONS)
+            self._producer.produce(INPUT, f"once word{number % 7}", partition=number % PARTITIONS)
             self._producer.flush(10)
             time.sleep(0.02)
         self._sent += lines
 
     def send_and_wait(self, lines: int) -> None:
-        """Sends more, and waits until the committed count equals the number of all lines sent."""
+        """Sends more, and waits until both words of all lines are counted and committed."""
         self.send(lines)
         end = time.monotonic() + 90
-        while (seen := self._read_count()) != self._sent:
-            assert seen < self._sent, "a line was counted twice"
+        while (seen := self._count_words()) != 2 * self._sent:
+            assert seen < 2 * self._sent, "a word was counted twice"
             assert time.monotonic() < end, (seen, self._sent)
             time.sleep(1)
 
-    def _read_count(self) -> int:
-        counts = [
-            int.from_bytes(record.value() or b"", "big")
-            for partition in range(PARTITIONS)
-            for record in consume_records(self._lab, OUTPUT, partition)
-            if record.key() == b"once"
-        ]
-        assert counts == list(range(1, len(counts) + 1)), "a count came twice, or was left out"
-        return len(counts)
+    def _count_words(self) -> int:
+        counts_of_word = defaultdict(list)
+        for partition in range(PARTITIONS):
+            for record in consume_records(self._lab, OUTPUT, partition):
+                counts_of_word[record.key()].append(int.from_bytes(record.value() or b"", "big"))
+        for counts in counts_of_word.values():
+            assert counts == list(range(1, len(counts) + 1)), "a count came twice, or was left out"
+        return sum(map(len, counts_of_word.values()))
