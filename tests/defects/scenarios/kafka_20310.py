@@ -42,4 +42,11 @@ def expect(truth):
     return [Expected("coordinator_state/forgotten_producer_id", columns, advice="KAFKA-20310")]
 
 
-SCENARIO = Scenario("4.2.1", "4.3.1", steps, lambda truth: truth["next_commit"] != OK, expect)
+SCENARIO = Scenario(
+    "4.2.1",
+    "4.3.1",
+    steps,
+    lambda truth: truth["next_commit"] != OK,
+    expect,
+    side_effects=["slow_transaction/slow_markers"],  # The proxy holds a marker until the restart.
+)
