@@ -24,7 +24,7 @@ from tests.lab.fleet import run_fleet
 from tests.lab.lab import wait_until
 from tests.replicas.series import Series
 from tests.support import harness
-from tests.support.doubts import list_doubts
+from tests.support.doubts import extract_facts, list_doubts
 from tests.support.score import is_alarm
 
 pytestmark = [
@@ -79,11 +79,11 @@ def test_a_fetch_finds_what_the_disks_of_a_fleet_show(version, tmp_path):
         ("write_outside_transaction", "after_completion", "purged"),
     }
     # Only the visit proves the hangs that no marker follows. The disks leave a doubt about each.
-    doubts = " ".join(list_doubts(disks))
+    doubted = extract_facts(" ".join(list_doubts(disks)))
     proven = {row[2:4] for row in copied if row[0] == "hanging_transaction"}
     for hang in fleet.hangs.values():
         place = f"{hang.topic}-{hang.partition}@{hang.first_offset}"
-        assert (hang.topic, hang.first_offset) in proven or place in doubts, place
+        assert (hang.topic, hang.first_offset) in proven or place in doubted, place
     # The hang in __consumer_offsets also blocks a group's offset, whose finding names the group's input.
     blocked_offsets = {
         row for row in fetched if row[:3] == ("committed_offset", "blocked", "archive")

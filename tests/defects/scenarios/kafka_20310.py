@@ -48,5 +48,5 @@ SCENARIO = Scenario(
     steps,
     lambda truth: truth["next_commit"] != OK,
     expect,
-    side_effects=["slow_transaction/slow_markers"],  # The proxy holds a marker until the restart.
+    side_effects=["slow_transaction/slow_markers"],  # The proxy holds a marker back.
 )
