@@ -11,7 +11,12 @@ from typing import Any
 import pyarrow as pa
 
 from pipeline.ingest import record_rows
-from pipeline.ingest.entry import build_detail_batch, build_entry_batch, build_header_batch
+from pipeline.ingest.entry import (
+    Entries,
+    build_entry_batch,
+    list_details,
+    list_headers,
+)
 from pipeline.ingest.formats import Formats
 from pipeline.ingest.tasks import Task
 from pipeline.storage.arrow_arrays import to_batch
@@ -28,7 +33,7 @@ def build_chunk_rows(
     records: Decoded[Any] | None = None,
     *,
     headers_only: bool = False,
-) -> tuple[list[pa.RecordBatch], list[Damage]]:
+) -> tuple[list[Entries], list[Damage]]:
     """Returns the rows of a chunk, and the batches whose records could not be decoded.
 
     Args:
@@ -39,8 +44,9 @@ def build_chunk_rows(
     """
     headers = chunk.arrays
     if headers_only or task.topic not in (TXN_TOPIC, OFFSETS_TOPIC):
-        return [build_header_batch(task, headers)], []
+        return [list_headers(task, headers)], []
     damages: list[Damage] = []
+    rows: list[Entries]
     if task.topic == TXN_TOPIC:
         if records is None:
             states, damages = record_rows.read_txn_rows(chunk)
@@ -60,9 +66,9 @@ def build_chunk_rows(
         if other_commits and len(rows) > 1:
             rows = [to_batch(pa.Table.from_batches(rows).sort_by("position"))]
         if groups := record_rows.build_group_rows(chunk, records):
-            rows.append(build_detail_batch(task, "group_metadata", formats.note_groups(groups)))
+            rows.append(list_details(task, "group_metadata", formats.note_groups(groups)))
         is_needed = headers.is_control | (headers.producer_id >= 0)
     if is_needed.any():
         needed = BatchArrays._make(column[is_needed] for column in headers)
-        rows.append(build_header_batch(task, needed))
+        rows.append(list_headers(task, needed))
     return rows, damages

@@ -11,9 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise
 from typing import NamedTuple
 
-import pyarrow as pa
-
-from pipeline.ingest.entry import replace_origin
+from pipeline.ingest.entry import Entries, replace_origin
 from pipeline.ingest.formats import Formats
 from pipeline.ingest.tasks import PART_BYTES, Task
 from pipeline.storage import files
@@ -32,7 +30,7 @@ class DecodedChunk(NamedTuple):
     """The headers of a chunk, its rows of bronze, and the batches whose records could not be decoded."""
 
     headers: BatchArrays
-    rows: list[pa.RecordBatch]
+    rows: list[Entries]
     damages: list[Damage]
 
 

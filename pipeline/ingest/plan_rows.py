@@ -6,7 +6,14 @@ from collections.abc import Iterable, Iterator
 
 import pyarrow as pa
 
-from pipeline.ingest.entry import WHOLE_LOG_DIR, RowOrigin, build_detail_batch, build_unreadable_row
+from pipeline.ingest.entry import (
+    WHOLE_LOG_DIR,
+    EntryRows,
+    RowOrigin,
+    build_unreadable_row,
+    join_entries,
+    list_details,
+)
 from pipeline.inputs import metadata
 from pipeline.inputs.inventory import LogDir, Plan, Replica, Skipped, compute_stable_id
 
@@ -22,19 +29,24 @@ def list_plan_items(plan: Plan) -> list[PlanItem]:
 
 
 def build_plan_batches(items: Iterable[PlanItem]) -> Iterator[pa.RecordBatch]:
-    """Yields one batch for each file that the items stand for."""
+    """Yields the rows of `list_plan_entries` as batches."""
+    return join_entries(list_plan_entries(items))
+
+
+def list_plan_entries(items: Iterable[PlanItem]) -> Iterator[EntryRows]:
+    """Yields the rows of each file that the items stand for."""
     for item in items:
         if isinstance(item, LogDir):
-            yield from _build_checkpoint_batches(item)
+            yield from _list_checkpoints(item)
         elif isinstance(item, Replica):
-            yield _build_leader_epoch_batch(item)
+            yield _list_leader_epochs(item)
         else:
             row = build_unreadable_row(item.name, item.reason, item.detail, size_bytes=item.size)
             origin = RowOrigin(compute_stable_id(item.name), WHOLE_LOG_DIR)
-            yield build_detail_batch(origin, "unreadable", [row])
+            yield list_details(origin, "unreadable", [row])
 
 
-def _build_checkpoint_batches(log_dir: LogDir) -> Iterator[pa.RecordBatch]:
+def _list_checkpoints(log_dir: LogDir) -> Iterator[EntryRows]:
     checkpoints = {
         metadata.HIGH_WATERMARKS: log_dir.high_watermarks,
         metadata.LOG_STARTS: log_dir.log_starts,
@@ -50,14 +62,14 @@ def _build_checkpoint_batches(log_dir: LogDir) -> Iterator[pa.RecordBatch]:
         ]
         if rows:
             origin = RowOrigin(compute_stable_id(log_dir.copy, file), WHOLE_LOG_DIR)
-            yield build_detail_batch(origin, "sidecar", rows)
+            yield list_details(origin, "sidecar", rows)
 
 
-def _build_leader_epoch_batch(replica: Replica) -> pa.RecordBatch:
+def _list_leader_epochs(replica: Replica) -> EntryRows:
     file = f"{replica.name}/{metadata.LEADER_EPOCHS}".removeprefix("./")
     rows = [
         {"file": file, "entry_kind": "leader_epoch", "first_offset": start, "offset": epoch}
         for epoch, start in replica.leader_epochs
     ]
     origin = RowOrigin(compute_stable_id(replica.replica_id, file), replica.replica_id)
-    return build_detail_batch(origin, "sidecar", rows)
+    return list_details(origin, "sidecar", rows)

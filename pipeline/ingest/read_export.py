@@ -10,7 +10,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.ingest.chunk_rows import build_chunk_rows
-from pipeline.ingest.entry import build_detail_batch, build_entry_batch, build_unreadable_row
+from pipeline.ingest.entry import (
+    Entries,
+    build_entry_batch,
+    build_unreadable_row,
+    list_details,
+)
 from pipeline.ingest.record_rows import build_matching_rows
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
@@ -28,7 +33,7 @@ SLICE_ROWS = 100_000
 """The number of records that are decoded together."""
 
 
-def read_export_rows(task: Task) -> Iterator[pa.RecordBatch]:
+def read_export_rows(task: Task) -> Iterator[Entries]:
     """Yields the same rows that the partition's log would give, except for batch headers."""
     place = ExportPlace.decode(task.path)
     stats = SegmentStats(task.topic, 0)
@@ -42,16 +47,16 @@ def read_export_rows(task: Task) -> Iterator[pa.RecordBatch]:
         damages.append(Damage(0, 0, reason, str(error)))
     except (pa.ArrowException, OSError, ValueError, TypeError):
         damages.append(Damage(0, 0, "io", "cannot be read as an export"))
-    yield build_detail_batch(task, "scan", [stats.row(task.name, task.base_offset)])
+    yield list_details(task, "scan", [stats.row(task.name, task.base_offset)])
     if damages:
         rows = [
             build_unreadable_row(task.name, damage.reason, damage.detail, position=damage.position)
             for damage in damages
         ]
-        yield build_detail_batch(task, "unreadable", rows)
+        yield list_details(task, "unreadable", rows)
 
 
-def decode_records(topic: str, records: pa.Table) -> tuple[list[pa.RecordBatch], list[Damage]]:
+def decode_records(topic: str, records: pa.Table) -> tuple[list[Entries], list[Damage]]:
     """Decodes rows with `key`, `value`, `offset` and `timestamp`, in any order. A `position` is the number of a row."""
     task = Task("", topic, "log", base_offset=0, replica_id=0, segment_id=0, topic=topic, size=0)
     damages: list[Damage] = []
@@ -61,7 +66,7 @@ def decode_records(topic: str, records: pa.Table) -> tuple[list[pa.RecordBatch],
 
 def _build_rows(
     task: Task, table: pa.Table, stats: SegmentStats, damages: list[Damage]
-) -> Iterator[pa.RecordBatch]:
+) -> Iterator[Entries]:
     """Yields the rows of the records, and adds those that cannot be decoded to `damages`."""
     chunk = stats.add_without_bytes(_build_headers(table))
     decode = txn_state.decode if task.topic == TXN_TOPIC else group_offsets.decode

@@ -14,7 +14,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.ingest.chunk_rows import build_chunk_rows
-from pipeline.ingest.entry import Row, build_detail_batch, build_unreadable_row
+from pipeline.ingest.entry import (
+    Entries,
+    Row,
+    build_unreadable_row,
+    list_details,
+    to_entry_batch,
+)
 from pipeline.ingest.equal_parts import DecodedChunk, EqualParts, Piece
 from pipeline.ingest.read_export import read_export_rows
 from pipeline.ingest.read_sidecar import read_abort_list_rows, read_sidecar_rows
@@ -50,9 +56,16 @@ _EXAMINED_DAMAGES = 16
 def read_task(
     task: Task, *, headers_only: bool = False, equal: EqualParts | None = None
 ) -> Iterator[pa.RecordBatch]:
+    """Yields the rows of `read_entries` as batches, in the same order."""
+    return map(to_entry_batch, read_entries(task, headers_only=headers_only, equal=equal))
+
+
+def read_entries(
+    task: Task, *, headers_only: bool = False, equal: EqualParts | None = None
+) -> Iterator[Entries]:
     """Yields the rows of one file. Whatever cannot be read becomes a row too, unless an object store fails.
 
-    Each batch has rows of one kind. A log gives its content in file order, then one scan row, then its damage. For
+    Each item has rows of one kind. A log gives its content in file order, then one scan row, then its damage. For
     `headers_only`, see `build_chunk_rows`. Tasks that are read with the same `equal` may share their decoding.
     """
     if get_kind(task.path) in TEXT_KINDS:
@@ -66,7 +79,7 @@ def read_task(
     return _name_failures(task, read_sidecar_rows(task))
 
 
-def _name_failures(task: Task, rows: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+def _name_failures(task: Task, rows: Iterator[Entries]) -> Iterator[Entries]:
     """Passes the rows on, and gives an error of the store the name that the file has in the input."""
     try:
         yield from rows
@@ -84,7 +97,7 @@ def scan_part(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
     )
 
 
-def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[pa.RecordBatch]:
+def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[Entries]:
     """Yields the rows of a segment or of a part of it, then a row about the scan, and then its damaged places."""
     unreadable: list[Row] = []
     task, earlier_scan = confirm_start(task)
@@ -124,7 +137,8 @@ def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[pa.
                 else:
                     stats.count_as_earlier(piece.headers, task.stored_offset)
                     is_new = pc.field("base_offset") >= task.stored_offset
-                    yield from filter(len, (rows.filter(is_new) for rows in piece.rows))
+                    batches = map(to_entry_batch, piece.rows)
+                    yield from filter(len, (rows.filter(is_new) for rows in batches))
             if file.size != task.size or file.version != version:
                 note(Damage(task.start, 0, CHANGED, "changed during read"))
     except OSError as error:
@@ -133,11 +147,11 @@ def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[pa.
     scans = [stats.row(task.name, task.base_offset)]
     if earlier_scan is not None:
         scans.insert(0, repeat_scan(earlier_scan, file=task.name, size_bytes=stats.size))
-    yield build_detail_batch(task, "scan", scans)
+    yield list_details(task, "scan", scans)
     for row in unreadable:
         row["is_tail"] &= row["position"] + row["size_bytes"] >= stats.size
     if unreadable:
-        yield build_detail_batch(task, "unreadable", unreadable)
+        yield list_details(task, "unreadable", unreadable)
 
 
 def _is_damage_of_copy(task: Task, damage: Damage) -> bool:

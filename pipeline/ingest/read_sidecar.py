@@ -6,9 +6,12 @@ import json
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
-import pyarrow as pa
-
-from pipeline.ingest.entry import Row, build_detail_batch, build_entry_batch, build_unreadable_row
+from pipeline.ingest.entry import (
+    EntryRows,
+    Row,
+    build_unreadable_row,
+    list_details,
+)
 from pipeline.ingest.tasks import Task
 from pipeline.storage.files import describe_error, read_bounded
 from pipeline.wire.altered import ALTERED, find_cause_in_sidecar
@@ -17,11 +20,11 @@ from pipeline.wire.sidecars import abort_lists, producer_snapshot, txn_index
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from pipeline.wire.sidecars.txn_index import AbortedTxn
 
-Entries = Sequence[SnapshotEntry | AbortedTxn]
+FileEntries = Sequence[SnapshotEntry | AbortedTxn]
 _ROWS_AT_ONCE = 50_000
 
 
-def read_sidecar_rows(task: Task) -> Iterator[pa.RecordBatch]:
+def read_sidecar_rows(task: Task) -> Iterator[EntryRows]:
     """Yields the rows of a `.snapshot` or `.txnindex`, or one row that says why it cannot be read."""
     data = None
     try:
@@ -31,20 +34,20 @@ def read_sidecar_rows(task: Task) -> Iterator[pa.RecordBatch]:
         cause = None if data is None else find_cause_in_sidecar(data)
         reason, detail = (ALTERED, cause) if cause else describe_error(error)
         row = build_unreadable_row(task.name, f"sidecar_{reason}", detail, is_tail=True)
-        yield build_detail_batch(task, "unreadable", [row])
+        yield list_details(task, "unreadable", [row])
         return
     if entries:
-        yield build_sidecar_batch(task, entries)
+        yield list_sidecar_entries(task, entries)
 
 
-def read_abort_list_rows(task: Task) -> Iterator[pa.RecordBatch]:
+def read_abort_list_rows(task: Task) -> Iterator[EntryRows]:
     """Yields the rows of an `.aborts` file, or one row that says why it cannot be read."""
     try:
         lists = abort_lists.read(read_bounded(task.path), task.noted_checksum)
     except (WireError, OSError) as error:
         reason, detail = describe_error(error)
         row = build_unreadable_row(task.name, f"sidecar_{reason}", detail, is_tail=True)
-        yield build_detail_batch(task, "unreadable", [row])
+        yield list_details(task, "unreadable", [row])
         return
     rows = (
         row
@@ -53,7 +56,7 @@ def read_abort_list_rows(task: Task) -> Iterator[pa.RecordBatch]:
         for row in _describe_response(task, response)
     )
     while some := list(islice(rows, _ROWS_AT_ONCE)):
-        yield build_detail_batch(task, "sidecar", some)
+        yield list_details(task, "sidecar", some)
 
 
 def _describe_response(task: Task, response: abort_lists.AbortList) -> Iterator[Row]:
@@ -77,7 +80,7 @@ def _describe_response(task: Task, response: abort_lists.AbortList) -> Iterator[
         }
 
 
-def _decode_entries(task: Task, data: bytes) -> Entries:
+def _decode_entries(task: Task, data: bytes) -> FileEntries:
     if task.kind == "txnindex":
         aborted, trailing_bytes = txn_index.read(data, task.stored_offset)
         if trailing_bytes and find_cause_in_sidecar(data) is not None:
@@ -86,8 +89,8 @@ def _decode_entries(task: Task, data: bytes) -> Entries:
     return producer_snapshot.read(data)
 
 
-def build_sidecar_batch(task: Task, entries: Entries) -> pa.RecordBatch:
-    """Builds the rows of one file, which has at least one entry.
+def list_sidecar_entries(task: Task, entries: FileEntries) -> EntryRows:
+    """Returns the rows of one file, which has at least one entry.
 
     A fleet has millions of entries. They hold only integers, so a template writes their JSON several times faster than
     `json.dumps` does.
@@ -103,4 +106,6 @@ def build_sidecar_batch(task: Task, entries: Entries) -> pa.RecordBatch:
     head = json.dumps({"file": task.name, "entry_kind": kind, "end_offset": task.base_offset})[:-1]
     template = "".join(f', "{name}": %s' for name in columns) + "}"
     details = [head + template % values for values in zip(*columns.values())]
-    return build_entry_batch(task, "sidecar", {"position": [0] * len(details), "detail": details})
+    nulls = [None] * len(details)
+    rows = {"position": [0] * len(details), "base_offset": nulls, "max_timestamp_ms": nulls}
+    return EntryRows(task, "sidecar", rows | {"detail": details})

@@ -5,17 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing
 
-import pyarrow as pa
-
 from pipeline.ingest.chunk_rows import build_chunk_rows
 from pipeline.ingest.entry import (
     WHOLE_LOG_DIR,
+    Entries,
     Row,
     RowOrigin,
-    build_detail_batch,
     build_unreadable_row,
+    list_details,
 )
-from pipeline.ingest.read_sidecar import build_sidecar_batch
+from pipeline.ingest.read_sidecar import list_sidecar_entries
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
 from pipeline.inputs.text_flaws import DECODERS, tally_flaws
@@ -36,7 +35,7 @@ PIECE_BYTES = 4 * MIB
 """The text whose rows a task holds at a time."""
 
 
-def read_text_rows(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
+def read_text_rows(task: Task, headers_only: bool) -> Iterator[Entries]:
     """Yields the rows of a part, one scan row for a log, and a row for each hole and each unusable line."""
     place = TextPlace.decode(task.path)
     end = place.start + (place.size if task.end is None else task.end)
@@ -47,16 +46,16 @@ def read_text_rows(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
             if task.kind == "log":
                 yield from _build_log_rows(task, piece, stats, headers_only)
             elif entries := piece.snapshots or piece.aborted:
-                yield build_sidecar_batch(task, entries)
+                yield list_sidecar_entries(task, entries)
             yield from _build_unread_rows(task, piece)
             last = piece
     except (OSError, WireError) as error:
         row = build_unreadable_row(task.name, *describe_error(error))
-        yield build_detail_batch(task, "unreadable", [row])
+        yield list_details(task, "unreadable", [row])
     if task.kind == "log":
-        yield build_detail_batch(task, "scan", [_build_scan_row(task, stats, last, end)])
+        yield list_details(task, "scan", [_build_scan_row(task, stats, last, end)])
         if last and last.torn_bytes:
-            yield build_detail_batch(task, "unreadable", [_build_torn_row(task, stats, last)])
+            yield list_details(task, "unreadable", [_build_torn_row(task, stats, last)])
 
 
 def _build_scan_row(task: Task, stats: SegmentStats, last: Section | None, end: int) -> Row:
@@ -103,7 +102,7 @@ def _parse_part(task: Task, place: TextPlace, end: int) -> Iterator[Section]:
 
 def _build_log_rows(
     task: Task, section: Section, stats: SegmentStats, headers_only: bool
-) -> Iterator[pa.RecordBatch]:
+) -> Iterator[Entries]:
     if section.batches:
         chunk = stats.add_without_bytes(from_batches(section.batches))
         is_txn = task.topic == TXN_TOPIC
@@ -116,7 +115,7 @@ def _build_log_rows(
         )
     if section.holes:
         holes = [_build_hole_row(task, hole) for hole in section.holes]
-        yield build_detail_batch(task, "unreadable", holes)
+        yield list_details(task, "unreadable", holes)
 
 
 def _build_hole_row(task: Task, hole: Hole) -> Row:
@@ -135,7 +134,7 @@ def _build_hole_row(task: Task, hole: Hole) -> Row:
     )
 
 
-def _build_unread_rows(task: Task, section: Section) -> Iterator[pa.RecordBatch]:
+def _build_unread_rows(task: Task, section: Section) -> Iterator[Entries]:
     """Yields the unusable lines. Only a wrong checksum is damage of the replica; the rest are flaws of the text."""
     for replica_id, is_damage in ((task.replica_id, True), (WHOLE_LOG_DIR, False)):
         rows = [
@@ -145,4 +144,4 @@ def _build_unread_rows(task: Task, section: Section) -> Iterator[pa.RecordBatch]
             if (line.reason == "crc") == is_damage
         ]
         if rows:
-            yield build_detail_batch(RowOrigin(task.segment_id, replica_id), "unreadable", rows)
+            yield list_details(RowOrigin(task.segment_id, replica_id), "unreadable", rows)

@@ -11,9 +11,10 @@ from collections.abc import Iterator
 import pyarrow as pa
 
 from pipeline.ingest.batch_summary import Snapshots, add_summary
+from pipeline.ingest.entry import Entries, join_entries
 from pipeline.ingest.equal_parts import EqualParts
-from pipeline.ingest.plan_rows import build_plan_batches
-from pipeline.ingest.read_file import read_task
+from pipeline.ingest.plan_rows import list_plan_entries
+from pipeline.ingest.read_file import read_entries
 from pipeline.ingest.redaction import redact_batches
 from pipeline.ingest.shares import unpack_shares
 from pipeline.replay.pseudonyms import Pseudonyms
@@ -23,13 +24,13 @@ Batches = Iterator[pa.RecordBatch]
 
 def decode_shares(shares: Batches, names: Pseudonyms | None, snapshots: Snapshots) -> Batches:
     """Takes packed shares of files, and yields the rows of `bronze.entry`. With `names`, they are redacted."""
-    return redact_batches(_read_shares(shares, snapshots), names)
+    batches = add_summary(join_entries(_read_shares(shares)), snapshots)
+    return redact_batches(batches, names)
 
 
-def _read_shares(shares: Batches, snapshots: Snapshots) -> Batches:
+def _read_shares(shares: Batches) -> Iterator[Entries]:
     for plan_items, tasks in unpack_shares(shares):
-        yield from build_plan_batches(plan_items)
+        yield from list_plan_entries(plan_items)
         equal_parts = EqualParts(tasks)
         for task in tasks:
-            entries = read_task(task, equal=equal_parts)
-            yield from add_summary(task, entries, snapshots.get(task.replica_id, ()))
+            yield from read_entries(task, equal=equal_parts)

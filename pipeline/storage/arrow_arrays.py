@@ -20,9 +20,16 @@ def to_longs(column: pa.Array | pa.ChunkedArray, null: int) -> Longs:
     """A column of integers or booleans as int64, with `null` in place of nulls."""
     if column.null_count == len(column):
         return np.full(len(column), null, np.int64)
-    if column.null_count:
-        column = column.cast(pa.int64()).fill_null(null)
-    return np.asarray(column.to_numpy(zero_copy_only=False), np.int64)
+    if not column.null_count:
+        return np.asarray(column.to_numpy(zero_copy_only=False), np.int64)
+    if isinstance(column, pa.ChunkedArray):
+        column = column.chunk(0) if column.num_chunks == 1 else column.combine_chunks()
+    # `cast` and `fill_null` would take five times as long for a short column.
+    validity, data = column.buffers()
+    numbers = pa.Array.from_buffers(column.type, len(column), [None, data], 0, column.offset)
+    is_valid = pa.Array.from_buffers(pa.bool_(), len(column), [None, validity], 0, column.offset)
+    values = numbers.to_numpy(zero_copy_only=False)
+    return np.where(is_valid.to_numpy(zero_copy_only=False), values, np.int64(null))
 
 
 def to_nullable(values: NDArray[np.integer[Any]], is_null: NDArray[np.bool_]) -> pa.Array:

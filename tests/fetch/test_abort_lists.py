@@ -7,7 +7,7 @@ import pytest
 
 from pipeline.cluster.fetch import log as fetch_log
 from pipeline.cluster.fetch.again import FaultyLog, mark_outdated
-from pipeline.ingest.read_sidecar import read_abort_list_rows
+from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
@@ -131,7 +131,7 @@ def test_the_file_of_another_partition_is_no_evidence(tmp_path, base_offset, is_
         write_log(served[ORDERS], "a a- a a+ a a+")
         served.fetch_into(tmp_path)
     tasks = {task.path: task for task in list_tasks(build_plan([str(tmp_path)]))}
-    (rows,) = read_abort_list_rows(tasks[str(misplaced)])
+    (rows,) = read_task(tasks[str(misplaced)])
     (detail,) = rows["detail"].to_pylist()
     assert "not the lists of aborted transactions that fetch stored" in detail
 

@@ -4,6 +4,7 @@ import random
 from bisect import bisect_right
 from collections import Counter
 
+import pyarrow as pa
 import pytest
 
 from pipeline.ingest.batch_summary import add_summary
@@ -48,7 +49,18 @@ def test_few_rows_give_the_same_answers(seed, record_count, most_rows):
     batches = [make_batch(rng, offset, record_count) for offset in range(1000)]
     columns = {name: [row[name] for row in batches] for name in batches[0]}
     rows = build_entry_batch(origin, "batch", columns)
-    *unchanged, summary = add_summary(origin, [rows[:400], rows[400:]], SNAPSHOTS)
-    assert unchanged == [rows[:400], rows[400:]]
+    unchanged, summary = add_summary([rows], {origin.replica_id: SNAPSHOTS})
+    assert unchanged == rows
     assert len(summary) <= most_rows
     assert answer_questions(summary.to_pylist()) == answer_questions(batches)
+
+
+def test_each_segment_of_a_joined_batch_gets_its_own_summary():
+    rng, snapshots = random.Random(1), {2: SNAPSHOTS, 5: [20]}
+    parts = []
+    for origin in map(RowOrigin._make, [(1, 2), (3, 2), (4, 5), (6, 7)]):
+        batches = [make_batch(rng, offset, 9) for offset in range(400)]
+        columns = {name: [row[name] for row in batches] for name in batches[0]}
+        parts.append(build_entry_batch(origin, "batch", columns))
+    _, together = add_summary([pa.concat_batches(parts)], snapshots)
+    assert together == pa.concat_batches(list(add_summary(parts, snapshots))[1::2])

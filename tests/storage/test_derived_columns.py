@@ -7,7 +7,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from pipeline.ingest.entry import RowOrigin, build_detail_batch
+from pipeline.ingest.entry import RowOrigin, list_details, to_entry_batch
 from pipeline.storage import parquet
 from pipeline.storage.arrow_arrays import to_nullable
 from pipeline.storage.derived_columns import derive_columns
@@ -23,7 +23,7 @@ from schemas import bronze
     ],
 )
 def test_an_oversized_value(kind, name, values, expected, tmp_path):
-    batch = build_detail_batch(RowOrigin(1, 1), kind, [{name: value} for value in values])
+    batch = to_entry_batch(list_details(RowOrigin(1, 1), kind, [{name: value} for value in values]))
     (file,) = parquet.write([(bronze.ENTRY, batch)], {bronze.ENTRY.name: str(tmp_path)}, "run_id=a")
     with pq.ParquetFile(tmp_path / file.path) as source:
         columns = source.read().to_pydict()

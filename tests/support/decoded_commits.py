@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 from pipeline.ingest.chunk_rows import build_chunk_rows
+from pipeline.ingest.entry import to_entry_batch
 from pipeline.ingest.formats import Formats
 from pipeline.wire.internal_topics import group_offsets
 from pipeline.wire.internal_topics.commit_arrays import decode_commits
@@ -18,6 +19,8 @@ def compare_decoders(chunk):
     records, damages = decode_each(chunk, indices, group_offsets.decode)
     formats, expected_formats = Formats(), Formats()
     expected, _ = build_chunk_rows(_TASK, chunk, expected_formats, records)
-    assert build_chunk_rows(_TASK, chunk, formats) == (expected, damages)
+    rows, found_damages = build_chunk_rows(_TASK, chunk, formats)
+    assert list(map(to_entry_batch, rows)) == list(map(to_entry_batch, expected))
+    assert found_damages == damages
     assert formats.list_first_records() == expected_formats.list_first_records()
     return sum(len(commits.indices) for commits in decode_commits(chunk, indices))
