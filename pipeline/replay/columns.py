@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
@@ -22,7 +24,17 @@ def group_row_numbers(*keys: Longs) -> list[Longs]:
     if not len(keys[0]):
         return []
     order = np.lexsort(keys[::-1])
-    change = np.zeros(len(order), np.bool_)
+    is_last = np.zeros(len(order) - 1, np.bool_)
     for key in keys:
-        change[1:] |= key[order][1:] != key[order][:-1]
-    return [np.asarray(rows, np.int64) for rows in np.split(order, np.flatnonzero(change))]
+        in_order = key[order]
+        is_last |= in_order[1:] != in_order[:-1]
+    starts = (is_last.nonzero()[0] + 1).tolist()
+    return [order[start:end] for start, end in pairwise([0, *starts, len(order)])]
+
+
+def is_one_of(column: np.ndarray[Any, Any], values: Iterable[object]) -> Mask:
+    """Does what `np.isin` does for a few values, without its fixed cost of 20 microseconds."""
+    is_found = np.zeros(len(column), np.bool_)
+    for value in values:
+        is_found |= column == value
+    return is_found

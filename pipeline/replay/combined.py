@@ -65,6 +65,15 @@ def rank_values(column: Longs) -> tuple[Longs, Longs]:
     return np.flatnonzero(is_present) + lowest, (np.cumsum(is_present) - 1)[column - lowest]
 
 
+def find_rows(column: Longs, wanted: Longs) -> Longs:
+    """Returns for each wanted value the first row of a column that has it, or -1."""
+    if not len(column):
+        return np.full(len(wanted), -1)
+    order = column.argsort(kind="stable")
+    rows = order.take(column[order].searchsorted(wanted), mode="clip")
+    return np.where(column[rows] == wanted, rows, -1)
+
+
 def sort_rows(column: Longs) -> Longs:
     """Returns the row numbers in the order of the values. Rows with equal values keep their order."""
     if len(column) and int(column.max()) - int(column.min()) < 1 << 16:

@@ -3,6 +3,9 @@
 `replay_logs` does what `map_groups_with_state` of `pipeline.transforms` does, without its shuffle. Here a group is the
 log of one replica, as it is for a broker, and the task of a group reads the rows itself (`log_reader`). The same task
 writes the results, so they do not pass through the JVM either.
+
+Most logs of a cluster are small, so a fixed cost must not be paid for each of them. A replay can leave the conversion
+of its rows to `array_rows.py`, and `replay_bundles` gives a function many logs at once.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial, reduce
-from itertools import groupby, pairwise
+from itertools import chain, groupby, pairwise
 from operator import itemgetter
 from typing import Any, NamedTuple, Protocol, cast
 
@@ -22,6 +25,7 @@ from pyspark.sql import functions as F
 from pyspark.sql.types import ArrayType
 
 from pipeline.ingest.shares import count_cores, send_to_shares
+from pipeline.silver.array_rows import ArrayRows, build_batches
 from pipeline.silver.record_reader import batch_rows
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.arrow import build_arrow_schema
@@ -40,6 +44,9 @@ _MOST_BATCHES = 2_000_000
 _TASKS_PER_CORE = 8
 _PART_COUNT = 3
 """A task gets the places, the attached rows and the state of each log."""
+_BUNDLE_LOGS = 512
+_BUNDLE_BYTES = 1 << 20
+"""A bundle ends when it has so many logs, or when their attached rows take so many bytes."""
 
 
 class SavedRows(NamedTuple):
@@ -53,10 +60,10 @@ class SavedRows(NamedTuple):
 class LogReplay(Protocol):
     """The replay of one log. It yields rows of any tables."""
 
-    def apply(self, rows: pa.Table) -> Iterable[TableRows]:
+    def apply(self, rows: pa.Table) -> Iterable[TableRows | ArrayRows]:
         """Takes the next rows of the log, in the order of their offsets."""
 
-    def finish(self) -> Iterable[TableRows]:
+    def finish(self) -> Iterable[TableRows | ArrayRows]:
         """Returns the remaining rows, which include what is still open at the end of the log."""
 
 
@@ -74,6 +81,29 @@ class ResumableReplay(LogReplay, Protocol):
 
 StartReplay = Callable[[int, pa.Table], LogReplay]
 """Takes the id of a replica and the rows that were attached to it."""
+
+
+IsUnchanged = Callable[[int, pa.Table, list[str]], bool]
+"""Takes the same, and those items of the replica's state that are JSON."""
+
+
+class TaskLog(NamedTuple):
+    """One log in its task.
+
+    Attributes:
+        state: The rows of a state table.
+        places: Where its stored rows are, as `log_reader.PLACES`.
+    """
+
+    replica_id: int
+    attached: pa.Table
+    state: pa.Table
+    places: pa.Table
+    reader: LogReader
+
+    def read(self) -> Iterable[pa.Table]:
+        """Returns the stored rows in steps, in the order of their offsets."""
+        return self.reader.read(self.replica_id, self.places) if len(self.places) else ()
 
 
 class StoredLogs(NamedTuple):
@@ -147,6 +177,7 @@ def replay_logs(
     attached: DataFrame | None = None,
     initial_state: DataFrame | None = None,
     state_table: Table | None = None,
+    is_unchanged: IsUnchanged | None = None,
 ) -> TaskRows:
     """Replays each log that has stored rows, attached rows or a state. Like a DataFrame, the result is lazy.
 
@@ -158,9 +189,47 @@ def replay_logs(
         attached: Further rows with a `replica_id`. A replay gets all of its own at its start.
         initial_state: The state at which an earlier replay ended. `logs` then holds only the rows after it.
         state_table: One of `schemas.nights.STATE_TABLES`, which gets the state at the end of each log.
+        is_unchanged: Is asked about each log that has a state and no stored rows. If it says yes, the log is not
+            replayed, and its state is written as it was.
     """
-    make = partial(_replay_share, logs.open_reader, replay, state_table)
-    state = None if initial_state is None else initial_state.drop("producer_ids")
+    replay_each = partial(_replay_each, replay, state_table, is_unchanged)
+    return _run_in_tasks(logs, replay_each, attached, initial_state)
+
+
+def replay_bundles(
+    logs: StoredLogs,
+    replay: Callable[[Sequence[TaskLog]], Iterable[TableRows]],
+    *,
+    attached: DataFrame,
+) -> TaskRows:
+    """Does what `replay_logs` does without a state, but gives a function several logs at a time, by ascending id."""
+    return _run_in_tasks(
+        logs, lambda task_logs: chain.from_iterable(map(replay, _bundle(task_logs))), attached, None
+    )
+
+
+def _bundle(logs: Iterable[TaskLog]) -> Iterator[list[TaskLog]]:
+    bundle: list[TaskLog] = []
+    size_bytes = 0
+    for log in logs:
+        bundle.append(log)
+        size_bytes += log.attached.nbytes
+        if len(bundle) >= _BUNDLE_LOGS or size_bytes >= _BUNDLE_BYTES:
+            yield bundle
+            bundle = []
+            size_bytes = 0
+    if bundle:
+        yield bundle
+
+
+def _run_in_tasks(
+    logs: StoredLogs,
+    function: Callable[[Iterator[TaskLog]], Iterable[TableRows | ArrayRows]],
+    attached: DataFrame | None,
+    state: DataFrame | None,
+) -> TaskRows:
+    """Brings the places, the attached rows and the state of each log to its task, where a function gets the logs."""
+    make = partial(_run_share, logs.open_reader, function)
     parts = enumerate((logs.places, attached, state))
     frames = [rows.withColumn("part", F.lit(number)) for number, rows in parts if rows is not None]
     if not frames:
@@ -191,27 +260,49 @@ def _find_share(shares: Sequence[tuple[int, int]]) -> Column:
     return F.expr(search(shares))
 
 
-def _replay_share(
+def _run_share(
     open_reader: Callable[[], LogReader],
-    start_replay: StartReplay,
-    state_table: Table | None,
+    function: Callable[[Iterator[TaskLog]], Iterable[TableRows | ArrayRows]],
     batches: Iterator[pa.RecordBatch],
 ) -> Iterator[TableRows]:
-    reader = open_reader()
+    return build_batches(function(_list_logs(open_reader(), batches)))
+
+
+def _list_logs(reader: LogReader, batches: Iterator[pa.RecordBatch]) -> Iterator[TaskLog]:
     for replica_id, slices in group_sorted(batches, "replica_id"):
         places, attached, state = _split_parts(pa.Table.from_batches(slices))
-        replay = cast(ResumableReplay, start_replay(replica_id, attached))
-        del attached  # The replay keeps what it needs, in a smaller form.
-        if len(state):
-            replay.restore(_decode_state(replay, state))
-        for rows in reader.read(replica_id, places) if len(places) else ():
-            yield from replay.apply(rows)
-        yield from replay.finish()
+        yield TaskLog(replica_id, attached, state, places, reader)
+
+
+def _replay_each(
+    start_replay: StartReplay,
+    state_table: Table | None,
+    is_unchanged: IsUnchanged | None,
+    logs: Iterator[TaskLog],
+) -> Iterator[TableRows | ArrayRows]:
+    for log in logs:
+        if state_table is not None and is_unchanged and len(log.state) and not len(log.places):
+            items = [item for item in log.state["state"].to_pylist() if item is not None]
+            if is_unchanged(log.replica_id, log.attached, items):
+                kept = log.state.select(state_table.names).to_batches()
+                yield from ((state_table, rows) for rows in kept)
+                continue
+        replay = cast(ResumableReplay, start_replay(log.replica_id, log.attached))
+        if len(log.state):
+            replay.restore(_decode_state(replay, log.state))
+        yield from replay_steps(replay, log.read())
         if state_table is not None:
-            items = ((replica_id, *values) for values in _encode_state(replay))
+            saved = ((log.replica_id, *values) for values in _encode_state(replay))
             yield from (
-                (state_table, rows) for rows in batch_rows(items, build_arrow_schema(state_table))
+                (state_table, rows) for rows in batch_rows(saved, build_arrow_schema(state_table))
             )
+
+
+def replay_steps(replay: LogReplay, steps: Iterable[pa.Table]) -> Iterator[TableRows | ArrayRows]:
+    """Gives a replay all rows of its log, and yields what it makes of them."""
+    for rows in steps:
+        yield from replay.apply(rows)
+    yield from replay.finish()
 
 
 def _encode_state(replay: ResumableReplay) -> Iterator[tuple[Any, ...]]:

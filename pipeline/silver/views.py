@@ -9,8 +9,9 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.model.query import Span
-from pipeline.silver.producers.partition_rows import build_rows
-from pipeline.silver.producers.producer_state import DERIVED
+from pipeline.silver.array_rows import ArrayRows, build_batches, to_columns
+from pipeline.silver.producers.partitions import name_replica
+from pipeline.silver.producers.producer_state import DERIVED, DERIVED_FROM
 from pipeline.silver.stateful import group_sorted
 from pipeline.storage.parquet import KIND, RUN, with_run
 from pipeline.tables import stored
@@ -67,11 +68,15 @@ def view_all_runs(
 def _derive(table: Table, partition_txn: DataFrame) -> DataFrame:
     """Makes a table as the replay would. An earlier output format does not store it, and a night stores a part."""
 
-    def derive(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        for _, slices in group_sorted(batches, "replica_id"):
+    def derive_each(batches: Iterator[pa.RecordBatch]) -> Iterator[ArrayRows]:
+        for replica_id, slices in group_sorted(batches, "replica_id"):
             txns = pa.Table.from_batches(slices)
             key = txns["copy"][0].as_py(), txns["topic"][0].as_py(), txns["partition"][0].as_py()
-            yield from (rows for _, rows in build_rows(table, key, DERIVED[table](txns), {}))
+            derived = DERIVED[table](to_columns(txns, DERIVED_FROM))
+            yield ArrayRows(table, derived, name_replica(key, replica_id))
+
+    def derive(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        return (rows for _, rows in build_batches(derive_each(batches)))
 
     by_replica = partition_txn.repartition("replica_id").sortWithinPartitions("replica_id")
     return by_replica.mapInArrow(derive, table.ddl())

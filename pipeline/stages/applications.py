@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import pyarrow as pa
 
@@ -22,8 +22,9 @@ from pipeline.silver.ledger_logs import (
     describe_logs,
 )
 from pipeline.silver.run import ActiveRun
-from pipeline.silver.stateful import locate_logs, replay_logs
+from pipeline.silver.stateful import TaskLog, locate_logs, replay_bundles
 from pipeline.silver.summaries import add_summary
+from pipeline.storage.parquet import TableRows
 from pipeline.tables.job_names import JobThreads
 from pipeline.tables.spark_reader import make_local_frame, map_scans
 from schemas import applications, silver
@@ -77,12 +78,18 @@ def _write_inputs(
     if run.to_facts().is_continued:
         earlier = run.tables.plan(ledger_inputs.SOURCES[0], Span.NIGHTS, task_ids)
 
-    def start(replica_id: int, combined: pa.Table) -> ledger_inputs.InputReplay:
-        attached = combined_commits.unpack(combined)
-        return ledger_inputs.InputReplay(logs, replica_id, attached, earlier)
+    def count(bundle: Sequence[TaskLog]) -> Iterator[TableRows]:
+        bundle = [log for log in bundle if len(log.attached)]
+        if bundle:
+            rows, counts = combined_commits.unpack(log.attached for log in bundle)
+            inputs = [
+                ledger_inputs.InputLog(log.replica_id, count, log.read)
+                for log, count in zip(bundle, counts, strict=True)
+            ]
+            yield from ledger_inputs.count_inputs(logs, inputs, rows, earlier)
 
     batches = locate_logs(run, ledger_inputs.SOURCES, task_ids)
-    replayed = replay_logs(batches, start, attached=commits)
+    replayed = replay_bundles(batches, count, attached=commits)
     run.write_all(add_summary(replayed, INPUTS), TRANSACTION_INPUT, INPUT_SUMMARY)
 
 

@@ -20,7 +20,7 @@ from pipeline.silver.producers.earlier_rows import (
     read_earlier_expected,
     select_new_events,
 )
-from pipeline.silver.producers.nightly import NightlyPartitionReplay
+from pipeline.silver.producers.nightly import NightlyPartitionReplay, is_unchanged
 from pipeline.silver.producers.partition_summary import PARTITION_TXNS
 from pipeline.silver.producers.partitions import (
     PRODUCERS,
@@ -83,6 +83,7 @@ def replay_partitions(run: ActiveRun) -> None:
         attached=expected.unionByName(owners, allowMissingColumns=True),
         initial_state=state,
         state_table=PRODUCER_STATE if run.night else None,
+        is_unchanged=partial(is_unchanged, partitions, run.night) if run.night else None,
     )
     run.write_all(
         add_summary(replayed, PARTITION_TXNS),

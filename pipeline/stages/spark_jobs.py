@@ -60,7 +60,7 @@ class _JobReplay:
         self._jobs = jobs[replica_id]
         self._counter = JobCounter(logs[replica_id], self._jobs) if replica_id in logs else None
         if self._counter and earlier is not None:
-            for rows in read_earlier_batches(earlier, replica_id, self._counter.first_offset):
+            for _, rows in read_earlier_batches(earlier, {replica_id: self._counter.first_offset}):
                 self._counter.add(rows)
 
     def apply(self, rows: pa.Table) -> Iterable[TableRows]:

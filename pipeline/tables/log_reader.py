@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from pipeline.replay.columns import group_row_numbers
+from pipeline.replay.columns import HIGH, group_row_numbers
 from pipeline.storage import data_files
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
@@ -45,34 +45,50 @@ class BronzeFile(NamedTuple):
 def find_places(
     replica_ids: Sequence[int],
     files: Iterable[tuple[int, DataFile]],
-    from_offset: int | None = None,
+    from_offsets: Mapping[int, int] | None = None,
 ) -> Iterator[pa.RecordBatch]:
     """Yields the `PLACES` of some replicas, whose ids are sorted, in some numbered files.
 
-    With `from_offset`, it leaves out the row groups of `bronze.batch` whose batches all end before that offset.
+    `from_offsets` has an offset for each of these replicas. Then it leaves out the row groups of `bronze.batch` whose
+    batches all end before that offset.
     """
     by_number = dict(files)
+    lowest_offset = min(from_offsets.values()) if from_offsets else 0
     for number, file in zip(by_number, data_files.read_ahead(by_number.values()), strict=True):
         with data_files.open_file(file) as source:
-            places = [
-                (replica_id, first_offset, number, group)
-                for group in range(source.num_row_groups)
-                if from_offset is None or _may_reach(source, group, from_offset)
-                for replica_id, first_offset in _find_first_offsets(source, group, replica_ids)
-            ]
+            places = []
+            for group in range(source.num_row_groups):
+                last_offset = _find_last_offset(source, group) if from_offsets else HIGH
+                if last_offset >= lowest_offset:
+                    places += [
+                        (replica_id, first_offset, number, group)
+                        for replica_id, first_offset in _find_first_offsets(
+                            source, group, replica_ids
+                        )
+                        if not from_offsets or last_offset >= from_offsets[replica_id]
+                    ]
         yield from to_arrow(places, parse_ddl(PLACES)).to_batches()
 
 
-def read_earlier_batches(scan: Scan, replica_id: int, offset: int) -> Iterator[pa.Table]:
-    """Yields in their order the batches that earlier nights stored. The first one holds the offset, or precedes it."""
+def read_earlier_batches(scan: Scan, offsets: Mapping[int, int]) -> Iterator[tuple[int, pa.Table]]:
+    """Takes an offset for each of some replicas, and yields the batches that earlier nights stored, with the replica.
+
+    The batches of a replica come in their order. The first one holds the offset, or precedes it.
+    """
     for part in scan.parts:
-        if (log := part.logs.get(replica_id)) and log.end_offset > offset:
-            files = [
-                file for file in part.files if may_hold([log.replica_id], *file.replica_bounds)
-            ]
-            if places := list(find_places([log.replica_id], enumerate(files), offset)):
-                reader = LogReader([BronzeFile(file, scan.search) for file in files], {})
-                yield from reader.read(log.replica_id, pa.Table.from_batches(places))
+        new_ids = {
+            log.replica_id: replica_id
+            for replica_id, offset in offsets.items()
+            if (log := part.logs.get(replica_id)) and log.end_offset > offset
+        }
+        old_ids = sorted(new_ids)
+        files = [file for file in part.files if old_ids and may_hold(old_ids, *file.replica_bounds)]
+        from_offsets = {old_id: offsets[new_id] for old_id, new_id in new_ids.items()}
+        found = list(find_places(old_ids, enumerate(files), from_offsets))
+        places = pa.Table.from_batches(found, parse_ddl(PLACES))
+        reader = LogReader([BronzeFile(file, scan.search) for file in files], {})
+        for old_id, own in _split_by_replica(places).items() if len(places) else ():
+            yield from ((new_ids[old_id], rows) for rows in reader.read(old_id, own))
 
 
 def _find_first_offsets(
@@ -91,9 +107,10 @@ def _find_first_offsets(
     return [(key, offset) for key, offset in pairs if may_hold(replica_ids, key, key)]
 
 
-def _may_reach(source: pq.ParquetFile, group: int, offset: int) -> bool:
+def _find_last_offset(source: pq.ParquetFile, group: int) -> int:
+    """Returns an offset after which no batch of a row group ends."""
     bounds = _get_bounds(source, group, "last_offset")
-    return bounds is None or bounds[1] >= offset
+    return HIGH if bounds is None else bounds[1]
 
 
 def _get_bounds(source: pq.ParquetFile, group: int, name: str) -> tuple[int, int] | None:
@@ -198,7 +215,9 @@ def join_into_steps(pieces: Iterable[pa.Table]) -> Iterator[pa.Table]:
     step: list[pa.Table] = []
     row_count = size_bytes = 0
     for piece in pieces:
-        size = max(min(STEP_ROWS, len(piece) * _STEP_BYTES // max(piece.nbytes, 1)), 1)
+        # This includes the whole buffers of a slice. `nbytes` would take longer than a small log's replay.
+        piece_bytes = max(piece.get_total_buffer_size(), 1)
+        size = max(min(STEP_ROWS, len(piece) * _STEP_BYTES // piece_bytes), 1)
         for start in range(0, len(piece), size):
             rows = piece.slice(start, size)
             if step and (row_count + len(rows) > STEP_ROWS or size_bytes > _STEP_BYTES // 2):
@@ -208,7 +227,7 @@ def join_into_steps(pieces: Iterable[pa.Table]) -> Iterator[pa.Table]:
                 size_bytes = 0
             step.append(rows)
             row_count = row_count + len(rows)
-            size_bytes = size_bytes + rows.nbytes
+            size_bytes = size_bytes + piece_bytes * len(rows) // len(piece)
     if step:
         yield _concatenate(step)
 

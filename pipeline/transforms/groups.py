@@ -11,7 +11,8 @@ from pyspark.sql.pandas.types import to_arrow_schema
 from pyspark.sql.types import AtomicType, FractionalType, StructType
 
 from pipeline.model.errors import UsageError
-from pipeline.silver.stateful import LogReplay, split_groups
+from pipeline.silver.array_rows import build_batches
+from pipeline.silver.stateful import LogReplay, replay_steps, split_groups
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.parquet import TableRows
 from pipeline.transforms.layout import check_frame
@@ -92,9 +93,7 @@ def conform_outputs(outputs: object, schema: pa.Schema) -> Pieces:
 
 def run_replay(replay: LogReplay, pieces: Iterable[pa.RecordBatch]) -> Iterator[TableRows]:
     """Gives one log to a replay of the audit, and yields the rows of all its tables."""
-    for piece in pieces:
-        yield from replay.apply(pa.table(piece))
-    yield from replay.finish()
+    return build_batches(replay_steps(replay, map(pa.table, pieces)))
 
 
 def keep_table(rows: Iterable[TableRows], wanted: Table) -> Pieces:

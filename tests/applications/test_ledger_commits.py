@@ -108,5 +108,6 @@ def test_combined_rows_bring_every_commit_to_its_partition():
     assert len(combined) == 6
     for number, (topic, partition) in enumerate(partitions):
         is_own = (pc.field("topic") == topic) & (pc.field("partition") == partition)
-        unpacked = combined_commits.unpack(combined.filter(is_own))
-        assert unpacked.equals(pa.table(described[number::3]))
+        unpacked, counts = combined_commits.unpack([combined.filter(is_own)])
+        assert unpacked.equals(described[number::3])
+        assert counts == [5000]

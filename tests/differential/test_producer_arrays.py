@@ -7,6 +7,7 @@ import pyarrow as pa
 import pytest
 
 from pipeline.replay.producer.arrays import INPUT
+from pipeline.silver.array_rows import to_columns
 from pipeline.silver.producers import partition_txns
 from pipeline.silver.producers.producer_state import derive_lso
 from pipeline.storage.arrow import build_arrow_schema
@@ -15,7 +16,7 @@ from schemas import bronze, silver
 from tests.replay.rows import ABORT, COMMIT, data, marker
 from tests.support import builders, harness
 from tests.support.log_layout import LogDir
-from tests.support.producer_history import History, to_record_batch
+from tests.support.producer_history import History, list_rows, to_record_batch
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -53,7 +54,7 @@ def test_the_size_of_steps_changes_nothing(size):
     for log in generate(40):
         steps = (log.batches[at : at + size] for at in range(0, len(log.batches), size))
         rows = partition_txns.build_partition_txns(map(to_record_batch, steps), **log.replica)
-        assert pa.table(rows).to_pylist() == [run._asdict() for run in log.runs]
+        assert list_rows(rows) == [run._asdict() for run in log.runs]
 
 
 @pytest.fixture(scope="module")
@@ -111,9 +112,11 @@ def test_the_lso_table_gives_the_last_stable_offset_at_every_offset():
     pinned = [
         (number, offset, pin["last_stable_offset"])
         for number, log in enumerate(logs)
-        for pin in derive_lso(
-            pa.Table.from_pylist([txn._asdict() for txn in log.runs], schema)
-        ).to_pylist()
+        for pin in list_rows(
+            derive_lso(
+                to_columns(pa.Table.from_pylist([txn._asdict() for txn in log.runs], schema))
+            )
+        )
         for offset in range(pin["pinned_from_offset"], pin["pinned_to_offset"] or 300)
     ]
     assert sorted(pinned) == [
@@ -132,7 +135,7 @@ def test_fields_that_a_dump_text_lacks_are_null() -> None:
     }  # fmt: skip
     marker = batch | {"base_offset": 9, "is_control": True, "records_count": 1}
     rows = pa.Table.from_pylist([batch, batch | {"base_offset": 7}, marker], schema=schema)
-    (run,) = pa.table(partition_txns.build_partition_txns(rows.to_batches(), 0, False)).to_pylist()
+    (run,) = list_rows(partition_txns.build_partition_txns(rows.to_batches(), 0, False))
     assert run == {
         "producer_id": 1, "run_number": 0, "is_transactional": True, "is_open": False,
         "first_offset": 5, "last_offset": None, "batch_count": 2, "record_count": 4,

@@ -7,7 +7,7 @@ from unittest import mock
 import pyarrow as pa
 import pytest
 
-from pipeline.applications.ledger.inputs import InputReplay
+from pipeline.applications.ledger.inputs import InputLog, count_inputs
 from pipeline.coverage.nights.night import NightLog
 from pipeline.inputs.fetch_notes import FetchedLog, FetchNotes
 from pipeline.inputs.group_positions import GroupPosition
@@ -16,6 +16,7 @@ from pipeline.run.nights import accepted_gaps
 from pipeline.run.nights.accepted_gaps import RepartitionSigns
 from pipeline.run.nights.last_reads import find_gaps, find_last_reads
 from pipeline.silver.ledger_logs import LedgerLog, TopicLifetime
+from pipeline.storage.arrow_arrays import to_batch
 from pipeline.tables import stored
 from pipeline.tables.history import read_progress
 from pipeline.tables.run_tables import RunTables
@@ -119,5 +120,5 @@ def test_input_whose_rows_have_expired_is_not_called_damaged(tmp_path, kept_offs
     log = LedgerLog(1, 0, 1000, 1000, 0, True, False, True, TopicLifetime(), night)
     (row,) = commit.to_pylist()
     keys = (0, row["topic"], row["partition"]), (0, OFFSETS_TOPIC, row["offsets_partition"])
-    ((_, rows),) = InputReplay(dict.fromkeys(keys, log), 1, commit).finish()
+    ((_, rows),) = count_inputs(dict.fromkeys(keys, log), [InputLog(1, 1, list)], to_batch(commit))
     assert rows["count_reason"].to_pylist() == [reason]

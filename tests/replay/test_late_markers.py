@@ -2,7 +2,6 @@
 
 from itertools import cycle
 
-import pyarrow as pa
 import pytest
 
 from pipeline.replay.log_coverage import (
@@ -15,7 +14,7 @@ from pipeline.replay.log_coverage import (
 )
 from pipeline.silver.producers.partition_rows import judge
 from tests.replay.test_linear_time import KEY
-from tests.replay.test_surplus_aborts import write
+from tests.replay.test_surplus_aborts import read_rows, write
 
 
 def tell(story, **options):
@@ -29,7 +28,7 @@ def judge_stopped(txns, expected, skew_ms=1_000, history_start=0, has_one_clock=
     partition = PartitionCoverage(history_start, ALWAYS, True, has_one_clock=has_one_clock)
     tolerances = Tolerances(clock_skew_ms=skew_ms)
     coverage = Coverage({KEY: partition}, {(0, 0): log}, {0: log}, tolerances)
-    return judge(KEY, *map(pa.Table.from_pylist, (txns, expected)), coverage)
+    return judge(KEY, *map(read_rows, (txns, expected)), coverage)
 
 
 def list_alignments(judged):
@@ -91,7 +90,7 @@ def test_a_wrong_clock_is_measured_and_proves_nothing(story, ahead_ms):
     judged = judge_stopped(*tell(story, ahead_ms=ahead_ms))
     assert set(list_alignments(judged)) == {"other_clock"}
     assert "missing" not in judged.expected_columns["status"]
-    assert all(abs(ms - ahead_ms) < 10 for ms in judged.txn_columns["clock_ahead_ms"].to_pylist())
+    assert all(abs(ms - ahead_ms) < 10 for ms in judged.txn_columns["clock_ahead_ms"].tolist())
 
 
 def test_a_single_broker_has_no_other_clock():
@@ -104,4 +103,4 @@ def test_a_single_broker_has_no_other_clock():
 def test_epochs_need_no_clock(story, ahead_ms):
     judged = judge_stopped(*tell(story, ahead_ms=ahead_ms, version=2))
     assert set(list_alignments(judged)) == {"aligned"}
-    assert abs(judged.txn_columns["clock_ahead_ms"][0].as_py() - ahead_ms) < 10
+    assert abs(judged.txn_columns["clock_ahead_ms"][0] - ahead_ms) < 10

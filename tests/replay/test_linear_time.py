@@ -18,6 +18,8 @@ from pipeline.replay.markers import clock, marker_time
 from pipeline.replay.markers.intervals import ExpectedMarkers
 from pipeline.replay.markers.partition import PartitionHistory, TxnColumns
 from pipeline.replay.markers.txn_evidence import OwnerState
+from pipeline.silver import array_rows
+from pipeline.silver.array_rows import to_columns
 from pipeline.silver.producers import partition_rows
 from pipeline.storage.arrow_arrays import to_longs
 from tests.replay.facts import NOW, STOPPED
@@ -80,7 +82,7 @@ def _measure_work(kind, count):
     log = CoordinatorCoverage(read_until_ms, NEVER, {0: measure_activity(times)}, True, ALWAYS)
     coverage = Coverage({KEY: STOPPED["partition"]}, {(0, 0): log}, {0: log}, Tolerances())
     _Counted.numbers = 0
-    judged = partition_rows.judge(KEY, txns, expected, coverage)
+    judged = partition_rows.judge(KEY, to_columns(txns), to_columns(expected), coverage)
     assert len(judged.txn_columns["alignment"]) == len(txns)
     assert len(judged.expected_columns["status"]) == len(expected)
     return _Counted.numbers
@@ -109,7 +111,5 @@ def test_work_grows_as_the_transactions_of_one_producer_do(kind, monkeypatch):
     for name in ("CANDIDATES", "WIDE_CANDIDATES"):
         monkeypatch.setattr(marker_time, name, 8)
     monkeypatch.setattr(partition_rows, "PartitionHistory", _CountedPartition)
-    monkeypatch.setattr(
-        partition_rows, "to_longs", lambda *column: to_longs(*column).view(_Counted)
-    )
+    monkeypatch.setattr(array_rows, "to_longs", lambda *column: to_longs(*column).view(_Counted))
     assert _measure_work(kind, 400) < 1.5 * 4 * _measure_work(kind, 100)

@@ -14,6 +14,7 @@ from pipeline.replay.log_coverage import (
     Tolerances,
 )
 from pipeline.replay.markers.reasons import Reason
+from pipeline.silver.array_rows import to_columns
 from pipeline.silver.producers.partition_rows import judge
 from tests.replay.facts import NOW
 from tests.replay.test_linear_time import EXPECTED, KEY, TXN
@@ -47,6 +48,10 @@ def write(story, pause=lambda: 50, ahead_ms=0, version=0):
     return txns, expected
 
 
+def read_rows(rows):
+    return to_columns(pa.Table.from_pylist(rows))
+
+
 def find_accused(txns, expected, *, is_read=True, is_recreated=False):
     """Returns the places in the story of the markers that are said to have torn a commit."""
     frontier_ms = expected[0]["added_ms"] if expected[0]["transaction_offset"] > 3 else NEVER
@@ -55,7 +60,7 @@ def find_accused(txns, expected, *, is_read=True, is_recreated=False):
     start = 0 if is_recreated else txns[0]["marker_offset"] - 1
     partition = PartitionCoverage(start, txns[-1]["marker_ms"], False)
     coverage = Coverage({KEY: partition}, {(0, 0): log}, {0: log}, Tolerances())
-    columns = judge(KEY, *map(pa.Table.from_pylist, (txns, expected)), coverage).txn_columns
+    columns = judge(KEY, *map(read_rows, (txns, expected)), coverage).txn_columns
     reasons = pa.array(columns.get("reason_code", [None] * len(txns))).to_pylist()
     return [
         txn["marker_offset"] // 2

@@ -14,6 +14,7 @@ from pipeline.replay.log_coverage import (
 )
 from pipeline.replay.markers.intervals import ExpectedMarkers
 from pipeline.replay.markers.partition import TxnColumns
+from pipeline.silver.array_rows import to_columns
 from pipeline.silver.producers.partition_rows import judge
 from pipeline.silver.producers.settled import Standing, select_rows
 from schemas.codes import ControlType, TransactionState
@@ -27,9 +28,8 @@ def make_table(names, **values):
     """The columns without a value are null."""
     columns = {name: pa.nulls(len(NUMBERS), pa.int64()) for name in names}
     values |= {"transactional_id": "billing", "producer_id": 7, "coordinator_partition": 0}
-    return pa.table(
-        columns | {name: np.full(len(NUMBERS), value) for name, value in values.items()}
-    )
+    columns |= {name: np.full(len(NUMBERS), value) for name, value in values.items()}
+    return to_columns(pa.table(columns))
 
 
 def make_txns():

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import numpy as np
 import pyarrow as pa
 
-from pipeline.applications.ledger.inputs import InputReplay
+from pipeline.applications.ledger.inputs import InputLog, count_inputs
 from pipeline.coverage.nights.night import Night, NightLog
 from pipeline.replay.columns import LOW
 from pipeline.replay.log_coverage import (
@@ -17,6 +17,7 @@ from pipeline.replay.log_coverage import (
     Tolerances,
 )
 from pipeline.replay.producer.look_back import LookBack, ProducerStates
+from pipeline.silver.array_rows import build_batches
 from pipeline.silver.ledger_logs import LedgerLog, TopicLifetime
 from pipeline.silver.producers.listed_transactions import COMBINED, combine_by_partition
 from pipeline.silver.producers.nightly import NightlyPartitionReplay
@@ -120,7 +121,9 @@ def start_night(transactions, *, start_offset, horizon_ms):
 
 def list_due_rows(night, batches):
     night.apply(pa.table(to_record_batch(batches)))
-    (rows,) = (rows for table, rows in night.finish() if table is silver.PARTITION_TXN)
+    (rows,) = (
+        rows for table, rows in build_batches(night.finish()) if table is silver.PARTITION_TXN
+    )
     return list_values(rows, "run_number", "is_provisional", "is_counted_again", "is_carried")
 
 
@@ -176,15 +179,14 @@ def test_each_commit_gets_the_count_of_its_range_or_a_reason():
         lifetime=TopicLifetime(),
     )
     logs = {KEY: log, (0, OFFSETS_TOPIC, 0): log}
-    replay = InputReplay(logs, 1, pa.Table.from_pylist(commits, schema))
     batches = [
         data(10, records=5, transactional=False),
         data(15, records=3, transactional=True),
         marker(18, ABORT),
         data(19, records=6, transactional=False),
     ]
-    replay.apply(pa.table(to_record_batch(batches)))
-    ((_, rows),) = replay.finish()
+    inputs = [InputLog(1, len(commits), lambda: [pa.table(to_record_batch(batches))])]
+    ((_, rows),) = count_inputs(logs, inputs, pa.RecordBatch.from_pylist(commits, schema))
     others = ("deleted_offset_count", "aborted_count", "rewound_count", "lag_count")
     assert list_values(rows, "record_count", "count_reason", "retained_count", *others) == [
         (None, "first_commit", 0, None, 0, None, None),

@@ -6,6 +6,7 @@ from operator import itemgetter
 
 import pyarrow as pa
 
+from pipeline.replay.markers.intervals import NONE
 from pipeline.replay.producer.arrays import INPUT
 from pipeline.silver.producers import partition_txns, sequence_events
 from pipeline.silver.producers import sequence_windows as history
@@ -55,6 +56,12 @@ def find_history_start(batches):
     return start
 
 
+def list_rows(columns):
+    """Takes `Columns`, and returns a dictionary for each row, with None for null."""
+    rows = pa.table(columns).to_pylist()
+    return [{name: None if value == NONE else value for name, value in row.items()} for row in rows]
+
+
 class History:
     """The product's partition transactions (`runs`) and irregular steps (`events`), also in Kafka's terms."""
 
@@ -65,7 +72,7 @@ class History:
     @cached_property
     def runs(self):
         rows = partition_txns.build_partition_txns([to_record_batch(self.batches)], **self.replica)
-        return [PartitionTransaction(**row) for row in pa.table(rows).to_pylist()]
+        return [PartitionTransaction(**row) for row in list_rows(rows)]
 
     @cached_answer
     def events(self):

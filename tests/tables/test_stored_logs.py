@@ -100,5 +100,5 @@ def test_wide_transactions_are_combined_a_few_at_a_time(monkeypatch):
     assert max(len(batch["transactional_ids"].flatten()) for batch in batches) <= 150
     combined = pa.Table.from_batches(batches)
     markers = listed_transactions.unpack(combined.filter(combined["partition"].to_numpy() == 7))
-    assert markers["added_ms"].to_pylist() == list(range(20))
-    assert markers["transactional_id"].to_pylist() == [f"id-{offset}" for offset in range(20)]
+    assert markers["added_ms"].tolist() == list(range(20))
+    assert markers["transactional_id"].tolist() == [f"id-{offset}" for offset in range(20)]

@@ -56,11 +56,17 @@ def address_to_replicas(combined: DataFrame, tasks: DataFrame) -> DataFrame:
     return combined.join(tasks.hint("broadcast"), _ADDRESS)
 
 
-def unpack(combined: pa.Table) -> pa.Table:
-    """Returns the commits of some `COMBINED` rows."""
-    sizes = combined["commit_bytes"].to_pylist()
-    batches = [
-        pa.ipc.read_record_batch(_CODEC.decompress(commits.as_buffer(), size), DESCRIBED)
-        for commits, size in zip(combined["commits"], sizes, strict=True)
-    ]
-    return pa.Table.from_batches(batches, DESCRIBED).combine_chunks()
+def unpack(logs: Iterable[pa.Table]) -> tuple[pa.RecordBatch, list[int]]:
+    """Takes the `COMBINED` rows of some logs. Returns their commits, log after log, and the number of each log's."""
+    batches = []
+    counts = []
+    for combined in logs:
+        own = [
+            pa.ipc.read_record_batch(_CODEC.decompress(commits.as_buffer(), size), DESCRIBED)
+            for commits, size in zip(
+                combined["commits"], combined["commit_bytes"].to_pylist(), strict=True
+            )
+        ]
+        batches += own
+        counts.append(sum(map(len, own)))
+    return pa.concat_batches(batches), counts

@@ -1,4 +1,4 @@
-"""Replays one input partition with the commits of its groups into `silver.transaction_input`.
+"""Replays input partitions with the commits of their groups into `silver.transaction_input`.
 
 A commit moves its group over a *range*: from the previous commit that took effect, up to the committed offset. The
 replay counts the readable records in each range, or says why it cannot. Take this partition:
@@ -17,27 +17,32 @@ A group commits five times:
 
 The batches are read only once. `ReadableCounter` notes how many records lie below each of these offsets, so each count
 is a difference: 7 readable records lie below offset 21, and 2 below offset 12.
+
+Only that counter works on one partition at a time. The rules take the commits of many partitions at once, so each value
+of a log, such as its start, is an array with one element for each commit.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import accumulate
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from numpy.typing import NDArray
 
 from pipeline.applications.ledger.links import choose_codes, to_nullable
 from pipeline.applications.ledger.readable import BATCH_COLUMNS, ReadableCounter
-from pipeline.coverage.nights.night import NightLog
 from pipeline.model.keys import PartitionKey
 from pipeline.replay.columns import LOW, Longs, Mask
+from pipeline.replay.combined import number_combinations
 from pipeline.replay.markers.partition import Key
-from pipeline.silver.ledger_logs import LedgerLog
+from pipeline.silver.ledger_logs import LedgerLog, TopicLifetime
 from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.arrow_arrays import build_batch, has_value, to_batch, to_longs
+from pipeline.storage.arrow_arrays import build_batch, has_value, to_longs
 from pipeline.storage.parquet import GROUP_ROWS, TableRows
 from pipeline.tables.log_reader import read_earlier_batches
 from pipeline.tables.scan import Scan
@@ -47,86 +52,121 @@ from schemas.codes import OFFSETS_TOPIC
 
 SOURCES = [select_columns(bronze.BATCH, BATCH_COLUMNS)]
 _SCHEMA = build_arrow_schema(TRANSACTION_INPUT)
+_NOT_COPIED = LedgerLog(0, 0, 0, 0, 0, False, False, False, TopicLifetime())
+"""Stands for an input partition that the copy lacks. Nothing is counted in it."""
 
 
-class InputReplay:
-    """The `LogReplay` of an input partition. It cannot continue from a saved state.
+class InputLog(NamedTuple):
+    """An input partition.
 
-    Args:
-        attached: The rows of `commits.describe_commits`.
-        earlier: In an incremental audit, the batches of the earlier nights. A commit may point at any of them.
+    Attributes:
+        commit_count: The number of the commits for it, at least one.
+        read: Returns the batches that this run has stored of it, in steps.
     """
 
-    def __init__(
-        self,
-        logs: Mapping[Key, LedgerLog],
-        replica_id: int,
-        attached: pa.Table,
-        earlier: Scan | None = None,
-    ) -> None:
-        commits = self._commits = _SortedCommits(to_batch(attached))
-        self._is_offsets_log_current = commits.find_in_current_logs(logs)
-        log = logs.get(commits.input_key)
-        bounds = [log.start_offset, log.end_offset] if log else [0]
-        self._counter = ReadableCounter(np.concatenate((commits.first, commits.committed, bounds)))
-        if earlier is not None and log and log.night:
-            log = self._count_earlier_nights(log, log.night, earlier, replica_id)
-        self._log = log
+    replica_id: int
+    commit_count: int
+    read: Callable[[], Iterable[pa.Table]]
 
-    def apply(self, rows: pa.Table) -> Iterable[TableRows]:
-        self._counter.add(rows)
-        return ()
 
-    def finish(self) -> Iterator[TableRows]:
-        commits = self._commits
-        columns = commits.describe()
-        if self._log is None:
-            reasons = {InputReason.NOT_COPIED: np.ones(len(commits.rows), np.bool_)}
-        else:
-            self._counter.finish()
-            ranges = _CommittedRanges(commits, self._log, self._counter)
-            reasons = ranges.find_reasons()
-            columns |= ranges.count_records()
-            columns |= ranges.describe_positions(self._is_offsets_log_current)
-        # A reason that `__consumer_offsets` alone shows, such as an abort, comes first.
-        columns["count_reason"] = pc.coalesce(columns["count_reason"], choose_codes(reasons))
+def count_inputs(
+    logs: Mapping[Key, LedgerLog],
+    inputs: Sequence[InputLog],
+    described: pa.RecordBatch,
+    earlier: Scan | None = None,
+) -> Iterator[TableRows]:
+    """Takes some input partitions and their commits, and yields their rows of `silver.transaction_input`.
 
-        rows = build_batch(_SCHEMA, columns, len(commits.rows))
-        if commits.is_tombstone.any():
-            rows = rows.filter(~commits.is_tombstone)
-        for start in range(0, len(rows), GROUP_ROWS):
-            yield TRANSACTION_INPUT, rows.slice(start, GROUP_ROWS)
+    Args:
+        described: The rows of `commits.describe_commits`, for one input after the other.
+        earlier: In an incremental audit, the batches of the earlier nights. A commit may point at any of them.
+    """
+    commits = _SortedCommits(described, [log.commit_count for log in inputs])
+    own_logs = [logs.get(key, _NOT_COPIED) for key in commits.list_input_keys()]
+    counters = [
+        ReadableCounter(
+            np.concatenate(
+                (commits.first[rows], commits.committed[rows], [log.start_offset, log.end_offset])
+            )
+        )
+        for rows, log in zip(commits.rows_of_logs, own_logs, strict=True)
+    ]
+    if earlier is not None:
+        own_logs = _count_earlier_nights(commits, own_logs, counters, earlier)
+    for input_log, counter in zip(inputs, counters, strict=True):
+        for batches in input_log.read():
+            counter.add(batches)
+        counter.finish()
 
-    def _count_earlier_nights(
-        self, log: LedgerLog, night: NightLog, earlier: Scan, replica_id: int
-    ) -> LedgerLog:
-        """Reads the earlier batches from the lowest offset that a count needs, and returns the log from there on."""
-        needed = self._commits.list_needed_offsets(log.start_offset)
-        lowest_needed = int(needed.min(initial=night.start_offset))
-        lowest_available = max(night.kept_offset, min(log.start_offset, night.start_offset))
-        offset = max(lowest_needed, lowest_available)
-        for rows in read_earlier_batches(earlier, replica_id, offset):
-            self._counter.add(rows)
-        if offset <= log.unbroken_offset:
-            return log
-        return log._replace(unbroken_offset=offset, lacks_records=True)
+    ranges = _CommittedRanges(commits, own_logs, counters)
+    columns = commits.describe()
+    columns |= ranges.count_records()
+    columns |= ranges.describe_positions(commits.find_in_current_logs(logs))
+    # A reason that `__consumer_offsets` alone shows, such as an abort, comes first.
+    reasons = choose_codes(ranges.find_reasons())
+    columns["count_reason"] = pc.coalesce(columns["count_reason"], reasons)
+
+    rows = build_batch(_SCHEMA, columns, len(commits.rows))
+    if commits.is_tombstone.any():
+        rows = rows.filter(~commits.is_tombstone)
+    for start in range(0, len(rows), GROUP_ROWS):
+        yield TRANSACTION_INPUT, rows.slice(start, GROUP_ROWS)
+
+
+def _count_earlier_nights(
+    commits: _SortedCommits,
+    logs: Sequence[LedgerLog],
+    counters: Sequence[ReadableCounter],
+    earlier: Scan,
+) -> list[LedgerLog]:
+    """Reads the earlier batches from the lowest offset that a count needs, and returns the logs from there on."""
+    offsets = {}
+    counter_of = {}
+    read_logs = []
+    for log, rows, counter in zip(logs, commits.rows_of_logs, counters, strict=True):
+        offset = 0
+        if night := log.night:
+            needed = commits.list_needed_offsets(rows, log.start_offset)
+            lowest_needed = int(needed.min(initial=night.start_offset))
+            lowest_available = max(night.kept_offset, min(log.start_offset, night.start_offset))
+            offset = offsets[log.replica_id] = max(lowest_needed, lowest_available)
+            counter_of[log.replica_id] = counter
+        is_whole = offset <= log.unbroken_offset
+        read_logs.append(
+            log if is_whole else log._replace(unbroken_offset=offset, lacks_records=True)
+        )
+    for replica_id, batches in read_earlier_batches(earlier, offsets):
+        counter_of[replica_id].add(batches)
+    return read_logs
 
 
 class _SortedCommits:
-    """The commits and tombstones for one input partition, by group and in the order of their log. Null is `LOW`.
+    """The commits and tombstones for some input partitions, by partition, by group and in the order of their log.
+
+    Null is `LOW`. Here, a *group* is the rows of one consumer group for one input partition.
+
+    Args:
+        counts: The number of rows of each input partition.
 
     Attributes:
+        rows_of_logs: The rows of each input partition.
         first: Where the range of each commit begins.
         committed: Where it ends.
         is_latest: It is still the group's committed offset.
     """
 
-    def __init__(self, rows: pa.RecordBatch) -> None:
-        groups = to_longs(rows["group_id"].dictionary_encode().indices, LOW)
+    def __init__(self, rows: pa.RecordBatch, counts: Sequence[int]) -> None:
+        self._counts = counts
+        self.rows_of_logs = [
+            slice(end - count, end) for count, end in zip(counts, accumulate(counts))
+        ]
+        names = to_longs(rows["group_id"].dictionary_encode().indices, -1) + 1
+        groups = self.repeat_for_commits(range(len(counts))) * (names.max() + 1) + names
         order = np.lexsort((to_longs(rows["record_offset"], LOW), groups))
         is_sorted = (order[1:] > order[:-1]).all()
         self.rows = rows if is_sorted else rows.take(order)
-        self._groups = groups[order]
+        self._groups = np.cumsum(np.diff(groups[order], prepend=0) != 0)
+        self._is_new = to_longs(self.rows["is_carried"], 0) == 0
 
         self.first = self.get_numbers("first_offset")
         self.committed = self.get_numbers("committed_offset")
@@ -135,9 +175,14 @@ class _SortedCommits:
         self.is_latest = took_effect & ~self.has_later(took_effect | self.is_tombstone)
         self._previous_rows = self._find_previous_rows(took_effect)
 
-    @property
-    def input_key(self) -> PartitionKey:
-        return PartitionKey._make(self.rows[name][0].as_py() for name in PartitionKey._fields)
+    def list_input_keys(self) -> list[PartitionKey]:
+        first_rows = [rows.start for rows in self.rows_of_logs]
+        keys = self.rows.select(PartitionKey._fields).take(first_rows).to_pydict()
+        return list(map(PartitionKey._make, zip(*keys.values())))
+
+    def repeat_for_commits(self, of_logs: Iterable[Any]) -> NDArray[Any]:
+        """Takes a value for each input partition, and returns it for each of that partition's rows."""
+        return np.repeat(list(of_logs), self._counts)
 
     def get_numbers(self, name: str) -> Longs:
         return to_longs(self.rows[name], LOW)
@@ -167,16 +212,18 @@ class _SortedCommits:
 
     def find_in_current_logs(self, logs: Mapping[Key, LedgerLog]) -> Mask:
         """Flags the commits whose partition of `__consumer_offsets` was copied up to its end."""
-        copy = self.input_key.copy
-        numbers = self.rows["offsets_partition"].unique().to_pylist()
-        current = [number for number in numbers if logs[copy, OFFSETS_TOPIC, number].has_true_end]
-        return np.isin(self.get_numbers("offsets_partition"), current)
+        copies = self.get_numbers("copy")
+        partitions = self.get_numbers("offsets_partition")
+        distinct = number_combinations(copies, partitions)
+        keys = zip(copies[distinct.first].tolist(), partitions[distinct.first].tolist())
+        is_current = [logs[copy, OFFSETS_TOPIC, partition].has_true_end for copy, partition in keys]
+        return np.array(is_current)[distinct.number]
 
-    def list_needed_offsets(self, log_start: int) -> Longs:
-        """Returns where this night's counts begin and end. Of a carried commit, only the lag is still needed."""
-        is_new = to_longs(self.rows["is_carried"], 0) == 0
-        starts = self.first[is_new].clip(log_start)
-        offsets = np.append(starts, self.committed[is_new | self.is_latest])
+    def list_needed_offsets(self, rows: slice, log_start: int) -> Longs:
+        """Returns where this night's counts in a log begin and end. A carried commit needs only its lag."""
+        is_new = self._is_new[rows]
+        starts = np.maximum(self.first[rows][is_new], log_start)
+        offsets = np.append(starts, self.committed[rows][is_new | self.is_latest[rows]])
         return offsets[offsets >= 0]
 
     def _find_previous_rows(self, took_effect: Mask) -> Longs:
@@ -185,48 +232,99 @@ class _SortedCommits:
         candidates = np.append(0, last_effective[:-1])
         record_offsets = self.get_numbers("record_offset")[candidates]
         is_found = record_offsets == self.get_numbers("previous_record_offset")
+        is_found &= self._groups[candidates] == self._groups
         return np.where(is_found, candidates, LOW)
 
 
-class _CommittedRanges:
-    """Compares the commits with their input partition, after the counter has had all its batches."""
+class _Positions(NamedTuple):
+    """For each commit, where four offsets are in the arrays of `_Totals`. A higher offset has a higher position."""
 
-    def __init__(self, commits: _SortedCommits, log: LedgerLog, counter: ReadableCounter) -> None:
+    first: Longs
+    committed: Longs
+    log_start: Longs
+    log_end: Longs
+
+
+class _Totals(NamedTuple):
+    """The arrays of some `ReadableCounter`s, one log after the other."""
+
+    offsets: Longs
+    readable: Longs
+    aborted: Longs
+    undecided: Longs
+    ending_sizes: Longs
+
+
+class _CommittedRanges:
+    """Compares the commits with their input partitions, after the counters have had all batches."""
+
+    def __init__(
+        self,
+        commits: _SortedCommits,
+        logs: Sequence[LedgerLog],
+        counters: Sequence[ReadableCounter],
+    ) -> None:
         self._commits = commits
-        self._log = log
-        self._counter = counter
-        self._countable_from = max(log.start_offset, log.unbroken_offset, counter.uncountable_below)
+        self._logs = logs
+        self._totals = _Totals._make(
+            np.concatenate([getattr(counter, name) for counter in counters])
+            for name in _Totals._fields
+        )
+        self._at = self._locate(counters)
+
+        repeat = commits.repeat_for_commits
+        self._is_copied = repeat(log is not _NOT_COPIED for log in logs)
+        self._start_offset = repeat(log.start_offset for log in logs)
+        self._end_offset = repeat(log.end_offset for log in logs)
+        self._unbroken_offset = repeat(log.unbroken_offset for log in logs)
+        uncountable_below = repeat(counter.uncountable_below for counter in counters)
+        self._holes_below = np.maximum(self._unbroken_offset, uncountable_below)
+        self._countable_from = np.maximum(self._start_offset, self._holes_below)
         self._foreign_reasons = self._find_foreign_offsets()
         self._is_offset_of_log = ~np.any(list(self._foreign_reasons.values()), axis=0)
 
+    def _locate(self, counters: Sequence[ReadableCounter]) -> _Positions:
+        commits = self._commits
+        at = _Positions._make(np.empty((len(_Positions._fields), len(commits.rows)), np.int64))
+        start = 0
+        for rows, log, counter in zip(commits.rows_of_logs, self._logs, counters, strict=True):
+            locate = counter.offsets.searchsorted
+            at.first[rows] = start + locate(commits.first[rows])
+            at.committed[rows] = start + locate(commits.committed[rows])
+            at.log_start[rows] = start + locate(log.start_offset)
+            at.log_end[rows] = start + locate(log.end_offset)
+            start += len(counter.offsets)
+        return at
+
     def find_reasons(self) -> dict[InputReason, Mask]:
         """Returns the conditions under which a range cannot be counted. A row gets the first one that holds."""
-        log = self._log
-        counter = self._counter
         first = self._commits.first
         committed = self._commits.committed
+        repeat = self._commits.repeat_for_commits
         has_moved = first != committed
-        kept_offset = log.night.kept_offset if log.night else 0
-        holes_below = max(log.unbroken_offset, counter.uncountable_below)
-        is_compacted = not log.lacks_records and counter.uncountable_below <= log.unbroken_offset
-        reason_for_holes = InputReason.COMPACTED if is_compacted else InputReason.NOT_READ
+        kept_offset = repeat(log.night.kept_offset if log.night else 0 for log in self._logs)
+        has_holes = has_moved & (first < self._holes_below)
+        is_compacted = repeat(not log.lacks_records for log in self._logs)
+        is_compacted &= self._holes_below == self._unbroken_offset
+        undecided = self._totals.undecided
         return self._foreign_reasons | {
             InputReason.REWIND: committed < first,
-            InputReason.BEYOND_END: has_moved & (committed > log.end_offset),
+            InputReason.BEYOND_END: has_moved & (committed > self._end_offset),
             InputReason.FIRST_COMMIT: first == LOW,
-            InputReason.BELOW_LOG_START: has_moved & (first < log.start_offset),
+            InputReason.BELOW_LOG_START: has_moved & (first < self._start_offset),
             InputReason.EXPIRED: has_moved & (first < kept_offset),
-            reason_for_holes: has_moved & (first < holes_below),
-            InputReason.INPUT_UNDECIDED: self._subtract(counter.undecided, first, committed) > 0,
+            InputReason.COMPACTED: has_holes & is_compacted,
+            InputReason.NOT_READ: has_holes,
+            InputReason.INPUT_UNDECIDED: undecided[self._at.committed] > undecided[self._at.first],
         }
 
     def count_records(self) -> dict[str, pa.Array]:
         """Returns the columns about the range of each commit."""
         first = self._commits.first
         committed = self._commits.committed
-        log_start = self._log.start_offset
-        readable = self._counter.readable
-        aborted = self._counter.aborted
+        at = self._at
+        readable = self._totals.readable
+        aborted = self._totals.aborted
 
         has_no_reason = to_longs(self._commits.rows["count_reason"].is_null(), 0) > 0
         has_range = self._is_offset_of_log & has_no_reason
@@ -234,24 +332,24 @@ class _CommittedRanges:
         is_forward = has_range & (committed >= first)
         has_both_ends = is_forward & (first != LOW)
 
-        retained_from = np.maximum(first, log_start)
-        retained_to = np.maximum(committed, log_start)
-        deleted_count = (np.minimum(committed, log_start) - first).clip(0)
+        retained_from = np.maximum(at.first, at.log_start)
+        retained_to = np.maximum(at.committed, at.log_start)
+        deleted_count = (np.minimum(committed, self._start_offset) - first).clip(0)
         return {
-            "record_count": self._count(readable, first, committed, only=has_both_ends),
+            "record_count": self._count(readable, at.first, at.committed, only=has_both_ends),
             "retained_count": self._count(readable, retained_from, retained_to, only=is_forward),
             "aborted_count": self._count(aborted, retained_from, retained_to, only=is_forward),
-            "rewound_count": self._count(readable, committed, first, only=is_rewind),
+            "rewound_count": self._count(readable, at.committed, at.first, only=is_rewind),
             "deleted_offset_count": to_nullable(deleted_count, has_both_ends),
         }
 
     def describe_positions(self, is_offsets_log_current: Mask) -> dict[str, Any]:
         """Returns the columns about the place of each committed offset in the log."""
-        committed = self._commits.committed
-        sizes = self._counter.ending_sizes[self._counter.locate(committed)]
+        sizes = self._totals.ending_sizes[self._at.committed]
+        is_countable = self._is_in_countable_part(self._commits.committed)
         return {
-            "log_start_offset": np.full(len(committed), self._log.start_offset),
-            "ending_batch_size": to_nullable(sizes, self._is_in_countable_part(committed)),
+            "log_start_offset": to_nullable(self._start_offset, self._is_copied),
+            "ending_batch_size": to_nullable(sizes, is_countable),
             "lag_count": self._count_lag(is_offsets_log_current),
         }
 
@@ -262,37 +360,38 @@ class _CommittedRanges:
         earlier topic, unless the metadata log shows that the copied topic existed at their time.
         """
         commits = self._commits
-        lifetime = self._log.lifetime
+        lifetimes = zip(*(log.lifetime for log in self._logs))
+        known_from_ms, other_before_ms, deleted_ms = map(commits.repeat_for_commits, lifetimes)
         start_ms = commits.find_start_times()
-        is_of_earlier_topic = (start_ms != LOW) & (start_ms < lifetime.other_before_ms)
-        is_of_later_topic = commits.get_numbers("append_ms") > lifetime.deleted_ms
+        is_of_earlier_topic = (start_ms != LOW) & (start_ms < other_before_ms)
+        is_of_later_topic = commits.get_numbers("append_ms") > deleted_ms
         was_deleted = commits.has_later(commits.is_tombstone)
         return {
+            InputReason.NOT_COPIED: ~self._is_copied,
             InputReason.TOPIC_RECREATED: is_of_earlier_topic | is_of_later_topic,
-            InputReason.OFFSET_DELETED: was_deleted & (start_ms < lifetime.known_from_ms),
+            InputReason.OFFSET_DELETED: was_deleted & (start_ms < known_from_ms),
             InputReason.NO_OFFSET: commits.committed < 0,
         }
 
     def _count_lag(self, is_offsets_log_current: Mask) -> pa.Array:
         """The lag is known only if the copy has the group's newest commit, and the end of the input partition."""
-        log = self._log
-        position = np.maximum(self._commits.committed, log.start_offset)
-        end = np.full(len(position), log.end_offset)
-        is_current = self._commits.is_latest & is_offsets_log_current & log.has_true_end
-        lag = self._subtract(self._counter.readable, position, end)
-        return to_nullable(lag, is_current & self._is_in_countable_part(position))
+        has_true_end = self._commits.repeat_for_commits(log.has_true_end for log in self._logs)
+        is_current = self._commits.is_latest & is_offsets_log_current & has_true_end
+        position = np.maximum(self._at.committed, self._at.log_start)
+        lag = self._totals.readable[self._at.log_end] - self._totals.readable[position]
+        return to_nullable(
+            lag, is_current & self._is_in_countable_part(self._totals.offsets[position])
+        )
 
     def _is_in_countable_part(self, offsets: Longs) -> Mask:
-        is_inside = (offsets >= self._countable_from) & (offsets <= self._log.end_offset)
+        is_inside = (offsets >= self._countable_from) & (offsets <= self._end_offset)
         return np.asarray(self._is_offset_of_log & is_inside)
 
     def _count(self, totals: Longs, low: Longs, high: Longs, *, only: Mask) -> pa.Array:
-        """Counts records from `low` up to `high`. The count is null unless all their batches and outcomes are known."""
+        """Counts records between two positions. The count is null unless all their batches and outcomes are known."""
+        offsets = self._totals.offsets
         is_empty = low == high
-        is_read = (low >= self._countable_from) & (high <= self._log.end_offset)
-        is_decided = self._subtract(self._counter.undecided, low, high) == 0
+        is_read = (offsets[low] >= self._countable_from) & (offsets[high] <= self._end_offset)
+        is_decided = self._totals.undecided[high] == self._totals.undecided[low]
         is_known = (is_empty | is_read) & is_decided
-        return to_nullable(self._subtract(totals, low, high), only & is_known)
-
-    def _subtract(self, totals: Longs, low: Longs, high: Longs) -> Longs:
-        return totals[self._counter.locate(high)] - totals[self._counter.locate(low)]
+        return to_nullable(totals[high] - totals[low], only & is_known)

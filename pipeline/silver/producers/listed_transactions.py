@@ -16,8 +16,9 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.replay.markers.intervals import NONE
+from pipeline.silver.array_rows import Columns
 from pipeline.storage.arrow import parse_ddl
-from pipeline.storage.arrow_arrays import to_batch, to_longs, to_nullable
+from pipeline.storage.arrow_arrays import to_batch, to_longs
 
 _INHERITED = (
     "coordinator_partition",
@@ -42,7 +43,6 @@ _NUMBERS = (*_INHERITED, "transaction_offset", "leader_epoch", "origin", "added_
 PROVISIONAL, CARRIED = 1, 2
 """The `origin` of an expected marker in an incremental audit: the next run gets its transaction again, or an earlier
 run has had it for the last time. Otherwise it is 0."""
-_NEVER_NULL = ("producer_id", "transaction_offset")
 _MARKERS_PER_ROW = 4096
 _MARKERS_AT_ONCE = 1 << 18
 _ROWS_AT_ONCE = 512
@@ -130,23 +130,24 @@ def address_to_replicas(combined: DataFrame, replicas: DataFrame) -> DataFrame:
     )
 
 
-def unpack(combined: pa.Table) -> pa.Table:
-    """Returns the expected markers of one partition's `COMBINED` rows, in the order of the coordinators' offsets."""
-    ids = combined["transactional_ids"]
+def unpack(combined: pa.Table) -> Columns:
+    """Returns the expected markers of one partition's `COMBINED` rows, in the order of the coordinators' offsets.
+
+    It skips the rows without `numbers`, so other rows may be mixed in.
+    """
     width = len(_NUMBERS)
-    parts = [
-        np.frombuffer(_CODEC.decompress(packed, 8 * width * count), np.int64).reshape(width, count)
-        for packed, count in zip(
-            combined["numbers"].to_pylist(), pc.list_value_length(ids).to_pylist()
-        )
-    ]
-    numbers = dict(zip(_NUMBERS, np.hstack([np.empty((width, 0), np.int64), *parts]), strict=True))
+    parts = [np.empty((width, 0), np.int64)]
+    ids = [np.empty(0, object)]
+    for packed, own_ids in zip(
+        combined["numbers"].to_pylist(), combined["transactional_ids"], strict=True
+    ):
+        if packed is not None:
+            ids.append(own_ids.values.to_numpy(zero_copy_only=False))
+            unpacked = _CODEC.decompress(packed, 8 * width * len(ids[-1]))
+            parts.append(np.frombuffer(unpacked, np.int64).reshape(width, -1))
+    numbers = np.concatenate(parts, axis=1)
     del parts
-    order = np.lexsort((numbers["coordinator_partition"], numbers["transaction_offset"]))
-    expected = {"transactional_id": pc.list_flatten(ids).take(order)}
-    for name, column in numbers.items():
-        values = column[order]
-        expected[name] = (
-            pa.array(values) if name in _NEVER_NULL else to_nullable(values, values == NONE)
-        )
-    return pa.table(expected)
+    by_name = dict(zip(_NUMBERS, numbers, strict=True))
+    order = np.lexsort((by_name["coordinator_partition"], by_name["transaction_offset"]))
+    expected = dict(zip(_NUMBERS, numbers.take(order, axis=1), strict=True))
+    return expected | {"transactional_id": np.concatenate(ids)[order]}

@@ -27,6 +27,8 @@ of D again: it restores the row of D, and adds the new batches and the marker to
 Every night writes B until retention removes it, so that the detectors keep finding it.
 If few transactions follow, Tuesday's horizon may still lie before C and D. Then they stay provisional.
 
+A night does not replay a partition that has nothing new and nothing due (`is_unchanged`).
+
 As in `settled.py`, `txns` are the rows of `silver.partition_txn`, and `expected` those of `transaction_partition`.
 """
 
@@ -37,12 +39,14 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
+from pydantic import TypeAdapter
 
-from pipeline.coverage.nights.night import FullRead, Night, NightLog
+from pipeline.coverage.nights.night import MAX_AGE_MS, FullRead, Night, NightLog
 from pipeline.replay.columns import Longs, Mask
-from pipeline.replay.log_coverage import Coverage
+from pipeline.replay.log_coverage import ALWAYS, Coverage
 from pipeline.replay.markers.intervals import NONE
 from pipeline.replay.markers.labels import MarkerAlignment
+from pipeline.silver.array_rows import ArrayRows, Columns, count_rows, take_rows, to_columns
 from pipeline.silver.producers import listed_transactions, verdicts
 from pipeline.silver.producers.partition_rows import Judged, judge
 from pipeline.silver.producers.partition_txns import convert_partition_txns, list_partition_txns
@@ -51,7 +55,6 @@ from pipeline.silver.producers.settled import KeptRows, Standing, find_old_marke
 from pipeline.silver.saved_state import split_state
 from pipeline.silver.stateful import SavedRows
 from pipeline.storage.arrow_arrays import to_longs
-from pipeline.storage.parquet import TableRows
 
 _IS_PROVISIONAL = "is_provisional"
 _IS_COUNTED_AGAIN = "is_counted_again"
@@ -65,6 +68,46 @@ class _Flags(NamedTuple):
     is_carried: Mask
 
 
+class Quiet(NamedTuple):
+    """Says that a partition's state has no provisional row, and under which conditions its rows were chosen.
+
+    Attributes:
+        log: The replayed replica, its start, the start of its complete history, and its recovery point.
+        until_ms: After this time, a row of the state is too old to be kept.
+    """
+
+    log: tuple[int, int, int, int]
+    until_ms: int
+
+
+_QUIET = TypeAdapter(Quiet)
+
+
+def is_unchanged(
+    partitions: Partitions, night: Night, replica_id: int, attached: pa.Table, saved: list[str]
+) -> bool:
+    """Takes a partition without new batches, and says whether its replay would write no row.
+
+    A partition that lacks a marker has no new batches either. But then its transaction is open or provisional, and the
+    state has no `Quiet`, or else the coordinator delivers that transaction in this night.
+    """
+    if not saved or replica_id not in night.logs:
+        return False
+    quiet = _QUIET.validate_json(saved[0])
+    is_listed = attached["numbers"].null_count < len(attached)
+    snapshot = partitions.coverage.partitions[partitions.keys[replica_id]].state
+    return (
+        not is_listed
+        and not (snapshot and snapshot.entries)
+        and quiet.log == _describe_log(replica_id, night.logs[replica_id])
+        and night.as_of_ms <= quiet.until_ms
+    )
+
+
+def _describe_log(replica_id: int, log: NightLog) -> tuple[int, int, int, int]:
+    return replica_id, log.log_start_offset, log.cleaned_offset, log.flushed_offset
+
+
 class NightlyPartitionReplay(PartitionReplay):
     """Its methods are called in the order `restore`, `apply`, `finish` and `save`.
 
@@ -73,9 +116,10 @@ class NightlyPartitionReplay(PartitionReplay):
     * `txns` and `expected`: the rows that `settled.py` keeps.
     * `producers`: the epochs and sequences of their producers.
     * `aligned`, `verdicts` and `missing`: how their markers were matched, see `verdicts.py`.
+    * A `Quiet`, if none of these rows is provisional.
     """
 
-    state_type: Any = None
+    state_type: Any = Quiet
 
     def __init__(
         self, partitions: Partitions, night: Night, replica_id: int, attached: pa.Table
@@ -85,27 +129,28 @@ class NightlyPartitionReplay(PartitionReplay):
         self._night_log = night.logs.get(replica_id, NightLog(FullRead.NEW))
         if self._night_log.reason is not None:
             self._coverage = _cut_history(self._coverage, night.kept_since_ms)
-        self._is_expected_due = np.ones(len(self._expected), np.bool_)
+        self._is_expected_due = np.ones(count_rows(self._expected), np.bool_)
         self._provisional_markers: Longs = np.empty(0, np.int64)
         self._markers_to_count_again: Longs = np.empty(0, np.int64)
         self._restored: dict[str, pa.Table] = {}
         self._saved: list[SavedRows] = []
+        self._quiet: list[Quiet] = []
 
     def restore(self, state: Iterable[Any]) -> None:
         _, self._restored = split_state(state)
         if "txns" in self._restored:
             self._restore_txns(self._restored["txns"], self._restored.get("producers"))
         if "expected" in self._restored:
-            self._restore_expected(self._restored["expected"])
+            self._restore_expected(to_columns(self._restored["expected"]))
 
-    def finish(self) -> Iterator[TableRows]:
+    def finish(self) -> Iterator[ArrayRows]:
         # 1. Judge the restored rows together with the new ones.
         arrays = list_partition_txns(self._builder, self._log)
         txns = self._add_owners(convert_partition_txns(arrays))
         judged = self._judge(txns)
 
         # 2. Choose the rows that this night writes, and those that the next night needs.
-        marker_offsets = to_longs(txns["marker_offset"], NONE)
+        marker_offsets = txns["marker_offset"]
         standing = Standing(
             is_txn_due=self._find_due_txns(marker_offsets),
             is_expected_due=self._is_expected_due,
@@ -130,9 +175,11 @@ class NightlyPartitionReplay(PartitionReplay):
             self._save_aligned(marker_offsets, judged, of_txns)
             self._save_txns(arrays, txn_flags, of_txns)
             self._save_expected(of_expected)
+            self._save_quiet(txns, of_txns, of_expected)
 
     def save(self) -> Iterable[Any]:
-        return [item for item in self._saved if len(item.rows)]
+        saved = [item for item in self._saved if len(item.rows)]
+        return [*saved, *self._quiet] if saved else []
 
     def _restore_txns(self, saved: pa.Table, producers: pa.Table | None) -> None:
         """The builder knows nothing of the flags, so they are remembered by the offsets of the markers."""
@@ -143,25 +190,23 @@ class NightlyPartitionReplay(PartitionReplay):
         self._markers_to_count_again = txns["marker_offset"][is_counted_again]
         self._builder.restore({} if producers is None else _to_arrays(producers), txns)
 
-    def _restore_expected(self, saved: pa.Table) -> None:
+    def _restore_expected(self, saved: Columns) -> None:
         """Adds the saved rows to those that the coordinators have delivered in this night."""
         delivered = self._expected
         # A coordinator whose Complete* failed ends a transaction a second time. Then the new row counts.
         identify = verdicts.identify_transactions
-        saved = saved.filter(~np.isin(identify(saved), identify(delivered)))
-        was_provisional = to_longs(saved[_IS_PROVISIONAL], 0) > 0
+        saved = take_rows(saved, ~np.isin(identify(saved), identify(delivered)))
+        was_provisional = saved[_IS_PROVISIONAL] > 0
 
-        origins = pa.array(np.full(len(saved), listed_transactions.CARRIED))
-        carried = saved.drop_columns(["origin"]).append_column("origin", origins)
-        rows = pa.concat_tables([carried.select(delivered.column_names), delivered])
+        saved["origin"][:] = listed_transactions.CARRIED
+        rows = {name: np.concatenate((saved[name], values)) for name, values in delivered.items()}
         is_due = np.append(was_provisional, self._is_expected_due)
 
-        keys = ("coordinator_partition", "transaction_offset")
-        order = np.lexsort([to_longs(rows[name], 0) for name in keys])
-        self._expected = rows.take(order)
+        order = np.lexsort((rows["coordinator_partition"], rows["transaction_offset"]))
+        self._expected = take_rows(rows, order)
         self._is_expected_due = is_due[order]
 
-    def _judge(self, txns: pa.Table) -> Judged:
+    def _judge(self, txns: Columns) -> Judged:
         """Applies the rules of a full audit, but keeps what earlier nights have decided about their markers."""
         restored = self._restored
         aligned = restored["aligned"]["marker_offset"].to_pylist() if "aligned" in restored else []
@@ -182,7 +227,7 @@ class NightlyPartitionReplay(PartitionReplay):
         return ~has_ended_earlier | was_provisional
 
     def _has_origin(self, origin: int) -> Mask:
-        return np.asarray(to_longs(self._expected["origin"], 0) == origin)
+        return np.asarray(self._expected["origin"] == origin)
 
     def _flag_txns(
         self, marker_offsets: Longs, of_txns: KeptRows, judged: Judged, expected: _Flags
@@ -202,7 +247,7 @@ class NightlyPartitionReplay(PartitionReplay):
             is_carried=judged.take_from_match(expected.is_carried, otherwise=was_counted),
         )
 
-    def _save_verdicts(self, txns: pa.Table, judged: Judged, of_txns: KeptRows) -> None:
+    def _save_verdicts(self, txns: Columns, judged: Judged, of_txns: KeptRows) -> None:
         if (partition := judged.partition) is None:
             return
         self._saved.append(SavedRows("missing", verdicts.list_missing(self._expected, partition)))
@@ -212,7 +257,7 @@ class NightlyPartitionReplay(PartitionReplay):
             self._saved.append(SavedRows("verdicts", rows))
 
     def _save_aligned(self, marker_offsets: Longs, judged: Judged, of_txns: KeptRows) -> None:
-        is_aligned = np.isin(judged.txn_columns["alignment"], [MarkerAlignment.ALIGNED])
+        is_aligned = judged.txn_columns["alignment"] == MarkerAlignment.ALIGNED
         offsets = marker_offsets[of_txns.is_kept & is_aligned]
         self._saved.append(SavedRows("aligned", pa.table({"marker_offset": offsets})))
 
@@ -228,8 +273,15 @@ class NightlyPartitionReplay(PartitionReplay):
         self._saved.append(SavedRows("producers", pa.table(self._builder.save(producer_ids))))
 
     def _save_expected(self, of_expected: KeptRows) -> None:
-        rows = self._expected.append_column(_IS_PROVISIONAL, pa.array(of_expected.is_provisional))
-        self._saved.append(SavedRows("expected", rows.filter(of_expected.is_kept)))
+        rows = self._expected | {_IS_PROVISIONAL: of_expected.is_provisional}
+        self._saved.append(SavedRows("expected", pa.table(take_rows(rows, of_expected.is_kept))))
+
+    def _save_quiet(self, txns: Columns, of_txns: KeptRows, of_expected: KeptRows) -> None:
+        if of_txns.is_provisional.any() or of_expected.is_provisional.any():
+            return
+        is_cleaned = of_txns.is_kept & (txns["marker_offset"] < self._night_log.cleaned_offset)
+        until_ms = int(txns["marker_ms"][is_cleaned].min(initial=ALWAYS)) + MAX_AGE_MS
+        self._quiet = [Quiet(_describe_log(self._replica_id, self._night_log), until_ms)]
 
 
 def _has_marker_below(marker_offsets: Longs, offset: int) -> Mask:

@@ -18,15 +18,14 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
-import pyarrow as pa
-import pyarrow.compute as pc
+from numpy.typing import NDArray
 
-from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.columns import Longs, Mask, group_row_numbers, is_one_of
 from pipeline.replay.coordinator.transaction_state import COMPLETE
 from pipeline.replay.log_coverage import Coverage
 from pipeline.replay.markers.alignment import ABORT
@@ -49,15 +48,9 @@ from pipeline.replay.markers.txn_evidence import ClosingMarker, OwnerState, TxnE
 from pipeline.replay.markers.txn_judgement import Judgement
 from pipeline.replay.markers.unmatched_markers import UnmatchedMarker
 from pipeline.replay.markers.visit_judgement import find_listed_start, judge_with_visit
-from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.arrow_arrays import build_batch, to_longs, to_nullable
-from pipeline.storage.parquet import TableRows
-from schemas import silver
-from schemas.table import Table
+from pipeline.silver.array_rows import Columns, count_rows, take_or_null
 
-_OUTPUT_ROWS = 1 << 15
-"""Rows that are put together at a time. A busy partition has millions."""
-_SCHEMAS = {table.name: build_arrow_schema(table) for table in silver.TABLES}
+_NO_ID = np.array(None)
 
 
 class Judged(NamedTuple):
@@ -70,8 +63,8 @@ class Judged(NamedTuple):
         partition: None if the partition has seen no transaction.
     """
 
-    txn_columns: dict[str, Any]
-    expected_columns: dict[str, Any]
+    txn_columns: Columns
+    expected_columns: Columns
     matches: Longs
     partition: PartitionHistory | None = None
 
@@ -85,8 +78,8 @@ class Judged(NamedTuple):
 
 def judge(
     key: Key,
-    txns: pa.Table,
-    expected: pa.Table,
+    txns: Columns,
+    expected: Columns,
     coverage: Coverage,
     aligned_offsets: Sequence[int] = (),
 ) -> Judged:
@@ -99,19 +92,20 @@ def judge(
         coverage: How far each log was read.
         aligned_offsets: The offsets of the markers that an earlier night has matched.
     """
-    has_markers = txns["marker_offset"].null_count < len(txns)
-    if not (len(expected) or has_markers or pc.any(txns["is_transactional"]).as_py()):
+    is_of_transaction = (txns["marker_offset"] != NONE) | (txns["is_transactional"] > 0)
+    if not (count_rows(expected) or is_of_transaction.any()):
         # Most partitions of a cluster see no transaction, and matching has a fixed cost.
-        return Judged({"alignment": [MarkerAlignment.NONE] * len(txns)}, {}, np.full(len(txns), -1))
+        alignments = np.full(count_rows(txns), np.array(MarkerAlignment.NONE, object))
+        return Judged({"alignment": alignments}, {}, np.full(count_rows(txns), -1))
     partition = _align(key, txns, expected, coverage, aligned_offsets)
     txn_columns, matches = _TxnJudge(partition, txns).judge(expected["transactional_id"])
     markers = partition.markers
     first_marker = partition.alignment.first_marker
     expected_columns = {
-        "marker_offset": _to_nullable(take_or_none(markers.offset, first_marker)),
-        "marker_type": _to_nullable(take_or_none(markers.type, first_marker)),
-        "marker_epoch": _to_nullable(take_or_none(markers.producer_epoch, first_marker)),
-        "marker_ms": _to_nullable(take_or_none(markers.ms, first_marker)),
+        "marker_offset": take_or_none(markers.offset, first_marker),
+        "marker_type": take_or_none(markers.type, first_marker),
+        "marker_epoch": take_or_none(markers.producer_epoch, first_marker),
+        "marker_ms": take_or_none(markers.ms, first_marker),
         "marker_count": partition.alignment.marker_count,
         "status": partition.statuses,
         "reason": partition.reasons,
@@ -121,7 +115,7 @@ def judge(
 
 
 def describe_open_transaction(
-    key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage, producer_id: int
+    key: Key, txns: Columns, expected: Columns, coverage: Coverage, producer_id: int
 ) -> TxnEvidence | None:
     """Returns the evidence about the open transaction of one producer, or None if the producer has none.
 
@@ -136,19 +130,17 @@ def describe_open_transaction(
 
 def _align(
     key: Key,
-    txns: pa.Table,
-    expected: pa.Table,
+    txns: Columns,
+    expected: Columns,
     coverage: Coverage,
     aligned_offsets: Sequence[int] = (),
 ) -> PartitionHistory:
     """Takes the arguments of `judge`, and returns the partition with its markers matched to transactions."""
-    ids = expected["transactional_id"]
-    arrays = TxnColumns(*(to_longs(txns[name], NONE) for name in TxnColumns._fields))
     partition = PartitionHistory(
         key,
-        arrays,
+        TxnColumns._make(txns[name] for name in TxnColumns._fields),
         _read_expected(expected),
-        lambda row: ids[row].as_py(),
+        expected["transactional_id"].item,
         coverage,
         aligned_offsets=aligned_offsets,
     )
@@ -157,35 +149,13 @@ def _align(
     return partition
 
 
-def _read_expected(rows: pa.Table) -> ExpectedMarkers:
+def _read_expected(rows: Columns) -> ExpectedMarkers:
     """Turns the transactions that list the partition into arrays. An unfinished one gets the end `OPEN_END`."""
-    columns = {
-        name: to_longs(rows[name], NONE) for name in ExpectedMarkers._fields if name != "end_ms"
-    }
-    is_complete = np.isin(columns["state"], COMPLETE) & (columns["complete_ms"] != NONE)
+    columns = {name: rows[name] for name in ExpectedMarkers._fields if name != "end_ms"}
+    is_complete = is_one_of(columns["state"], COMPLETE) & (columns["complete_ms"] != NONE)
     return ExpectedMarkers(
         **columns, end_ms=np.where(is_complete, columns["complete_ms"], OPEN_END)
     )
-
-
-def _to_nullable(values: Longs) -> pa.Array:
-    return to_nullable(values, values == NONE)
-
-
-def build_rows(
-    table: Table, key: Key, rows: pa.Table, computed: Mapping[str, Any], only: Mask | None = None
-) -> Iterator[TableRows]:
-    """Yields the rows of one partition in the schema of a table, with some computed columns. A mask selects rows."""
-    schema = _SCHEMAS[table.name]
-    for start in range(0, len(rows), _OUTPUT_ROWS):
-        part = rows.slice(start, _OUTPUT_ROWS)
-        columns = dict(zip(part.column_names, part.columns, strict=True))
-        columns |= {name: values[start : start + len(part)] for name, values in computed.items()}
-        for name, value in zip(("copy", "topic", "partition"), key, strict=True):
-            columns[name] = pa.repeat(pa.scalar(value, schema.field(name).type), len(part))
-        batch = build_batch(schema, columns, len(part))
-        is_wanted = None if only is None else only[start : start + len(part)]
-        yield table, batch if is_wanted is None or is_wanted.all() else batch.filter(is_wanted)
 
 
 class _ProducerTimeline:
@@ -217,7 +187,7 @@ class _ProducerTimeline:
 class _TxnJudge:
     """Classifies the markers of a partition, and then its partition transactions."""
 
-    def __init__(self, partition: PartitionHistory, rows: pa.Table) -> None:
+    def __init__(self, partition: PartitionHistory, rows: Columns) -> None:
         self._partition = partition
         self._rows = rows
         self._timelines: dict[int, _ProducerTimeline] = {}
@@ -233,24 +203,24 @@ class _TxnJudge:
             self._alignments[foreign.marker] = foreign.alignment
             self._matches[foreign.marker] = foreign.transaction
 
-    def judge(self, transactional_ids: pa.ChunkedArray) -> tuple[dict[str, Any], Longs]:
+    def judge(self, transactional_ids: NDArray[np.object_]) -> tuple[Columns, Longs]:
         """Returns the computed columns of `silver.partition_txn`, and `Judged.matches`."""
         partition = self._partition
         txns = self._partition.txns
-        marker_of = np.full(len(self._rows), -1)
+        marker_of = np.full(len(txns.producer_id), -1)
         marker_of[partition.txn_of_marker] = np.arange(len(self._matches))
         alignments = np.append(self._alignments, MarkerAlignment.NONE)[marker_of]
         matches = np.append(self._matches, -1)[marker_of]
         transaction_epoch = take_or_none(partition.expected.producer_epoch, matches)
 
-        is_unusual = (txns.is_open > 0) | np.isin(
+        is_unusual = (txns.is_open > 0) | is_one_of(
             alignments, (MarkerAlignment.MANUAL_ABORT, MarkerAlignment.UNEXPECTED)
         )
         is_unusual |= (txns.min_epoch != txns.max_epoch) | (transaction_epoch > txns.max_epoch)
         if not partition.is_offsets:
             is_unusual |= txns.first_append_ms != NONE
         judgements: dict[int, Judgement] = {}
-        listed_start_ms = np.full(len(self._rows), NONE)
+        listed_start_ms = np.full(len(txns.producer_id), NONE)
         for txn in np.flatnonzero(is_unusual & (txns.is_transactional > 0)).tolist():
             described = self.describe_txn(txn, marker_of[txn])
             judgements[txn] = judge_with_visit(described, txns.producer_id[txn])
@@ -258,27 +228,21 @@ class _TxnJudge:
         for foreign in self._foreign_markers:
             txn = int(partition.txn_of_marker[foreign.marker])
             judgements[txn] = judgements.get(txn, Judgement()).with_reason(foreign.reason)
-        columns: dict[str, Any] = {}
-        if judgements:
-            positions = np.full(len(self._rows), NONE)
-            positions[list(judgements)] = np.arange(len(judgements))
-            indices = _to_nullable(positions)
-            for name, values in zip(Judgement._fields, zip(*judgements.values()), strict=True):
-                columns[name] = pa.array(values, _SCHEMAS["partition_txn"].field(name).type).take(
-                    indices
-                )
-        matched_ids = transactional_ids.take(pa.array(matches, mask=matches < 0))
+        columns: Columns = {}
+        for name, values in zip(Judgement._fields, zip(*judgements.values())):
+            columns[name] = np.full(len(txns.producer_id), None)
+            columns[name][list(judgements)] = values
+        owner_ids = self._rows["transactional_id"]
+        matched_ids = take_or_null(transactional_ids, matches)
         return columns | {
-            "transactional_id": pc.coalesce(self._rows["transactional_id"], matched_ids),
-            "transaction_offset": _to_nullable(
-                take_or_none(partition.expected.transaction_offset, matches)
-            ),
-            "transaction_epoch": _to_nullable(transaction_epoch),
+            "transactional_id": np.where(np.equal(owner_ids, _NO_ID), matched_ids, owner_ids),
+            "transaction_offset": take_or_none(partition.expected.transaction_offset, matches),
+            "transaction_epoch": transaction_epoch,
             "alignment": alignments,
-            "before_ms": _to_nullable(partition.before_ms),
-            "after_ms": _to_nullable(partition.after_ms),
-            "listed_start_ms": _to_nullable(listed_start_ms),
-            "clock_ahead_ms": _to_nullable(take_or_none(self._measure_clocks(), marker_of)),
+            "before_ms": partition.before_ms,
+            "after_ms": partition.after_ms,
+            "listed_start_ms": listed_start_ms,
+            "clock_ahead_ms": take_or_none(self._measure_clocks(), marker_of),
         }, matches
 
     def _measure_clocks(self) -> Longs:
@@ -306,11 +270,10 @@ class _TxnJudge:
 
     def _get_owner(self, txn: int) -> OwnerState | None:
         """Returns the last state of the transactional id that wrote a partition transaction, if one is known."""
-        if not self._rows["transactional_id"][txn].is_valid:
+        if self._rows["transactional_id"][txn] is None:
             return None
-        return OwnerState(
-            *(self._rows[f"owner_{name}"][txn].as_py() for name in OwnerState._fields)
-        )
+        owner = {name: to_optional(self._rows[f"owner_{name}"][txn]) for name in OwnerState._fields}
+        return OwnerState._make(owner.values())._replace(is_current=bool(owner["is_current"]))
 
     def _classify_markers(self) -> None:
         """Gives each marker its `MarkerAlignment`. A later assignment replaces an earlier one."""
@@ -457,7 +420,7 @@ class _TxnJudge:
             do_clocks_agree=partition.do_clocks_agree(txns.first_offset[txn]),
             are_clocks_bounded=closing is not None or partition.is_dated(txn),
             are_outcome_clocks_bounded=partition.can_exclude_by_time(txn, transactions),
-            batch_count=self._rows["batch_count"][txn].as_py(),
+            batch_count=int(self._rows["batch_count"][txn]),
         )
 
     def _describe_previous_marker(self, txn: int) -> ClosingMarker | None:

@@ -18,9 +18,11 @@ import pyarrow as pa
 
 from pipeline.replay.columns import HIGH, LOW, Longs
 from pipeline.replay.log_coverage import NOT_COPIED, PartitionCoverage
+from pipeline.replay.markers.intervals import NONE
 from pipeline.replay.producer.arrays import INPUT, PartitionTransactionBuilder
+from pipeline.silver.array_rows import Columns, take_rows
 from pipeline.silver.producers.open_at_snapshot import restore_open
-from pipeline.storage.arrow_arrays import to_longs, to_nullable
+from pipeline.storage.arrow_arrays import to_longs
 
 
 def build_partition_txns(
@@ -28,7 +30,7 @@ def build_partition_txns(
     history_start_offset: int,
     is_offsets: bool,
     log: PartitionCoverage = NOT_COPIED,
-) -> dict[str, pa.Array]:
+) -> Columns:
     """Returns the columns of one replica's partition transactions, not judged yet, from batches in offset order."""
     builder = PartitionTransactionBuilder(history_start_offset, is_offsets)
     for batches in steps:
@@ -37,8 +39,10 @@ def build_partition_txns(
 
 
 def add_batches(builder: PartitionTransactionBuilder, batches: pa.RecordBatch | pa.Table) -> None:
-    """Gives the builder the next rows of `bronze.batch`."""
-    builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
+    """Gives the builder the next rows of `bronze.batch`, without those that have no producer."""
+    columns = {name: to_longs(batches[name], LOW) for name in INPUT}
+    has_producer = columns["producer_id"] >= 0
+    builder.add(columns if has_producer.all() else take_rows(columns, has_producer))
 
 
 def list_partition_txns(
@@ -50,10 +54,10 @@ def list_partition_txns(
     )
 
 
-def convert_partition_txns(txns: dict[str, Longs]) -> dict[str, pa.Array]:
+def convert_partition_txns(txns: dict[str, Longs]) -> Columns:
     """Takes the arrays of `list_partition_txns`, and returns them as columns, with `first_offset` and `is_open`.
 
-    The arrays hold `LOW` or `HIGH` where a value is missing. The columns hold null there.
+    The arrays hold `LOW` or `HIGH` where a value is missing. The columns hold `NONE` there.
     """
     arrays = dict(txns)
     txn_first = arrays.pop("txn_first_offset")
@@ -61,12 +65,13 @@ def convert_partition_txns(txns: dict[str, Longs]) -> dict[str, pa.Array]:
     arrays["first_offset"] = np.where(txn_first != HIGH, txn_first, data_first)
     arrays["max_epoch_before"][arrays["max_epoch_before"] < 0] = LOW
     is_transactional = arrays.pop("is_transactional") > 0
+    is_open = is_transactional & (arrays.pop("has_marker") == 0)
+    producer_ids = arrays.pop("producer_id")  # It may equal `HIGH`, and is never null.
+    numbers = np.array(list(arrays.values()))
+    numbers[(numbers == LOW) | (numbers == HIGH)] = NONE
     return {
-        # It may equal `HIGH`, and is never null.
-        "producer_id": pa.array(arrays.pop("producer_id")),
-        "is_transactional": pa.array(is_transactional),
-        "is_open": pa.array(is_transactional & (arrays.pop("has_marker") == 0)),
-    } | {
-        name: to_nullable(values, (values == LOW) | (values == HIGH))
-        for name, values in arrays.items()
+        "producer_id": producer_ids,
+        "is_transactional": is_transactional,
+        "is_open": is_open,
+        **dict(zip(arrays, numbers, strict=True)),
     }

@@ -12,18 +12,26 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 import pyarrow as pa
-import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.replay.columns import Mask
+from pipeline.replay.combined import find_rows
 from pipeline.replay.log_coverage import NOT_COPIED, Coverage
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import INPUT, PartitionTransactionBuilder
+from pipeline.silver.array_rows import (
+    ArrayRows,
+    Columns,
+    count_rows,
+    take_or_null,
+    take_rows,
+    to_columns,
+)
 from pipeline.silver.facts import Facts
 from pipeline.silver.producers import listed_transactions
 from pipeline.silver.producers.open_at_snapshot import read_producer_states
-from pipeline.silver.producers.partition_rows import Judged, build_rows, judge
+from pipeline.silver.producers.partition_rows import Judged, judge
 from pipeline.silver.producers.partition_txns import (
     add_batches,
     convert_partition_txns,
@@ -31,8 +39,6 @@ from pipeline.silver.producers.partition_txns import (
 )
 from pipeline.silver.producers.producer_state import DERIVED
 from pipeline.silver.stateful import select_columns
-from pipeline.storage.arrow import parse_ddl
-from pipeline.storage.arrow_arrays import to_batch
 from pipeline.storage.parquet import TableRows
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
@@ -119,17 +125,16 @@ class PartitionReplay:
     """
 
     def __init__(self, partitions: Partitions, replica_id: int, attached: pa.Table) -> None:
-        is_owner = attached["producer_id"].is_valid()
-        self._owners = attached.select(["producer_id", *_OWNER.values()]).filter(is_owner)
-        combined = attached.select(parse_ddl(listed_transactions.COMBINED).names)
-        combined = combined.filter(pc.invert(is_owner))
-        self._expected = listed_transactions.unpack(combined)
+        # The rows that are no owners have no producer id, so no producer finds them.
+        self._owners = to_columns(attached, ["producer_id", *_OWNER.values()])
+        self._expected = listed_transactions.unpack(attached)
         self._coverage = partitions.coverage
         self._replica_id = replica_id
         if replica_id in partitions.keys:
             self._key = partitions.keys[replica_id]
         else:
-            copy, topic, partition = combined.select(listed_transactions.PARTITION_KEY).columns
+            listed = attached.filter(attached["numbers"].is_valid())
+            copy, topic, partition = listed.select(listed_transactions.PARTITION_KEY).columns
             self._key = copy[0].as_py(), topic[0].as_py(), partition[0].as_py()
         self._log = self._coverage.partitions.get(self._key, NOT_COPIED)
         self._builder = PartitionTransactionBuilder(
@@ -137,38 +142,41 @@ class PartitionReplay:
         )
 
     def apply(self, rows: pa.Table) -> Iterable[TableRows]:
-        has_producer = rows["producer_id"].to_numpy() >= 0
-        add_batches(self._builder, rows if has_producer.all() else rows.filter(has_producer))
+        add_batches(self._builder, rows)
         return ()
 
-    def finish(self) -> Iterator[TableRows]:
+    def finish(self) -> Iterator[ArrayRows]:
         txns = self._add_owners(
             convert_partition_txns(list_partition_txns(self._builder, self._log))
         )
         yield from self._build_rows(txns, judge(self._key, txns, self._expected, self._coverage))
 
-    def _add_owners(self, txns: dict[str, pa.Array]) -> pa.Table:
-        owners = to_batch(self._owners)
-        owners = owners.take(pc.index_in(txns["producer_id"], owners["producer_id"]))
-        txns |= {name: owners[name] for name in _OWNER.values()}
-        txns["replica_id"] = pa.repeat(self._replica_id, len(owners))
-        return pa.table(txns)
+    def _add_owners(self, txns: Columns) -> Columns:
+        rows = find_rows(self._owners["producer_id"], txns["producer_id"])
+        return txns | {name: take_or_null(self._owners[name], rows) for name in _OWNER.values()}
 
     def _build_rows(
         self,
-        txns: pa.Table,
+        txns: Columns,
         judged: Judged,
         is_txn_due: Mask | None = None,
         is_expected_due: Mask | None = None,
-    ) -> Iterator[TableRows]:
+    ) -> Iterator[ArrayRows]:
         """Yields the rows of all four tables. The masks select some of them."""
-        key = self._key
-        expected = self._expected
-        yield from build_rows(silver.PARTITION_TXN, key, txns, judged.txn_columns, is_txn_due)
-        yield from build_rows(
-            silver.TRANSACTION_PARTITION, key, expected, judged.expected_columns, is_expected_due
-        )
-        if is_txn_due is not None and not is_txn_due.all():
-            txns = txns.filter(is_txn_due)
-        for table, derive in DERIVED.items() if len(txns) else ():
-            yield from build_rows(table, key, derive(txns), {})
+        names = name_replica(self._key, self._replica_id)
+        txns = _select_due(txns | judged.txn_columns, is_txn_due)
+        expected = _select_due(self._expected | judged.expected_columns, is_expected_due)
+        yield ArrayRows(silver.PARTITION_TXN, txns, names)
+        yield ArrayRows(silver.TRANSACTION_PARTITION, expected, names)
+        for table, derive in DERIVED.items() if count_rows(txns) else ():
+            yield ArrayRows(table, derive(txns), names)
+
+
+def name_replica(key: Key, replica_id: int) -> dict[str, object]:
+    """Returns the columns that are the same in all rows of a replica."""
+    copy, topic, partition = key
+    return {"copy": copy, "topic": topic, "partition": partition, "replica_id": replica_id}
+
+
+def _select_due(rows: Columns, is_due: Mask | None) -> Columns:
+    return rows if is_due is None or is_due.all() else take_rows(rows, is_due)

@@ -29,17 +29,16 @@ from __future__ import annotations
 from typing import NamedTuple
 
 import numpy as np
-import pyarrow as pa
 
 from pipeline.coverage.nights.night import MAX_AGE_MS, Night, NightLog
-from pipeline.replay.columns import Longs, Mask, group_row_numbers
-from pipeline.replay.log_coverage import ALWAYS, NEVER
+from pipeline.replay.columns import Longs, Mask, group_row_numbers, is_one_of
+from pipeline.replay.log_coverage import ALWAYS
 from pipeline.replay.markers.alignment import ABORT
 from pipeline.replay.markers.intervals import NONE, OPEN_END
 from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.replay.markers.partition import NEAR, PartitionHistory
+from pipeline.silver.array_rows import Columns
 from pipeline.silver.producers.partition_rows import Judged
-from pipeline.storage.arrow_arrays import to_longs
 
 _OWN_NEIGHBOURS = 2
 """The rules about markers that end the wrong records look at so many transactions of the same producer."""
@@ -74,7 +73,7 @@ class Standing(NamedTuple):
 
 
 def select_rows(
-    txns: pa.Table, judged: Judged, standing: Standing, night: Night, log: NightLog
+    txns: Columns, judged: Judged, standing: Standing, night: Night, log: NightLog
 ) -> tuple[KeptRows, KeptRows]:
     """Returns the selection among the partition transactions, and that among the expected markers."""
     places = _locate_txns(txns, night, log)
@@ -215,28 +214,28 @@ class _Groups(NamedTuple):
             is_selected = more
 
 
-def _locate_txns(txns: pa.Table, night: Night, log: NightLog) -> _Places:
-    marker_offsets = to_longs(txns["marker_offset"], NONE)
+def _locate_txns(txns: Columns, night: Night, log: NightLog) -> _Places:
+    marker_offsets = txns["marker_offset"]
     has_marker = marker_offsets != NONE
-    end_offsets = np.where(has_marker, marker_offsets, to_longs(txns["last_offset"], NONE))
+    end_offsets = np.where(has_marker, marker_offsets, txns["last_offset"])
     is_in_history = end_offsets >= log.cleaned_offset
     # The cleaner leaves some batches where they are, and a night does not see when it removes them.
-    is_young = to_longs(txns["marker_ms"], NEVER) >= night.as_of_ms - MAX_AGE_MS
+    is_young = txns["marker_ms"] >= night.as_of_ms - MAX_AGE_MS
     may_be_left = is_young & (end_offsets >= log.log_start_offset)
     return _Places(
-        producer_id=to_longs(txns["producer_id"], 0),
+        producer_id=txns["producer_id"],
         end_offset=end_offsets,
         has_marker=has_marker,
-        is_open=to_longs(txns["is_open"], 0) > 0,
+        is_open=txns["is_open"] > 0,
         is_in_history=is_in_history,
         may_be_in_log=is_in_history | may_be_left,
     )
 
 
-def _find_unfinished_or_irregular(txns: pa.Table, places: _Places, log: NightLog) -> Mask:
+def _find_unfinished_or_irregular(txns: Columns, places: _Places, log: NightLog) -> Mask:
     """Flags the partition transactions that are provisional whatever the coordinators say."""
     is_unfinished = places.is_open | (places.is_in_history & ~places.has_marker)
-    is_irregular = to_longs(txns["last_irregular_offset"], NONE) >= log.cleaned_offset
+    is_irregular = txns["last_irregular_offset"] >= log.cleaned_offset
     return is_unfinished | is_irregular
 
 
@@ -248,7 +247,7 @@ def _find_last_of_producers(producer_ids: Longs) -> Mask:
 
 def _find_provable(judged: Judged, places: _Places) -> Mask:
     """Flags the partition transactions in which a full audit could still find a fault."""
-    needs_only_marker = np.isin(judged.txn_columns["alignment"], _PROVEN_BY_MARKER)
+    needs_only_marker = is_one_of(judged.txn_columns["alignment"], _PROVEN_BY_MARKER)
     return np.where(needs_only_marker, places.may_be_in_log, places.is_in_history)
 
 
@@ -317,7 +316,7 @@ def _number_groups(judged: Judged, partition: PartitionHistory) -> _Groups:
 
 
 def _find_unusual_txns(
-    txns: pa.Table, judged: Judged, partition: PartitionHistory, night: Night
+    txns: Columns, judged: Judged, partition: PartitionHistory, night: Night
 ) -> Mask:
     """Flags the partition transactions that are not aligned, that a rule has judged, or whose coordinator was stale."""
     alignments = judged.txn_columns["alignment"]
@@ -325,9 +324,9 @@ def _find_unusual_txns(
     is_unusual &= ~_find_harmless(judged, partition, night)
     is_unusual &= ~_find_unmatchable(judged, partition, night)
     for name in set(_JUDGEMENTS) & judged.txn_columns.keys():
-        is_unusual |= to_longs(judged.txn_columns[name].is_valid(), 0) > 0
+        is_unusual |= judged.txn_columns[name].astype(bool)
     epochs = partition.txns.marker_coordinator_epoch
-    is_stale = (epochs != NONE) & (epochs < to_longs(txns["coordinator_epoch_before"], NONE))
+    is_stale = (epochs != NONE) & (epochs < txns["coordinator_epoch_before"])
     return np.asarray(is_unusual | is_stale)
 
 

@@ -11,21 +11,18 @@ Tests: `tests/nights/test_series_replays.py`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
-from pipeline.replay.columns import Longs, Mask
+from pipeline.replay.columns import Longs, Mask, is_one_of
+from pipeline.replay.combined import find_rows
 from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.replay.markers.partition import PartitionHistory
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import Judgement
+from pipeline.silver.array_rows import Columns, count_rows, take_rows, to_arrow_array, to_columns
 from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.arrow_arrays import build_batch, has_value, to_batch, to_longs
 from schemas import silver
 
 _MATCH = ("alignment", "transactional_id", "transaction_offset", "transaction_epoch")
@@ -37,45 +34,43 @@ _VERDICT = pa.schema(
 )
 _FOREIGN = (Reason.LATE_COPY, Reason.SKIPPED, Reason.ABORTED_BY_HAND)
 """Only the producer's next transaction shows these, so they may come or change in a later night."""
+_UNCHECKED = (
+    MarkerAlignment.IN_FLIGHT,
+    MarkerAlignment.CONTEXT,
+    MarkerAlignment.NOT_COPIED,
+    *UNJUDGED_ALIGNMENTS,
+)
 
 
-def list_verdicts(txns: pa.Table, columns: Mapping[str, Any], is_settled: Mask) -> pa.Table:
+def list_verdicts(txns: Columns, columns: Columns, is_settled: Mask) -> pa.Table:
     """Returns the verdicts on some checked markers, for the next run. `columns` are `Judged.txn_columns`."""
-    rows = _build_verdicts(txns, columns).filter(is_settled)
-    return pa.table(
-        rows.filter(
-            ~has_value(
-                rows["alignment"],
-                MarkerAlignment.IN_FLIGHT,
-                MarkerAlignment.CONTEXT,
-                MarkerAlignment.NOT_COPIED,
-                *UNJUDGED_ALIGNMENTS,
-            )
-        )
-    )
+    verdicts = _build_verdicts(txns, columns)
+    verdicts = take_rows(verdicts, is_settled & ~is_one_of(verdicts["alignment"], _UNCHECKED))
+    arrays = [to_arrow_array(verdicts[field.name], field) for field in _VERDICT]
+    return pa.Table.from_arrays(arrays, schema=_VERDICT)
 
 
-def restore_verdicts(txns: pa.Table, columns: Mapping[str, Any], saved: pa.Table) -> dict[str, Any]:
+def restore_verdicts(txns: Columns, columns: Columns, saved: pa.Table) -> Columns:
     """Returns `Judged.txn_columns` with the result of `list_verdicts` in the place of this night's verdicts."""
     tonight = _build_verdicts(txns, columns)
-    earlier = to_batch(saved)
-    positions = to_longs(pc.index_in(tonight["marker_offset"], earlier["marker_offset"]), -1)
-    is_restored = (positions >= 0) & ~has_value(tonight["reason_code"], *_FOREIGN)
-    rows = pa.concat_batches([tonight, earlier]).take(
-        np.where(is_restored, len(tonight) + positions, np.arange(len(tonight)))
-    )
-    restored = {name: rows[name] for name in _VERDICT.names[1:]}
-    return {**columns, **restored, "alignment": rows["alignment"].to_numpy(zero_copy_only=False)}
+    earlier = to_columns(saved, _MATCH) | {
+        name: np.array(saved[name].to_pylist(), object) for name in Judgement._fields
+    }
+    rows = find_rows(saved["marker_offset"].to_numpy(), tonight["marker_offset"])
+    is_restored = (rows >= 0) & ~is_one_of(tonight["reason_code"], _FOREIGN)
+    return columns | {
+        name: np.where(is_restored, values[rows], tonight[name]) for name, values in earlier.items()
+    }
 
 
-def list_missing(expected: pa.Table, partition: PartitionHistory) -> pa.Table:
+def list_missing(expected: Columns, partition: PartitionHistory) -> pa.Table:
     """Returns the transactions whose marker is missing, for the next run."""
     is_missing = (partition.statuses == MarkerStatus.MISSING) & ~partition.signs.astype(bool)
     reasons = pa.array(partition.reasons[is_missing], pa.string())
     return pa.table({"id": identify_transactions(expected)[is_missing], "reason": reasons})
 
 
-def restore_missing(expected: pa.Table, partition: PartitionHistory, saved: pa.Table) -> None:
+def restore_missing(expected: Columns, partition: PartitionHistory, saved: pa.Table) -> None:
     """Lets the markers of `list_missing` stay missing if they only look ambiguous now."""
     reasons = dict(zip(*saved.to_pydict().values()))
     ids = identify_transactions(expected)
@@ -87,12 +82,12 @@ def restore_missing(expected: pa.Table, partition: PartitionHistory, saved: pa.T
         partition.signs[row] = None
 
 
-def identify_transactions(expected: pa.Table) -> Longs:
+def identify_transactions(expected: Columns) -> Longs:
     """Returns one number for the coordinator partition and the offset at which each transaction began."""
-    offsets = to_longs(expected["transaction_offset"], 0)
-    return offsets << 20 | to_longs(expected["coordinator_partition"], 0)
+    return expected["transaction_offset"] << 20 | expected["coordinator_partition"]
 
 
-def _build_verdicts(txns: pa.Table, columns: Mapping[str, Any]) -> pa.RecordBatch:
-    """Returns one row of `_VERDICT` for each partition transaction. `columns` are `Judged.txn_columns`."""
-    return build_batch(_VERDICT, {**columns, "marker_offset": txns["marker_offset"]}, len(txns))
+def _build_verdicts(txns: Columns, columns: Columns) -> Columns:
+    """Returns the columns of `_VERDICT`. `columns` are `Judged.txn_columns`, which may lack those of `Judgement`."""
+    rows = {name: np.full(count_rows(txns), None) for name in Judgement._fields} | txns | columns
+    return {name: rows[name] for name in _VERDICT.names}

@@ -36,6 +36,7 @@ from pipeline.replay.markers.outcome import RecordOutcome, Records, decide_outco
 from pipeline.replay.markers.txn_evidence import OwnerState
 from pipeline.replay.markers.visit_judgement import describe_visited
 from pipeline.replay.producer.arrays import INPUT
+from pipeline.silver.array_rows import take_or_null, to_columns
 from pipeline.silver.producers.partition_rows import describe_open_transaction
 from pipeline.silver.producers.partition_txns import build_partition_txns
 from pipeline.wire.sidecars.visit_file import OpenTransaction
@@ -46,6 +47,13 @@ WINDOWS = (100, 10_000)
 _OPTIONAL = ("control_type", "coordinator_epoch")
 _EXPECTED = pa.schema(
     [("transactional_id", pa.string()), *((name, pa.int64()) for name in ExpectedMarkers._fields)]
+)
+_OWNER = pa.schema(
+    [
+        *((f"owner_{name}", pa.int64()) for name in OwnerState._fields),
+        ("coordinator_partition", pa.int64()),
+        ("transactional_id", pa.string()),
+    ]
 )
 
 
@@ -140,7 +148,7 @@ class _HangReplay:
         self._seen = seen
         self._producer = producer
         self._tolerances = tolerances
-        self._expected = pa.Table.from_pylist(list(self._list_expected()), _EXPECTED)
+        self._expected = to_columns(pa.Table.from_pylist(list(self._list_expected()), _EXPECTED))
 
     def _list_expected(self) -> Iterator[dict[str, object]]:
         """Yields the producer's transactions that list the partition, as rows of `_EXPECTED`."""
@@ -178,14 +186,12 @@ class _HangReplay:
         transactional_id, owner = self._producer.owner or (None, None)
         of_owner = {f"owner_{name}": getattr(owner, name, None) for name in OwnerState._fields}
         of_owner |= {"coordinator_partition": 0, "transactional_id": transactional_id}
-        is_other = txns["producer_id"].to_numpy() != seen.producer_id
-        own_row = pa.array(np.zeros(len(is_other), np.int64), mask=is_other)
-        txns |= {name: pa.array([value]).take(own_row) for name, value in of_owner.items()}
+        owners = to_columns(pa.Table.from_pylist([of_owner]).cast(_OWNER))
+        rows = np.where(txns["producer_id"] == seen.producer_id, 0, -1)
+        txns |= {name: take_or_null(values, rows) for name, values in owners.items()}
         key = (0, seen.topic, seen.partition)
         coverage = Coverage({key: log}, {(0, 0): self._producer.coverage}, {}, self._tolerances)
-        txn = describe_open_transaction(
-            key, pa.table(txns), self._expected, coverage, seen.producer_id
-        )
+        txn = describe_open_transaction(key, txns, self._expected, coverage, seen.producer_id)
         if txn is None or txn.first_offset != seen.first_offset:
             return None
         return describe_visited(txn, seen, part.end_offset)
