@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from pipeline.applications.assessment import assess_applications
 from pipeline.applications.detectors import application_offsets
-from pipeline.applications.inferred.plain_commits import read_pairs
+from pipeline.applications.inferred.plain_pairs import read_pairs
 from pipeline.coverage.doubts import Doubt
 from pipeline.coverage.report import summarise_coverage
 from pipeline.gate.policy import suppress

@@ -3,14 +3,14 @@
 Nothing in the logs links such a group to a producer. The rule infers the link: from one commit to the next, a topic
 grows by as many records as the group consumes, more often than chance explains. Equal counts show only that two
 programs see the same traffic. So an alarm also needs commits that wait for the transactions, or a difference at a
-restart.
+restart. `plain_pairs.py` selects the writers that a group is compared with.
 """
 
 from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from statistics import median
@@ -18,32 +18,32 @@ from typing import NamedTuple
 
 from pipeline.applications.classes import OUTSIDE_TRANSACTION
 from pipeline.applications.counting.consumed_ranges import ConsumedInput, Period
-from pipeline.applications.counting.profiles import GROUPS, Profile, Profiles, read_profiles
+from pipeline.applications.counting.profiles import Profile, Profiles
+from pipeline.applications.inferred.plain_pairs import (
+    MATCHING_SHARE,
+    MAX_CHANCE,
+    MIN_COMMITS,
+    MIN_TURNS,
+    Pair,
+    PlainCommit,
+    read_pairs,
+)
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MAJOR, MINOR, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import GroupKey
-from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
-from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import Effect
 
-_MIN_COMMITS = 5
-_MATCHING_SHARE = 0.6
-_MAX_CHANCE = 1e-4
 _PROMPT_MS = 50
 _PROMPT_SHARE = 0.8
 """A commit that waits for a transaction follows it within this time, in at least this share of the cases."""
-_MIN_TURNS = 20
 _LONG_PAUSE = 5
-"""Equal counts that never vary need so many turns, and a pause of so many times the usual one."""
+"""Equal counts that never vary need a pause of so many times the usual one."""
 _NEAR_COMMITS = 2
 """Other members can put so many commits between a commit and its output."""
-_NEWEST_COMMITS = 300
-_NEAREST_WRITERS = 20
-"""To bound the work, a group's newest commits are compared with the writers whose rate is closest to its own."""
 _ADVICE = Advice(
     Step("Check whether this application writes that topic. If it does not, change nothing."),
     Step("Commit its offsets in the transaction that holds their output."),
@@ -65,140 +65,6 @@ _OWN_OFFSETS = (
 )
 
 
-class _PlainCommit(NamedTuple):
-    """A commit, and the records that were written since the commit before it and until the one after it.
-
-    Attributes:
-        delay_ms: The time since the last of those transactions.
-        pause_ms: The time until the next one.
-        transaction_count: The transactions since the commit before it.
-        is_start: It is the first commit of its member.
-    """
-
-    at_ms: int
-    consumed: int | None
-    written_before: int | None
-    written_after: int | None
-    delay_ms: int | None
-    pause_ms: int | None
-    transaction_count: int | None
-    is_start: bool
-
-
-class _Pair(NamedTuple):
-    """A group and all writers of a topic, or one of its members and one producer."""
-
-    copy: int
-    group_id: str
-    topic: str
-    is_whole_group: bool
-    commits: list[_PlainCommit]
-
-    @property
-    def key(self) -> GroupKey:
-        return GroupKey(self.copy, self.group_id)
-
-
-_PAIRS_VIEWS = {
-    "plain": """
-        SELECT /*+ BROADCAST(chosen) */ copy, group_id, coalesce(owner_member_id, '') AS member_id, append_ms AS at_ms,
-            if(count(record_count) = count(*), sum(record_count), NULL) AS consumed
-        FROM {transaction_input} LEFT SEMI JOIN {groups} AS chosen USING (copy, group_id)
-        WHERE outcome = 'committed' AND append_ms IS NOT NULL AND NOT committed_offset <=> first_offset
-            AND is_carried IS NOT TRUE
-        GROUP BY copy, group_id, owner_member_id, append_ms""",
-    "recent": f"""
-        SELECT copy, group_id, is_whole_group, if(is_whole_group, '', member_id) AS member_id, at_ms,
-            if(count(consumed) = count(*), sum(consumed), NULL) AS consumed, bool_or(is_start) AS is_start
-        FROM (
-            SELECT *, row_number() OVER (PARTITION BY copy, group_id ORDER BY at_ms DESC, member_id) AS age,
-                at_ms = min(at_ms) OVER (PARTITION BY copy, group_id, member_id) AS is_start
-            FROM {{plain}} WHERE NOT consumed <=> 0
-        ) LATERAL VIEW explode(array(true, false)) scope AS is_whole_group
-        WHERE age <= {_NEWEST_COMMITS} GROUP BY ALL""",
-    "reader": f"""
-        SELECT copy, group_id, is_whole_group, member_id, min(at_ms) AS first_ms, max(at_ms) AS last_ms,
-            sum(consumed) / (double(max(at_ms)) - min(at_ms) + 1) AS rate
-        FROM {{recent}} GROUP BY copy, group_id, is_whole_group, member_id HAVING count(consumed) >= {_MIN_COMMITS}""",
-    "with_offsets": f"""
-        SELECT copy, producer_id FROM {{transaction_input}} WHERE is_transactional
-        UNION SELECT copy, producer_id FROM {{transaction_output}} WHERE topic = '{OFFSETS_TOPIC}'""",
-    "without_offsets": """
-        SELECT * FROM {transaction_output} LEFT ANTI JOIN {with_offsets} USING (copy, producer_id)
-        WHERE outcome = 'committed' AND record_count > 0""",
-    "written": """
-        -- commitTransaction returns when the commit is prepared, so a marker may follow the next plain commit.
-        SELECT output.copy, topic, is_whole_group, if(is_whole_group, -1, output.producer_id) AS producer_id,
-            coalesce(txn.prepare_ms, marker_ms) AS at_ms, record_count
-        FROM {without_offsets} AS output LEFT JOIN {transaction} AS txn
-            ON txn.copy = output.copy AND txn.producer_id = output.producer_id
-                AND first_step_offset = transaction_offset
-        LATERAL VIEW explode(array(true, false)) scope AS is_whole_group""",
-    "writer": f"""
-        SELECT copy, topic, is_whole_group, producer_id, min(at_ms) AS first_ms, max(at_ms) AS last_ms,
-            sum(record_count) / (double(max(at_ms)) - min(at_ms) + 1) AS rate
-        FROM {{written}} GROUP BY copy, topic, is_whole_group, producer_id HAVING count(*) >= {_MIN_COMMITS}""",
-    "producer_topic": """
-        SELECT DISTINCT copy, producer_id, topic FROM {without_offsets}""",
-    "upstream": """
-        -- These topics grow with the group's input, because its input is written with them.
-        SELECT input.copy, input.group_id, source FROM {group_topic} AS input JOIN (
-            SELECT copy, one.topic, other.topic AS source
-            FROM {producer_topic} AS one JOIN {producer_topic} AS other USING (copy, producer_id)
-        ) USING (copy, topic)
-        WHERE role = 'input'""",
-    "pair": f"""
-        SELECT * FROM (
-            SELECT reader.copy, reader.group_id, reader.is_whole_group, member_id, topic, producer_id,
-                row_number() OVER (
-                    PARTITION BY reader.copy, reader.group_id, reader.is_whole_group, member_id
-                    ORDER BY abs(ln(reader.rate) - ln(writer.rate)), topic, producer_id
-                ) AS nearness
-            FROM {{reader}} AS reader JOIN {{writer}} AS writer
-                ON reader.copy = writer.copy AND reader.is_whole_group = writer.is_whole_group
-                AND reader.first_ms < writer.last_ms AND writer.first_ms < reader.last_ms
-            LEFT ANTI JOIN {{upstream}} AS upstream
-                ON upstream.copy = reader.copy AND upstream.group_id = reader.group_id AND source = topic
-        )
-        WHERE nearness <= {_NEAREST_WRITERS}""",
-    "timeline": """
-        SELECT *, sum(record_count) OVER by_time AS total, count(written_ms) OVER by_time AS transactions,
-            at_ms - max(written_ms) OVER by_time AS delay_ms,
-            min(written_ms) OVER (
-                PARTITION BY copy, topic, producer_id ORDER BY at_ms DESC
-                RANGE BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
-            ) - at_ms AS pause_ms
-        FROM (
-            SELECT copy, topic, producer_id, at_ms, group_id, member_id, consumed, is_start, 0 AS record_count,
-                NULL AS written_ms
-            FROM {pair} JOIN {recent} USING (copy, group_id, is_whole_group, member_id)
-            UNION ALL
-            SELECT copy, topic, producer_id, at_ms, NULL, NULL, NULL, NULL, sum(record_count), at_ms
-            FROM {written} GROUP BY copy, topic, producer_id, at_ms
-        )
-        WINDOW by_time AS (PARTITION BY copy, topic, producer_id ORDER BY at_ms)""",
-    "compared": """
-        SELECT *, total - lag(total) OVER in_order AS written_before,
-            transactions - lag(transactions) OVER in_order AS transaction_count,
-            (lead(total) OVER in_order) - total AS written_after
-        FROM {timeline} WHERE group_id IS NOT NULL
-        WINDOW in_order AS (PARTITION BY copy, topic, producer_id, group_id, member_id ORDER BY at_ms)""",
-}
-_PAIRS = Query(
-    _Pair,
-    f"""
-    SELECT copy, group_id, topic, producer_id = -1 AS is_whole_group,
-        array_sort(collect_list(struct({", ".join(_PlainCommit._fields)}))) AS commits
-    FROM {{compared}} GROUP BY copy, group_id, topic, member_id, producer_id
-    HAVING greatest(count_if(written_before > 0 AND written_before % consumed = 0), count_if(consumed = written_after))
-        >= {_MATCHING_SHARE} * (count(consumed) - 1)""",
-    views=_PAIRS_VIEWS,
-    needs=("groups", "transaction_output"),
-    inputs=GROUPS,
-    span=Span.LEDGER,
-)
-
-
 class _Link(NamedTuple):
     """How well the commits of a pair fit its output.
 
@@ -212,7 +78,7 @@ class _Link(NamedTuple):
         period: When the input was committed that may be lost or repeated; None if all counts match.
     """
 
-    pair: _Pair
+    pair: Pair
     is_commit_first: bool
     ratio: int
     commit_count: int
@@ -221,16 +87,6 @@ class _Link(NamedTuple):
     surplus: int | None
     is_confirmed: bool
     period: Period | None
-
-
-def read_pairs(facts: Facts) -> Iterator[_Pair]:
-    """Returns the groups without transactions, each with the writers whose counts often match its own."""
-    groups = [
-        key
-        for key, profile in read_profiles(facts).items()
-        if profile.plain_move_count >= _MIN_COMMITS and not profile.transactional_count
-    ]
-    return facts.select(_PAIRS, groups=groups)
 
 
 def find_offsets_outside(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
@@ -247,8 +103,12 @@ def find_offsets_outside(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
         candidates = _list_credible([link for link in of_group if link.pair.topic not in upstream])
         if candidates:
             best[key] = min(candidates, key=_rank)
+    confirmed = group_rows(
+        (link.pair for _, link in sorted(best.items()) if link.is_confirmed),
+        lambda pair: (pair.copy, pair.topic),
+    )
     findings = [
-        (_describe(link, profiles[key], _list_rivals(link, best.values())), link)
+        (_describe(link, profiles[key], _find_rival(link.pair, confirmed)), link)
         for key, link in best.items()
     ]
     consumed = ConsumedInput(
@@ -266,17 +126,13 @@ def _list_credible(links: Sequence[_Link]) -> list[_Link]:
     topics = {link.pair.topic for link in links if link.is_confirmed}
     if topics:
         return [link._replace(is_confirmed=True) for link in links if link.pair.topic in topics]
-    return [link for link in links if link.chance <= _MAX_CHANCE and link.ratio == 1]
+    return [link for link in links if link.chance <= MAX_CHANCE and link.ratio == 1]
 
 
-def _list_rivals(link: _Link, links: Iterable[_Link]) -> list[str]:
-    """Returns the other groups that seem to write the same topic."""
-    others = [other.pair for other in links if other is not link and other.is_confirmed]
-    return sorted(
-        pair.group_id
-        for pair in others
-        if pair.copy == link.pair.copy and pair.topic == link.pair.topic
-    )
+def _find_rival(pair: Pair, confirmed: Mapping[tuple[int, str], Sequence[Pair]]) -> str | None:
+    """Returns the first other group that seems to write the same topic."""
+    of_topic = confirmed.get((pair.copy, pair.topic), ())
+    return next((other.group_id for other in of_topic if other is not pair), None)
 
 
 def _rank(link: _Link) -> tuple[bool, float, float, str]:
@@ -292,7 +148,7 @@ def _rank(link: _Link) -> tuple[bool, float, float, str]:
 class _Comparison(NamedTuple):
     """The commits whose input and output are known. `counts` has the expected and the actual output of each."""
 
-    commits: list[_PlainCommit]
+    commits: list[PlainCommit]
     counts: list[tuple[int, int]]
     ratio: int
 
@@ -313,7 +169,7 @@ class _Comparison(NamedTuple):
         return [index for index, commit in enumerate(self.commits) if commit.is_start]
 
 
-def _compare(pair: _Pair, is_commit_first: bool) -> _Comparison:
+def _compare(pair: Pair, is_commit_first: bool) -> _Comparison:
     commits = []
     counts = []
     for commit in pair.commits:
@@ -328,13 +184,13 @@ def _compare(pair: _Pair, is_commit_first: bool) -> _Comparison:
     )
 
 
-def _measure(pair: _Pair, is_commit_first: bool) -> _Link | None:
+def _measure(pair: Pair, is_commit_first: bool) -> _Link | None:
     comparison = _compare(pair, is_commit_first)
     commits = comparison.commits
     matches = comparison.match_indexes
-    if len(matches) < max(_MIN_COMMITS, _MATCHING_SHARE * len(commits)):
+    if len(matches) < max(MIN_COMMITS, MATCHING_SHARE * len(commits)):
         return None
-    chance = _compute_chance(comparison.counts, len(matches), comparison.ratio)
+    chance = _compute_chance(comparison.counts, len(matches), comparison.ratio) * pair.search_factor
     between = comparison.differences[matches[0] : matches[-1] + 1]
     surplus = sum(between)
     is_waiting = not is_commit_first and _is_confirmed_by_waits(comparison, chance)
@@ -356,7 +212,7 @@ def _is_confirmed_by_waits(comparison: _Comparison, chance: float) -> bool:
     commits = comparison.commits
     if not _waits_for_transactions([commits[index] for index in comparison.match_indexes]):
         return False
-    return chance <= _MAX_CHANCE or _takes_turns(commits)
+    return chance <= MAX_CHANCE or _takes_turns(commits)
 
 
 def _is_confirmed_by_restarts(comparison: _Comparison, chance: float, surplus: int) -> bool:
@@ -369,7 +225,7 @@ def _is_confirmed_by_restarts(comparison: _Comparison, chance: float, surplus: i
     )
     if comparison.ratio != 1 or surplus_at_starts * surplus <= 0:
         return False
-    if chance <= _MAX_CHANCE:
+    if chance <= MAX_CHANCE:
         return True
     commits = comparison.commits
     return surplus > 0 and _stops_with_writer(commits) and _takes_turns(commits)
@@ -388,7 +244,7 @@ def _enclose_mismatches(key: GroupKey, comparison: _Comparison, surplus: int) ->
     return Period(*key, since_ms, until_ms)
 
 
-def _waits_for_transactions(commits: Sequence[_PlainCommit]) -> bool:
+def _waits_for_transactions(commits: Sequence[PlainCommit]) -> bool:
     """A commit on a timer is as often nearer to the next transaction as to the last one."""
     prompt_count = sum(
         commit.delay_ms is not None
@@ -398,15 +254,15 @@ def _waits_for_transactions(commits: Sequence[_PlainCommit]) -> bool:
     return prompt_count >= _PROMPT_SHARE * len(commits)
 
 
-def _takes_turns(commits: Sequence[_PlainCommit]) -> bool:
+def _takes_turns(commits: Sequence[PlainCommit]) -> bool:
     """Whether commits and transactions alternate at irregular times. Two timers would alternate too."""
     pauses = [later.at_ms - commit.at_ms for commit, later in pairwise(commits)]
     turn_count = sum(commit.transaction_count == 1 for commit in commits)
     is_irregular = max(pauses) >= _LONG_PAUSE * median(pauses)
-    return is_irregular and turn_count >= max(_MIN_TURNS, _PROMPT_SHARE * len(commits))
+    return is_irregular and turn_count >= max(MIN_TURNS, _PROMPT_SHARE * len(commits))
 
 
-def _stops_with_writer(commits: Sequence[_PlainCommit]) -> bool:
+def _stops_with_writer(commits: Sequence[PlainCommit]) -> bool:
     """Whether the transactions paused at each restart of the group. They go on while a mere reader is down."""
     usual_ms = median(later.at_ms - commit.at_ms for commit, later in pairwise(commits))
     return all(
@@ -435,10 +291,10 @@ def _compute_chance(counts: Sequence[tuple[int, int]], match_count: int, ratio: 
     )
 
 
-def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
+def _describe(link: _Link, profile: Profile, rival: str | None) -> Finding:
     group = profile.group_id
     topic = link.pair.topic
-    is_doubtful = bool(rivals) or not profile.has_members or not link.is_confirmed
+    is_doubtful = rival is not None or not profile.has_members or not link.is_confirmed
     surplus = link.surplus if link.pair.is_whole_group and not is_doubtful else None
     title = f"Group {group} seems to commit its offsets outside the transactions that write {topic}"
     if not link.is_confirmed:
@@ -446,9 +302,9 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
             f"Group {group} reads as many records as transactions without offsets write to {topic}"
         )
         harm = "A consumer that only reads the same traffic would give these counts too."
-    elif rivals:
+    elif rival is not None:
         harm = (
-            f"The counts of group {rivals[0]} match that topic too, so one of the two groups may only read the "
+            f"The counts of group {rival} match that topic too, so one of the two groups may only read the "
             "same input."
         )
     elif not profile.has_members:
