@@ -18,7 +18,7 @@ from pipeline.model.summary import Summary, describe_loss
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import advice, defect_text, examples, health, limit_text, run_text, words
 from pipeline.report.applications import picture
-from pipeline.report.applications.read import read_applications
+from pipeline.report.applications.read import Applications, read_applications
 from pipeline.report.applications.view import STATE_TEXTS, describe_finding, format_total
 from pipeline.report.fault_kinds import sum_up_kinds
 from pipeline.report.figures.connections import draw_connections
@@ -63,10 +63,13 @@ def render_page_files(
     findings: list[Finding],
     config: Config,
     earlier_runs: Sequence[words.Row] = (),
+    *,
+    applications: Applications | None = None,
 ) -> dict[str, str]:
     """Returns the text of `report.html` by its name, with the style sheet and script if they are separate files.
 
-    `earlier_runs` are the rows of `gold.run` of the kept runs before this one, oldest first.
+    `earlier_runs` are the rows of `gold.run` of the kept runs before this one, oldest first. A caller that has the
+    result of `read_applications` for this summary and these findings passes it on.
     """
     assets = read_assets()
     is_inline = config.report.html_assets == "inline"
@@ -78,7 +81,7 @@ def render_page_files(
     problems = find_problems(summary, findings)
     rows = build_rows(run_tables, summary, problems[:MAX_ROWS])
     kinds = sum_up_kinds(run_tables, problems)
-    applications = read_applications(run_tables, summary, findings)
+    applications = applications or read_applications(run_tables, summary, findings)
     charts = draw_pictures(
         tables, config.report, summary["coverage"]["last_broker_ms"], config.clock_skew_ms
     )

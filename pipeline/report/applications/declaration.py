@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from typing import NamedTuple
 
 import yaml
 from rich.console import Console
@@ -15,6 +16,16 @@ _INSTRUCTION = (
     "That needs the running cluster, or a copy with payloads. Leave out topics that hold only state. For filters "
     "and tables, see docs/guides/declared-applications.md."
 )
+
+
+class Draft(NamedTuple):
+    """The arguments of `draft_declaration`. Writing YAML is slow, so it waits until the lines are shown."""
+
+    group_id: str | None
+    inputs: Collection[str]
+    outputs: Collection[str]
+    steady_ratio: int | None
+    can_be_counted: bool
 
 
 def draft_declaration(

@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from pipeline.applications.detectors import consumer_history
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.text import format_count, format_span, format_utc
-from pipeline.report.applications.view import Remark
 from pipeline.report.words import Row
 from schemas.gold import CURRENT
 
 _MAX_FINDINGS = 10
+
+
+class Remark(NamedTuple):
+    """A sentence about a store or a group. `level` is good, neutral, look (somebody should look into it) or bad."""
+
+    level: str
+    text: str
 
 
 def tell_history(periods: Sequence[Row], findings: Sequence[Finding]) -> list[Remark]:

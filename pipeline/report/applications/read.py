@@ -28,9 +28,8 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.registry.detectors import get_detector
 from pipeline.report import run_text
 from pipeline.report.applications import stores
-from pipeline.report.applications.declaration import draft_declaration
+from pipeline.report.applications.declaration import Draft
 from pipeline.report.applications.deliveries import Delivery, read_deliveries, warn_of_wrong_reads
-from pipeline.report.applications.history import tell_history
 from pipeline.report.applications.surplus import describe_surplus
 from pipeline.report.applications.view import ApplicationView, Flow, Precision
 from pipeline.report.examples import sort_findings
@@ -251,10 +250,11 @@ class _Context:
         inputs, outputs = _divide_by_role(topics)
         deliveries = self._deliveries.get(name, [])
         output_flows = _add_declared_outputs(list(map(_build_flow, outputs)), deliveries)
-        compared_inputs = [] if inputs else _list_compared_inputs(deliveries)
-        topic_names = _list_topics([*map(_build_flow, inputs), *compared_inputs, *output_flows])
         findings = self._findings.get(name, [])
         inputs = _hide_partial_lags(inputs, findings)
+        input_flows = list(map(_build_flow, inputs)) or _list_compared_inputs(deliveries)
+        topic_names = _list_topics([*input_flows, *output_flows])
+        topic_findings = self._list_topic_findings(topic_names)
         has_transactions = any(row["transaction_count"] for row in topics)
         is_service = has_transactions and not (changelogs or local_stores)
         notes = [*_list_notes(inputs), *self._explain_differences(inputs, findings)]
@@ -263,7 +263,7 @@ class _Context:
         ratio = None if name in self.declared_groups else self._ratios.get(name)
         return ApplicationView(
             group_id=name,
-            inputs=list(map(_build_flow, inputs)) or compared_inputs,
+            inputs=input_flows,
             outputs=output_flows,
             has_transactions=has_transactions,
             has_plain_commits=any(row["plain_commit_count"] for row in inputs),
@@ -271,10 +271,10 @@ class _Context:
             last_ms=max(filter(None, (row["last_ms"] for row in topics)), default=None),
             findings=findings,
             possible_losses=self._possible_losses[name],
-            topic_findings=self._list_topic_findings(topic_names),
+            topic_findings=topic_findings,
             transaction_findings=self._transaction_findings.get(name, ()),
             unchecked=[
-                *warn_of_wrong_reads(self._list_topic_findings(topic_names), topic_names),
+                *warn_of_wrong_reads(topic_findings, topic_names),
                 *self.limits,
                 *self._list_own_doubts(name),
                 *(_describe_gaps(self._gaps[name]) if name in self._gaps else ()),
@@ -287,9 +287,9 @@ class _Context:
             notes=notes,
             caveat=self._choose_caveat(name) if is_service or deliveries else "",
             stores=stores.summarise_stores(changelogs, local_stores),
-            history=tell_history(_select_copy(periods, copy), findings),
+            periods=_select_copy(periods, copy),
             blockers=self._list_blockers(name, {row["topic"] for row in inputs}),
-            declaration=self._suggest_declaration(name, inputs, outputs, changelogs),
+            draft=self._suggest_declaration(name, inputs, outputs, changelogs),
             deliveries=deliveries,
             is_topic_scope=self._is_topic_scope,
             surplus=describe_surplus(topics, ratio),
@@ -359,12 +359,12 @@ class _Context:
 
     def _suggest_declaration(
         self, name: str, inputs: Sequence[Row], outputs: Sequence[Row], changelogs: Sequence[Row]
-    ) -> list[str]:
+    ) -> Draft | None:
         """A declaration needs the real name of the group, which a pseudonym or an escaped name is not."""
         if any(entry.get("outputs") for entry in self._declared.get(name, ())):
-            return []
+            return None
         former = {row.topic for row in self._findings.get(name, ()) if row.is_of(FORMER_INPUT)}
-        return draft_declaration(
+        return Draft(
             name if are_plain(name) and not self._is_redacted else None,
             {row["topic"] for row in inputs} - former,
             {row["topic"] for row in outputs} - {row["topic"] for row in changelogs},

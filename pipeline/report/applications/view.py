@@ -11,11 +11,14 @@ from pipeline.gold.finding_lists import sort_by_severity
 from pipeline.model.advice import are_plain
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.text import format_count, plural
+from pipeline.report.applications.declaration import Draft, draft_declaration
 from pipeline.report.applications.deliveries import Delivery
+from pipeline.report.applications.history import Remark as Remark
+from pipeline.report.applications.history import tell_history
 from pipeline.report.examples import format_state, list_affected
 from pipeline.report.suspicions import is_suspicion
 from pipeline.report.unmet_rules import Concern
-from pipeline.report.words import format_period, join_some, spell_out
+from pipeline.report.words import Row, format_period, join_some, spell_out
 from schemas.gold import CERTAINTIES, CURRENT, SEVERITIES
 
 
@@ -105,13 +108,6 @@ def format_total(flows: Sequence[Flow]) -> str:
     return f"{precision.value}{format_count(lowest, 'record')}"
 
 
-class Remark(NamedTuple):
-    """A sentence about a store or a group. `level` is good, neutral, look (somebody should look into it) or bad."""
-
-    level: str
-    text: str
-
-
 class Store(NamedTuple):
     """A store of a Kafka Streams application, over all its tasks and instances.
 
@@ -136,9 +132,9 @@ class ApplicationView(NamedTuple):
         unchecked: What the audit could not check.
         notes: How to read the counts.
         caveat: What its findings, or their absence, cannot show.
-        history: What its members and offsets did, in the order of time.
+        periods: Its rows of `silver.group_period`.
         blockers: Those of `topic_findings` that keep it from reading on, if it uses read_committed.
-        declaration: The lines of the setting that would declare it, with placeholders, unless its outputs are declared.
+        draft: What `declaration` is made from. It is None if its outputs are declared.
         is_spark_job: It has no group, and `group_id` is the place of its checkpoint.
         possible_losses: Those of `findings` that are only info, but list lost records.
         transaction_findings: Current findings above `info` about its transactions that name no group, such as timeouts.
@@ -160,9 +156,9 @@ class ApplicationView(NamedTuple):
     notes: list[str]
     caveat: str
     stores: list[Store]
-    history: Sequence[Remark] = ()
+    periods: Sequence[Row] = ()
     blockers: Sequence[Finding] = ()
-    declaration: Sequence[str] = ()
+    draft: Draft | None = None
     is_spark_job: bool = False
     deliveries: Sequence[Delivery] = ()
     possible_losses: Sequence[Finding] = ()
@@ -170,6 +166,16 @@ class ApplicationView(NamedTuple):
     is_topic_scope: bool = False
     failed_rules: Sequence[Concern] = ()
     surplus: str = ""
+
+    @property
+    def history(self) -> list[Remark]:
+        """What its members and offsets did, in the order of time."""
+        return [] if self.is_spark_job else tell_history(self.periods, self.findings)
+
+    @property
+    def declaration(self) -> list[str]:
+        """The lines of the setting that would declare it, with placeholders, unless its outputs are declared."""
+        return draft_declaration(**self.draft._asdict()) if self.draft else []
 
     @property
     def has_plain_name(self) -> bool:
@@ -180,6 +186,8 @@ class ApplicationView(NamedTuple):
     @property
     def faults(self) -> list[Finding]:
         """Its new and open findings above `info`, the most severe first, and then the most certain."""
+        if not self.findings:
+            return []
         current = (finding for finding in self.findings if finding.status in CURRENT)
         return sort_by_severity([finding for finding in current if finding.severity != INFO])
 

@@ -47,6 +47,7 @@ from pipeline.model.summary import (
 )
 from pipeline.model.verdict import Verdict
 from pipeline.registry.detectors import get_detector
+from pipeline.report.applications.read import Applications, read_applications
 from pipeline.report.causes import find_consequences, find_effects
 from pipeline.report.examples import format_reference
 from pipeline.report.files import format_finding_lines, write_json
@@ -300,22 +301,29 @@ def _render_files(
     earlier_runs: Sequence[Row],
 ) -> dict[str, Iterable[str]]:
     failing = [finding for finding in judged if is_failing(finding, config.gate)]
+    applications = read_applications(tables, result.summary, result.findings)
     texts = {
         "junit.xml": render_junit(result.summary, failing, config.max_examples, judged),
         "summary.md": render_markdown(
             result.summary, result.findings, config.max_examples, config.output
         ),
-        open_metrics.FILE_NAME: _format_main_metrics(tables, result.summary, judged),
-        **render_page_files(tables, result.summary, result.findings, config, earlier_runs),
+        open_metrics.FILE_NAME: _format_main_metrics(tables, result.summary, judged, applications),
+        **render_page_files(
+            tables, result.summary, result.findings, config, earlier_runs, applications=applications
+        ),
     }
     return {name: [text] for name, text in texts.items()}
 
 
-def _format_main_metrics(tables: RunTables, summary: Summary, judged: list[Finding]) -> str:
+def _format_main_metrics(
+    tables: RunTables, summary: Summary, judged: list[Finding], shown: Applications
+) -> str:
     """Operators alert on the metrics, so the verdict that one team has asked for does not change them."""
     if "main_judgement" in summary:
         summary = restore_summary(summary)
         judged = select_judged(read_main_findings(tables, summary), summary)
+    elif not summary.get("shown"):  # The page shows what was judged.
+        return open_metrics.format_metrics(tables, summary, judged, shown)
     return open_metrics.format_metrics(tables, summary, judged)
 
 

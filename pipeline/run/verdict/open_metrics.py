@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from itertools import starmap
 from typing import NamedTuple, get_args
 
 from pipeline.answers.copy_tables import CopyTables, open_copies
@@ -13,7 +15,7 @@ from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary, find_copy_time_ms, get_scope
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import AuditScope, Verdict
-from pipeline.report.applications.read import read_applications
+from pipeline.report.applications.read import Applications, read_applications
 from pipeline.report.applications.view import ApplicationView, State
 from pipeline.tables.run_tables import RunTables
 from schemas.codes import INTERNAL_TOPICS
@@ -32,20 +34,30 @@ class Gauge(NamedTuple):
     labels: tuple[str, ...] = ()
 
 
-def format_metrics(tables: RunTables, summary: Summary, findings: Sequence[Finding] = ()) -> str:
-    """Returns the text of the file, from the run's summary, its judged findings and its tables."""
-    gauges = _list_gauges(tables, summary, findings)
+def format_metrics(
+    tables: RunTables,
+    summary: Summary,
+    findings: Sequence[Finding] = (),
+    applications: Applications | None = None,
+) -> str:
+    """Returns the text of the file, from the run's summary, its judged findings and its tables.
+
+    A caller that has the `applications` of all judged findings passes them on.
+    """
+    gauges = _list_gauges(tables, summary, findings, applications)
     return format_gauges(gauges, {"cluster_id": str(summary["cluster_id"])})
 
 
 def format_gauges(gauges: Iterable[Gauge], shared_labels: Mapping[str, str]) -> str:
     lines = []
+    format_label = cache(_format_label)  # Most labels come in many samples.
+    shared = [format_label(name, value) for name, value in shared_labels.items()]
     for gauge in gauges:
         name = f"kafka_transaction_audit_{gauge.name}"
         lines += [f"# HELP {name} {gauge.meaning}", f"# TYPE {name} gauge"]
         values = gauge.value.items() if isinstance(gauge.value, Mapping) else [((), gauge.value)]
         samples = {
-            _format_labels((*shared_labels, *gauge.labels), (*shared_labels.values(), *key)): value
+            ",".join([*shared, *starmap(format_label, zip(gauge.labels, key, strict=True))]): value
             for key, value in values
             if value is not None
         }
@@ -53,13 +65,16 @@ def format_gauges(gauges: Iterable[Gauge], shared_labels: Mapping[str, str]) -> 
     return "\n".join([*lines, "# EOF\n"])
 
 
-def _format_labels(names: Sequence[str], values: Sequence[str]) -> str:
-    escaped = (sanitise(value).replace("\\", "\\\\").replace('"', '\\"') for value in values)
-    return ",".join(f'{name}="{value}"' for name, value in zip(names, escaped, strict=True))
+def _format_label(name: str, value: str) -> str:
+    escaped = sanitise(value).replace("\\", "\\\\").replace('"', '\\"')
+    return f'{name}="{escaped}"'
 
 
 def _list_gauges(
-    tables: RunTables, summary: Summary, findings: Sequence[Finding]
+    tables: RunTables,
+    summary: Summary,
+    findings: Sequence[Finding],
+    applications: Applications | None,
 ) -> Iterator[Gauge]:
     verdicts: _Samples = {
         (verdict.value,): int(verdict == summary["verdict"]) for verdict in Verdict
@@ -93,7 +108,7 @@ def _list_gauges(
         summary["gate"].get("unproven"),
     )
     # Like the verdict, the gauges do not follow what `report` was asked to show.
-    views = read_applications(tables, {**summary, "shown": {}}, findings).views
+    views, _ = applications or read_applications(tables, {**summary, "shown": {}}, findings)
     yield from _list_application_gauges(views) if views else ()
     if any(view.deliveries for view in views):
         yield from _list_delivery_gauges(views)
@@ -111,10 +126,12 @@ def _list_application_gauges(views: Sequence[ApplicationView]) -> Iterator[Gauge
         for finding in view.findings
         if finding.status in CURRENT
     )
+    states = {view.group_id: view.state for view in views}
+    all_states = list(State)
     yield Gauge(
         "application_state",
         "1 for the state of an application: proven, unproven, blocked, unchecked or no_finding. 0 for the others.",
-        {(view.group_id, state): int(view.state is state) for view in views for state in State},
+        {(name, state): int(own is state) for name, own in states.items() for state in all_states},
         ("group_id", "state"),
     )
     yield Gauge(
