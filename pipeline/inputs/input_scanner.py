@@ -187,8 +187,10 @@ class InputScanner:
         """Returns the regular files and the paths of the folders among some names, following symbolic links."""
         files = {}
         folders = []
+        path_prefix = os.path.join(parent, "")
+        shown_prefix = f"{self._format_name(parent)}/".removeprefix("./")
         for name in names:
-            path = os.path.join(parent, name)
+            path = path_prefix + name
             try:
                 status = os.stat(path)
             except OSError as error:
@@ -197,7 +199,7 @@ class InputScanner:
             if stat.S_ISDIR(status.st_mode):
                 folders.append(path)
             elif stat.S_ISREG(status.st_mode):
-                files[name] = ListedFile(path, self._format_name(path), status.st_size)
+                files[name] = ListedFile(path, shown_prefix + sanitise(name), status.st_size)
             else:
                 self._note_irregular(self._format_name(path), name, "not a regular file", 0)
         return files, folders
@@ -234,8 +236,9 @@ class InputScanner:
     def _add_partition(
         self, path: str, files: dict[str, ListedFile], name: str, source: str
     ) -> None:
-        parsed = parse_name(os.path.basename(path))
-        log_dir = os.path.dirname(path) if parsed else path
+        parent, base_name = os.path.split(path)
+        parsed = parse_name(base_name)
+        log_dir = parent if parsed else path
         if name:
             log_dir_name = (os.path.dirname(name) or ".") if parsed else name
         else:
@@ -248,7 +251,7 @@ class InputScanner:
             root=self._root,
             log_dir=log_dir,
             log_dir_name=log_dir_name,
-            topic=parsed.topic if parsed else sanitise(os.path.basename(path)) or "unknown",
+            topic=parsed.topic if parsed else sanitise(base_name) or "unknown",
             partition=parsed.partition if parsed else 0,
             suffix=parsed.suffix if parsed else "",
             files=existing.files | files if existing else files,
@@ -426,6 +429,8 @@ class InputScanner:
         return add_label(self._label, self._make_relative(path))
 
     def _make_relative(self, path: str) -> str:
+        if path == self._base:
+            return "."
         below = path.removeprefix(self._base + os.sep)  # This is many times faster than `relpath`.
         return sanitise(os.path.relpath(path, self._base) if below == path else below)
 

@@ -27,6 +27,7 @@ LOG, TEXT, EXPORT = "log", "text", "export"
 """The sources of a replica: the broker's own files, the text that a tool printed, or an export."""
 _LAST_BYTES = 128
 """The number of bytes at the end of a file that are compared to tell two versions of the same size apart."""
+_CANONICAL_JSON = json.JSONEncoder(separators=(",", ":"))
 Offsets = dict[tuple[str, int], int]
 """The content of an offset checkpoint, by topic and partition."""
 
@@ -223,9 +224,7 @@ class Plan:
         paths = (file.path for file in self.files if not get_digest(file.path))
         ends = map_files(_read_last_bytes, paths, estimate_cost)
         items = [(file.name, file.size, get_digest(file.path) or next(ends)) for file in self.files]
-        digest = hashlib.sha256()
-        for text in json.JSONEncoder().iterencode(sorted(items)):
-            digest.update(text.encode())
+        digest = hashlib.sha256(json.dumps(sorted(items)).encode())
         for store in self.stores:
             digest.update(f"{store.version} {store.offset} {store.status}".encode())
         return digest.hexdigest()
@@ -241,5 +240,5 @@ def _read_last_bytes(path: str) -> str:
 
 def compute_stable_id(*parts: object) -> int:
     """Returns a signed 64-bit hash of the canonical JSON of the parts."""
-    text = json.dumps(parts, separators=(",", ":"))
+    text = _CANONICAL_JSON.encode(parts)
     return int.from_bytes(hashlib.sha256(text.encode()).digest()[:8], "big", signed=True)

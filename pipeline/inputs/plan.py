@@ -29,7 +29,7 @@ from pipeline.model.credentials import redact
 from pipeline.model.errors import UsageError
 from pipeline.model.replica_ids import combine_hashes, drop_sign, mark_further
 from pipeline.model.text import sanitise
-from pipeline.wire.log_dir import MAX_INT32, complete_swaps, parse_file, parse_name
+from pipeline.wire.log_dir import MAX_INT32, complete_swaps, parse_file
 from pipeline.wire.sidecars.visit_file import VISIT_FILE
 
 __all__ = ["UNKNOWN_CLUSTER", "Plan", "build_plan"]
@@ -146,8 +146,9 @@ def _keep_only_logs(scanner: InputScanner, inputs: Sequence[str]) -> None:
 
 def _refuse_misnamed_folders(scanner: InputScanner) -> None:
     """Refuses a folder like `orders-0.bak` beside partitions. As a topic of its own, it would raise false alarms."""
-    named = {path for path in scanner.partitions if parse_name(os.path.basename(path))}
-    log_dirs = set(map(os.path.dirname, named))
+    # A folder without the name of a partition is its own log directory.
+    named = {path for path, folder in scanner.partitions.items() if folder.log_dir != path}
+    log_dirs = {scanner.partitions[path].log_dir for path in named}
     for path, partition in list(scanner.partitions.items()):
         if partition.source == LOG and path not in named and os.path.dirname(path) in log_dirs:
             scanner.refuse_folder(

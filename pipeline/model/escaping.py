@@ -12,7 +12,6 @@ import shlex
 import unicodedata
 from functools import lru_cache
 
-_SAFE_ASCII = re.compile(r"[\x20-\x7e]*")
 _UNSAFE_CATEGORIES = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 _UNDECODED_BYTE = re.compile(r"[\udc80-\udcff]")
 """How Python keeps a byte of a path that is not UTF-8."""
@@ -32,7 +31,7 @@ def sanitise(text: str) -> str:
     separators, private and unassigned code points and lone surrogates become ``\xNN`` of their
     UTF-8 bytes. A backslash stays as it is, so sanitising twice changes nothing.
     """
-    if _SAFE_ASCII.fullmatch(text):
+    if text.isascii() and text.isprintable():
         return text
     return "".join(_escape_character(character) for character in text)
 

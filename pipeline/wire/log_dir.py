@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import NamedTuple
 
 MAX_INT32 = 2**31 - 1
@@ -62,6 +63,7 @@ def parse_name(name: str) -> PartitionDir | None:
     return PartitionDir(match["topic"], partition, match["suffix"] or "")
 
 
+@lru_cache(maxsize=1024)  # The planning asks several times about each name.
 def parse_file(name: str) -> SegmentFile | None:
     """Parses the name of a segment's file. Returns None for any other name."""
     match = _FILE.fullmatch(name)
