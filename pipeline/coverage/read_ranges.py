@@ -25,7 +25,7 @@ from pipeline.coverage.nights.earlier_copies import (
 from pipeline.coverage.replicas.current_replicas import MANY_PARTITIONS, CurrentReplicas
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts, is_unlisted
 from pipeline.inputs.inventory import TEXT, LogDir, Plan
-from pipeline.replay.coordinator_activity import CoordinatorActivity
+from pipeline.replay.coordinator_activity import CoordinatorActivity, measure_activity
 from pipeline.replay.log_coverage import (
     ALWAYS,
     NEVER,
@@ -204,13 +204,20 @@ def _count_listed_coordinators(plan: Plan, copy: int) -> int | None:
 
 
 def _collect_stamps(replicas: list[ReplicaFacts]) -> dict[int | None, tuple[int, ...]]:
-    """Returns, for each broker, the newest time of each of its logs, in ascending order."""
+    """Returns, for each broker, the newest times of its logs in ascending order.
+
+    Each partition is judged by these times. So only those are kept that `compute_certain_until` would use, however
+    many logs the broker has.
+    """
     newest_times = defaultdict(set)
     for replica in replicas:
         if replica.read_until_ms is not None:
             newest_times[replica.broker_id].add(replica.read_until_ms)
     # All partitions of a broker share one tuple. A tuple for each would take quadratic memory.
-    return {broker: tuple(sorted(times)) for broker, times in newest_times.items()}
+    return {
+        broker: measure_activity(np.array(sorted(times), np.int64)).pulse
+        for broker, times in newest_times.items()
+    }
 
 
 class _LogEnd(NamedTuple):

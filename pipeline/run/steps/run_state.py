@@ -33,6 +33,13 @@ from pipeline.storage.places import PlaceKind, RemotePlace, get_kind
 _ROWS_AT_ONCE = 1_000
 _PAIRS = "key-value pairs"
 """JSON has only texts as keys. An object with this one key stands for a mapping whose keys are tuples."""
+_STAMPS = "stamps"
+"""The key of the list of `_SharedStamps`. Releases up to 1.8 wrote the stamps into each partition."""
+
+
+class _SharedStamps(NamedTuple):
+    times_ms: tuple[int, ...]
+    partitions: list[tuple[int, str, int]]
 
 
 class RunState(NamedTuple):
@@ -67,7 +74,9 @@ def encode_state(state: RunState, *, is_redacted: bool) -> bytes:
     content = io.BytesIO()
     with gzip.GzipFile(fileobj=content, mode="wb", compresslevel=1, mtime=0) as file:
         plan = hide_private_parts(state.plan, is_redacted=is_redacted)
-        for piece in _encode_in_pieces(state._replace(plan=plan)):
+        coverage, stamps = _take_stamps(state.coverage)
+        parts = state._replace(plan=plan, coverage=coverage)._asdict() | {_STAMPS: stamps}
+        for piece in _encode_in_pieces(parts):
             file.write(piece.encode())
     return content.getvalue()
 
@@ -78,7 +87,30 @@ def decode_state(content: bytes) -> RunState:
         parts = json.loads(gzip.decompress(content), object_hook=_restore_keys)
     except (gzip.BadGzipFile, EOFError, zlib.error, TypeError, RecursionError) as error:
         raise ValueError(error) from error
-    return TypeAdapter(RunState).validate_python(parts)
+    parts = TypeAdapter(dict[str, Any]).validate_python(parts)
+    stamps = TypeAdapter(list[_SharedStamps]).validate_python(parts.pop(_STAMPS, []))
+    state = TypeAdapter(RunState).validate_python(parts)
+    partitions = state.coverage.partitions
+    for times_ms, keys in stamps:
+        for key in keys:
+            if key not in partitions:
+                raise ValueError("the stamps name a partition that has no coverage")
+            partitions[key] = partitions[key]._replace(stamps=times_ms)
+    return state
+
+
+def _take_stamps(coverage: Coverage) -> tuple[Coverage, list[_SharedStamps]]:
+    """Returns the coverage without `PartitionCoverage.stamps`, and these stamps once for each broker.
+
+    A stopped broker has a stamp for each of its partitions, and each partition refers to all of them.
+    """
+    shared: dict[int, _SharedStamps] = {}
+    partitions = dict(coverage.partitions)
+    for key, log in coverage.partitions.items():
+        if log.stamps:
+            shared.setdefault(id(log.stamps), _SharedStamps(log.stamps, [])).partitions.append(key)
+            partitions[key] = log._replace(stamps=())
+    return coverage._replace(partitions=partitions), list(shared.values())
 
 
 def hide_private_parts(plan: Plan, *, is_redacted: bool) -> Plan:
