@@ -20,6 +20,7 @@ import posixpath
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -78,11 +79,7 @@ def check_address(text: str, option: str = "--output") -> None:
     """Raises `UsageError` for an address that cannot be an output. The message repeats no secret."""
     address = parse_address(text)
     if not address.is_remote:
-        if _UNUSABLE.search(address.path) or _UNUSABLE.search(os.path.realpath(address.path)):
-            raise UsageError(
-                f"{option} {sanitise(text)}: Delta tables need a path that is valid UTF-8 without a NUL character, "
-                "also after links are followed. Choose another folder"
-            )
+        _check_local_path(address.path, text, option)
         return
     if address.store is Store.OTHER:
         raise UsageError(
@@ -102,6 +99,16 @@ def check_address(text: str, option: str = "--output") -> None:
             problem += f". {azure.OTHER_HOST}"
         raise UsageError(
             f"{option} {sanitise(text)}: the address must have the form {form}. {problem}"
+        )
+
+
+@lru_cache(maxsize=256)
+def _check_local_path(path: str, text: str, option: str) -> None:
+    """A fetch joins each of thousands of folders a dozen times. Only a path that has passed is remembered."""
+    if _UNUSABLE.search(path) or _UNUSABLE.search(os.path.realpath(path)):
+        raise UsageError(
+            f"{option} {sanitise(text)}: Delta tables need a path that is valid UTF-8 without a NUL character, "
+            "also after links are followed. Choose another folder"
         )
 
 
