@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, wraps
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pipeline.coverage.copied_log import CopiedLog, describe_copied_logs
@@ -16,6 +16,7 @@ from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.inputs.inventory import Plan
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
+from pipeline.model.memo import Memo, Value
 from pipeline.model.query import Query, Select
 from pipeline.model.row_limit import RowCount
 from pipeline.replay.coordinator_activity import CoordinatorActivity
@@ -43,6 +44,25 @@ def _lack_history() -> History:
     raise AssertionError("only the facts of an audit have earlier nights")
 
 
+def once_per_input(describe: Callable[[Facts], Value]) -> Callable[[Facts], Value]:
+    """Decorates a function that goes through all replicas, so that the stages and detectors of a run share its result.
+
+    The function may read only the attributes that are listed here, and nobody may change its result.
+    """
+
+    @wraps(describe)
+    def recall(facts: Facts) -> Value:
+        read = (
+            facts.plan, facts.config, facts.replicas, facts.segments,
+            facts.unreadable, facts.keep_from, facts.coverage, facts.night,
+        )  # fmt: skip
+        # The memo keeps these objects, so no others can get their ids.
+        key = describe, *map(id, read)
+        return facts.memo.compute_once(key, lambda: (read, describe(facts)))[1]
+
+    return recall
+
+
 @dataclass(frozen=True)
 class Facts:
     """Everything that a detector may look at.
@@ -64,6 +84,7 @@ class Facts:
             earlier runs were applied.
         earlier_findings: What earlier runs of the output have found in the same logs, unless it has ended.
         read_earlier_ends: Reads from the output how long the logs were in the previous run.
+        memo: The results of the functions with `once_per_input`.
     """
 
     plan: Plan
@@ -83,6 +104,7 @@ class Facts:
     )
     earlier_findings: Sequence[Finding] = field(default=(), kw_only=True)
     read_earlier_ends: Callable[[], EarlierEnds] = field(default=dict, kw_only=True)
+    memo: Memo = field(default_factory=Memo, kw_only=True, compare=False, repr=False)
 
     def count_omitted(self, query: Query[Any], kind: str) -> Counter[tuple[int, str, int]]:
         """Returns how many rows of a kind the limit of a query leaves out, by copy, topic and partition.
@@ -129,11 +151,13 @@ class Facts:
         return newest_ms - self.coverage.tolerances.patience_ms
 
     @cached_property
+    @once_per_input
     def missing_pieces(self) -> list[MissingPiece]:
         """What the copy lacks of any replica."""
         return find_missing_pieces(self.plan, self.segments)
 
     @cached_property
+    @once_per_input
     def copied_logs(self) -> dict[int, CopiedLog]:
         """What the copy holds of each replica, by its id."""
         return describe_copied_logs(
@@ -146,16 +170,19 @@ class Facts:
         )
 
     @cached_property
+    @once_per_input
     def replica_by_id(self) -> dict[int, ReplicaFacts]:
         """All replicas by their id."""
         return {replica.replica_id: replica for replica in self.replicas}
 
     @cached_property
+    @once_per_input
     def replicas_by_partition(self) -> dict[tuple[int, str, int], list[ReplicaFacts]]:
         """(copy, topic, partition) -> all its replicas."""
         return group_rows(self.replicas, lambda replica: replica.key)
 
     @cached_property
+    @once_per_input
     def replayed_logs(self) -> dict[tuple[int, str, int], ReplicaFacts]:
         """(copy, topic, partition) -> the replica that stands for it."""
         return {

@@ -12,6 +12,7 @@ from pipeline.coverage.nights.night import Night
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.plan import Plan
+from pipeline.model.memo import Memo
 from pipeline.model.query import Query, Select, Span
 from pipeline.model.row_limit import RowCount
 from pipeline.replay.coordinator_activity import CoordinatorActivity
@@ -63,6 +64,7 @@ class ActiveRun(NamedTuple):
     night: Night | None = None
     cuts: Mapping[Query[Any], list[RowCount]] = MappingProxyType({})
     hidden_names: HiddenNames | None = None
+    memo: Memo | None = None
 
     @property
     def output(self) -> str:
@@ -139,4 +141,5 @@ class ActiveRun(NamedTuple):
             night=self.night,
             get_history=lambda: self.tables.history,
             cuts=self.cuts,
+            memo=self.memo or Memo(),
         )

@@ -38,6 +38,7 @@ from pipeline.coverage.replicas.replica_facts import (
 )
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.plan import Plan
+from pipeline.model.memo import Memo
 from pipeline.model.query import Select
 from pipeline.model.text import sanitise
 from pipeline.run.nights.night import NightReader
@@ -113,6 +114,7 @@ def measure_coverage(
         counts=state.counts,
         select=select,
         earlier_runs=earlier_runs,
+        memo=Memo(),
     )
 
 

@@ -16,6 +16,7 @@ from pyspark.sql.types import ArrayType, DataType, StructType
 
 import schemas
 from pipeline.model import row_limit
+from pipeline.model.memo import Memo
 from pipeline.model.query import PARAMETER, Argument, Cuts, Query, RowT, build_row
 from pipeline.model.row_limit import RowCount, RowLimit
 from pipeline.spark_compat import collect_arrow, make_nullable, prepare_for_joins
@@ -24,7 +25,7 @@ from pipeline.storage.arrow import parse_ddl
 from pipeline.tables.cluster_failures import needs_new_rows
 from pipeline.tables.job_names import name_code, name_subject
 from pipeline.tables.kept_rows import keep_rows
-from pipeline.tables.run_tables import Memo, RunTables
+from pipeline.tables.run_tables import RunTables
 from pipeline.tables.search import Search
 from pipeline.tables.spark_reader import format_replica_filter, make_local_frame, to_frame
 from schemas.table import Table

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from copy import copy
-from threading import Lock
-from typing import Any, TypeVar, cast
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 import schemas
 from pipeline.model.errors import LostTable, UsageError
+from pipeline.model.memo import Memo
 from pipeline.model.query import Span
 from pipeline.storage import threads
 from pipeline.storage.parquet import RUN
@@ -27,22 +27,6 @@ from pipeline.tables.scan import Part, Repeats, Scan
 from pipeline.tables.search import Only, Search
 from schemas import bronze
 from schemas.table import BY_REPLICA, IS_CARRIED, IS_PROVISIONAL, ByLog, Table
-
-Value = TypeVar("Value")
-
-
-class Memo:
-    """Computes the value of each key once, whichever threads ask for it."""
-
-    def __init__(self) -> None:
-        self._values: dict[object, Any] = {}
-        self._locks: dict[object, Lock] = {}
-
-    def compute_once(self, key: object, compute: Callable[[], Value]) -> Value:
-        with self._locks.setdefault(key, Lock()):
-            if key not in self._values:
-                self._values[key] = compute()
-            return cast(Value, self._values[key])
 
 
 class RunTables:

@@ -19,7 +19,7 @@ from pipeline.coverage.files.clean_stops import identify_broker
 from pipeline.coverage.files.gaps import find_cleaned_topics
 from pipeline.coverage.files.missing_pieces import AHEAD, END, MIXED
 from pipeline.model.advice import Advice, Case, Step, format_option, make_command
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, once_per_input
 
 _START_AND_REBUILD = Step("Start the broker. It rebuilds the files from the log.")
 REBUILD_INDEXES = Advice(
@@ -95,6 +95,7 @@ class LogPlace(NamedTuple):
         )
 
 
+@once_per_input
 def find_log_places(facts: Facts) -> dict[int, LogPlace]:
     """Returns the `LogPlace` of each replica id. Log directories with altered files are left out."""
     plan = facts.plan

@@ -20,7 +20,7 @@ from pipeline.inputs.inventory import EXPORT
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
 from pipeline.model.text import plural
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, once_per_input
 from schemas.codes import METADATA_TOPIC
 
 LOGS = "replica_id bigint"
@@ -171,6 +171,7 @@ def list_log_ids(pairs: Iterable[LogPair]) -> list[tuple[int]]:
     return sorted({(replica_id,) for pair in pairs for replica_id in pair.ids})
 
 
+@once_per_input
 def pair_logs(facts: Facts) -> list[LogPair]:
     """Returns the pairs in which the cleaner or retention has removed something."""
     by_partition = group_rows(_describe_logs(facts), lambda log: get_partition_key(log.replica))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from pipeline.model.memo import Memo
 from pipeline.run.start import check_same_cluster, withdraw_result
 from pipeline.run.steps import handover
 from pipeline.run.steps.handover import StepRecord
@@ -59,6 +60,7 @@ def resume_run(step: AuditStep, earlier: StepRecord) -> tuple[ActiveRun, StepRec
         earlier_runs=step.list_earlier_runs(origin),
         night=state.night,
         cuts=step.cuts,
+        memo=Memo(),
     )
     if config.stage == "replay":
         handover.forget_replay(config.output, origin.run_id)
