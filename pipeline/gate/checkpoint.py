@@ -100,7 +100,9 @@ def _check(
         return _recall(expected, run)
     try:
         rows = list(expected.tabulate(profile, run))
-        frame = pd.DataFrame(rows)
+        # Great Expectations hashes each frame, and the texts of a large cluster would take most of that time.
+        judged = [name for name in rows[0] if name != "what"] if rows else []
+        frame = pd.DataFrame({name: [row[name] for row in rows] for name in judged})
         if frame.empty or frame.isna().any(axis=None):
             return _make_unknown(expected, "the audit has no measurement for this check")
         result = _validate(source, frame, expected.expectation)

@@ -1,6 +1,7 @@
 """Imports Great Expectations. Other modules import this one before any part of that library.
 
-It postpones `scipy.stats`, which takes a third of the time and serves three expectations.
+It postpones `scipy.stats`, which takes a third of the time and serves three expectations, and `altair`, which draws
+the charts of one.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
 from importlib.util import LazyLoader, find_spec, module_from_spec
+from types import ModuleType
 
 _CONNECT_MESSAGES = "pyspark.sql.connect.proto"
 
@@ -22,6 +24,27 @@ def _import_on_first_use(package: str, name: str) -> None:
         module = sys.modules[spec.name] = module_from_spec(spec)
         spec.loader.exec_module(module)
         setattr(import_module(package), name, module)
+
+
+class _Postponed(ModuleType):
+    """Stands in for a package, and imports it when one of its names is used."""
+
+    def __getattr__(self, name: str) -> object:
+        if sys.modules.get(self.__name__) is self:
+            del sys.modules[self.__name__]
+        return getattr(import_module(self.__name__), name)
+
+
+@contextmanager
+def _postpone(package: str) -> Iterator[None]:
+    """Gives `import PACKAGE` a stand-in during the block. That statement would wake a module of `LazyLoader`."""
+    stand_in = _Postponed(package)
+    sys.modules.setdefault(package, stand_in)
+    try:
+        yield
+    finally:
+        if sys.modules.get(package) is stand_in:
+            del sys.modules[package]
 
 
 @contextmanager
@@ -44,7 +67,7 @@ def _hide_unusable_spark_connect() -> Iterator[None]:
 
 _import_on_first_use("scipy", "stats")
 
-with _hide_unusable_spark_connect():
+with _hide_unusable_spark_connect(), _postpone("altair"):
     import great_expectations as gx
 
 __all__ = ["gx"]

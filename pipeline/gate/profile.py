@@ -64,11 +64,14 @@ class TableCounts:
         self.nulls.update(other.nulls)
         self.outside.update(other.outside)
         self.sums.update(other.sums)
-        for segment_id, counts in other.by_segment.items():
-            self.by_segment[segment_id] = counts | {
-                name: _MERGES.get(name, sum)((count, counts[name]))
-                for name, count in self.by_segment.get(segment_id, {}).items()
+        merged = {
+            segment_id: {
+                name: _MERGES.get(name, sum)((count, other.by_segment[segment_id][name]))
+                for name, count in self.by_segment[segment_id].items()
             }
+            for segment_id in other.by_segment.keys() & self.by_segment.keys()
+        }
+        self.by_segment |= other.by_segment | merged
 
     def get_segment_count(self, segment: Row, name: str = "rows") -> int:
         """Returns one count of a segment, which is 0 if the table has no rows of it."""
@@ -123,8 +126,9 @@ def build_profile(tables: RunTables) -> TablesProfile:
     columns = ("replica_id", "topic", "is_replayed")
     replicas = tables.read(silver.REPLICA, columns)
     replica_by_id = {row["replica_id"]: row for row in replicas.to_pylist()}
+    no_replica = dict.fromkeys(columns)
     segments = [
-        replica_by_id.get(row["replica_id"], dict.fromkeys(columns)) | row
+        replica_by_id.get(row["replica_id"], no_replica) | row
         for row in tables.read(bronze.SEGMENT).to_pylist()
     ]
     pieces = tables.scan(bronze.UNREADABLE, columns=[*RowOrigin._fields, "detail"]).pieces()

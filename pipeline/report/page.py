@@ -19,7 +19,12 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.report import advice, defect_text, examples, health, limit_text, run_text, words
 from pipeline.report.applications import picture
 from pipeline.report.applications.read import Applications, read_applications
-from pipeline.report.applications.view import STATE_TEXTS, describe_finding, format_total
+from pipeline.report.applications.view import (
+    STATE_TEXTS,
+    describe_finding,
+    format_total,
+    name_by_state,
+)
 from pipeline.report.fault_kinds import sum_up_kinds
 from pipeline.report.figures.connections import draw_connections
 from pipeline.report.figures.facts import ReportTables
@@ -152,6 +157,7 @@ def load_template(name: str) -> Template:
         state_texts=STATE_TEXTS,
         describe_finding=describe_finding,
         format_total=format_total,
+        name_by_state=name_by_state,
     )
     environment.globals.update(max_applications=MAX_APPLICATIONS, max_listed=MAX_LISTED)
     environment.globals.update(

@@ -30,3 +30,21 @@ OTHERS = [
 def test_only_a_user_of_spark_connect_gets_its_error(module: str) -> None:
     done = run_command(sys.executable, "-c", PROGRAM, f"pipeline.gate.{module}", cwd=ROOT)
     assert done.returncode == 0, done.stderr
+
+
+CHARTS = """
+import sys
+import pipeline.gate.library
+from great_expectations.expectations.core import expect_column_kl_divergence_to_be_less_than as drawing
+
+assert "altair" not in sys.modules
+chart = drawing.alt.Chart
+import altair
+assert chart is altair.Chart
+"""
+
+
+@pytest.mark.slow
+def test_the_library_for_charts_is_imported_when_a_chart_is_drawn() -> None:
+    done = run_command(sys.executable, "-c", CHARTS, cwd=ROOT)
+    assert done.returncode == 0, done.stderr

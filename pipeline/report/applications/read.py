@@ -256,7 +256,8 @@ class _Context:
         topic_names = _list_topics([*input_flows, *output_flows])
         topic_findings = self._list_topic_findings(topic_names)
         has_transactions = any(row["transaction_count"] for row in topics)
-        is_service = has_transactions and not (changelogs or local_stores)
+        has_state = bool(changelogs or local_stores)
+        is_service = has_transactions and not has_state
         notes = [*_list_notes(inputs), *self._explain_differences(inputs, findings)]
         notes += self._describe_scope(topics, len(copies))
         rules = self._unmet_rules.select_for_writer([name])
@@ -281,12 +282,12 @@ class _Context:
                 *(() if deliveries else _list_unchecked_counts(topics)),
                 *self._list_doubts([*topic_names, *INTERNAL_TOPICS]),
                 *_list_unchecked_findings(findings),
-                *stores.list_unchecked_stores(changelogs, local_stores),
+                *(stores.list_unchecked_stores(changelogs, local_stores) if has_state else ()),
                 *_list_unchecked_rules(rules),
             ],
             notes=notes,
             caveat=self._choose_caveat(name) if is_service or deliveries else "",
-            stores=stores.summarise_stores(changelogs, local_stores),
+            stores=stores.summarise_stores(changelogs, local_stores) if has_state else [],
             periods=_select_copy(periods, copy),
             blockers=self._list_blockers(name, {row["topic"] for row in inputs}),
             draft=self._suggest_declaration(name, inputs, outputs, changelogs),
@@ -415,6 +416,8 @@ class _Context:
         return [*doubts, *(gap for delivery in deliveries for gap in delivery.gaps)]
 
     def _list_doubts(self, topics: Sequence[str]) -> list[str]:
+        if not self._doubts:
+            return []
         messages = dict.fromkeys(text for topic in topics for text in self._doubts.get(topic, ()))
         return shorten(list(messages), MAX_NAMED, "summary.json")
 

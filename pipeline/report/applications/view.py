@@ -301,6 +301,14 @@ class ApplicationView(NamedTuple):
         return "no output was read" if self.has_transactions else "output unknown"
 
 
+def name_by_state(views: Sequence[ApplicationView]) -> dict[State, list[str]]:
+    """Returns the names of the applications in each state, from the worst to the best."""
+    names: dict[State, list[str]] = {state: [] for state in State}
+    for view in views:
+        names[view.state].append(view.group_id)
+    return names
+
+
 def describe_finding(finding: Finding) -> str:
     """Returns the certainty and status of a finding, and how many records it affects."""
     return ", ".join([spell_out(format_state(finding)), *list_affected(finding)])
