@@ -29,6 +29,7 @@ from pipeline.silver.array_rows import ArrayRows, build_batches
 from pipeline.silver.record_reader import batch_rows
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.arrow_arrays import build_batch
 from pipeline.storage.parquet import TableRows
 from pipeline.tables.log_reader import PLACES, READER_COLUMNS, BronzeFile, LogReader, find_places
 from pipeline.tables.search import Search, may_hold
@@ -284,8 +285,8 @@ def _replay_each(
         if state_table is not None and is_unchanged and len(log.state) and not len(log.places):
             items = [item for item in log.state["state"].to_pylist() if item is not None]
             if is_unchanged(log.replica_id, log.attached, items):
-                kept = log.state.select(state_table.names).to_batches()
-                yield from ((state_table, rows) for rows in kept)
+                kept = {name: log.state[name] for name in state_table.names}
+                yield state_table, build_batch(build_arrow_schema(state_table), kept, len(log.state))
                 continue
         replay = cast(ResumableReplay, start_replay(log.replica_id, log.attached))
         if len(log.state):
