@@ -57,6 +57,8 @@ class Model:
         ] if moving else None  # fmt: skip
         self.brokers = brokers
         self.late_repeats = 0.0
+        self.slow_commits = 0.0
+        self.longest_wait_ms = 0
         self.partitions: dict[TopicPartition, Partition] = {}
         self.transactions: dict[str, Transaction] = {}
         self.next_producer_id = 1_000
@@ -355,8 +357,13 @@ class Model:
                     txn.next_id = None
                 self.write_state(txn, update_ms)
 
+        # A coordinator waits without a limit for a partition that cannot be written.
+        is_slow = self.slow_commits and self.rng.random() < self.slow_commits
+        stalled = self.rng.choice(sorted(txn.partitions)) if is_slow and txn.partitions else None
         for name in sorted(txn.partitions):
             slow = 400 if self.rng.random() < 0.05 else 12
+            if name == stalled:
+                slow = self.longest_wait_ms
             self.at(self.now + self.rng.randint(1, slow), lambda name=name: send(name))
 
     def _abort_timed_out(self) -> None:

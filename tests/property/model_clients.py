@@ -198,12 +198,20 @@ def life(seed: int, *, moving: bool = False) -> Model:
 
 
 def network_life(seed: int) -> Model:
-    """Return such a life of several brokers, whose markers come again late, and whose clocks differ by minutes."""
+    """Return such a life of several brokers, whose markers come again late, and whose clocks differ by minutes.
+
+    Some commits take longer than the clocks differ: by seconds at any time, and by minutes before the usual life.
+    """
     rng = random.Random(f"network of {seed}")
     model = Model(seed, version=rng.choice([0, 1, 2, 2]), brokers=rng.choice([2, 3, 3]))
     sizes_ms = (0, 3_000, 60_000, MAX_SHIFT_MS, MAX_SHIFT_MS)
     model.skew = [rng.randint(-size, size) for size in rng.choices(sizes_ms, k=len(model.skew))]
     model.late_repeats = 0.1
+    model.slow_commits, model.longest_wait_ms = 1.0, 2 * MAX_SHIFT_MS
+    for number in range(rng.choice([0, 2, 4])):
+        model.spawn(transactional(model, f"app-{number}", version=model.version, transactions=1))
+    model.run(model.longest_wait_ms + 120_000)
+    model.slow_commits, model.longest_wait_ms = 0.04, 8_000
     return _run_clients(model)
 
 

@@ -1,8 +1,9 @@
 """Says which logs of a copy are shown to have clocks that agree.
 
-A marker that matches its decision links the clock of its leader with that of its coordinator. Logs with the same leader
-share a clock. For example, a transaction that writes to `invoices-0` and commits offsets links both of these leaders
-with its coordinator, and so with each other. Each link allows a difference of `clock_skew_ms`.
+Markers link the clock of their leader with that of their coordinator, if the whole range of differences that they allow
+is small (`replay/markers/clock_bounds.py`). Logs with the same leader share a clock. For example, a transaction that
+writes to `invoices-0` and commits offsets links both of these leaders with its coordinator, and so with each other.
+Each link allows a difference of about `clock_skew_ms`.
 
 Tests: `tests/registry/test_application_clocks.py`.
 """
@@ -16,6 +17,7 @@ from typing import NamedTuple
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
+from pipeline.replay.markers.clock import COMMIT_ALLOWANCE_MS
 from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.silver.facts import Facts
 from schemas.codes import TXN_TOPIC
@@ -45,9 +47,14 @@ class _MarkerLink(NamedTuple):
 _Clock = _Leader | _Broker
 _MARKER_LINKS = Query(
     _MarkerLink,
-    f"""SELECT DISTINCT copy, topic, partition, marker_leader_epoch, coordinator_partition, marker_coordinator_epoch
-    FROM {{partition_txn}} WHERE alignment = '{MarkerAlignment.ALIGNED}' AND clock_ahead_ms IS NULL""",
-    needs=("partition_txn",),
+    f"""SELECT copy, topic, partition, marker_leader_epoch, coordinator_partition, marker_coordinator_epoch
+    FROM {{partition_txn}}
+    JOIN (SELECT copy, topic, partition, marker_offset, prepare_ms, complete_ms FROM {{transaction_partition}})
+        USING (copy, topic, partition, marker_offset)
+    WHERE alignment = '{MarkerAlignment.ALIGNED}' AND clock_ahead_ms IS NULL
+    GROUP BY ALL
+    HAVING min(marker_ms - prepare_ms) <= :limit_ms AND min(complete_ms - marker_ms) <= :limit_ms""",
+    needs=("partition_txn", "transaction_partition"),
 )
 
 
@@ -75,7 +82,8 @@ class ClockLinks:
 
 
 def _link_by_markers(facts: Facts) -> Iterator[tuple[_Clock, _Clock]]:
-    for row in facts.select(_MARKER_LINKS):
+    limit_ms = facts.config.clock_skew_ms + COMMIT_ALLOWANCE_MS
+    for row in facts.select(_MARKER_LINKS, limit_ms=limit_ms):
         yield (
             _Leader(row.copy, row.topic, row.partition, row.marker_leader_epoch),
             _Leader(row.copy, TXN_TOPIC, row.coordinator_partition, row.marker_coordinator_epoch),

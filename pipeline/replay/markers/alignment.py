@@ -33,7 +33,13 @@ import numpy as np
 
 from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.combined import number_combinations
-from pipeline.replay.markers.clock import WIDE_REACHES_MS, estimate_clocks
+from pipeline.replay.markers.clock import (
+    COMMIT_ALLOWANCE_MS,
+    WIDE_REACHES_MS,
+    estimate_clocks,
+    find_absorbed,
+    find_bounded,
+)
 from pipeline.replay.markers.intervals import (
     NONE,
     OPEN_END,
@@ -113,6 +119,7 @@ class Alignment:
         if count and len(expected.producer_id):
             self._match_by_epoch()
             self._match_by_time(is_evidence | is_expected)
+            self._proposals = self.matches.copy()
             self._doubt_early(may_precede)
             self._doubt_repeats(may_be_repeat)
             self._release_later_markers(~is_evidence & ~may_precede & ~ends_nothing)
@@ -132,7 +139,7 @@ class Alignment:
         return np.flatnonzero(among & (self.matches < 0) & ~is_explained)
 
     def find_timely(self) -> Mask:
-        """Flags the markers that show two clocks to agree: they lie within their completed transaction and the skew.
+        """Flags the markers that allow two clocks to agree: they lie within their completed transaction and the skew.
 
         A match by time counts only if its transaction has no other marker, because that one could be the real one.
         """
@@ -384,10 +391,14 @@ class Alignment:
             return
         is_wanted &= ~self._find_stale_aborts(is_wanted)
         is_wanted &= is_evidence | self._fits_in_order(unmarked, is_timely)
+        limit_ms = self.skew_ms + COMMIT_ALLOWANCE_MS
+        is_timely &= find_bounded(markers, self.expected, self.matches, is_timely, limit_ms)
+        is_absorbed = find_absorbed(self.expected, self._proposals, self.originals < 0, limit_ms)
         index = TimeIndex(markers, self.expected, self.skew_ms)
         for group in group_row_numbers(*markers.get_clocks()):
             timely_count = int(is_timely[group].sum())
-            if timely_count >= MIN_VOTERS or not is_wanted[group].any():
+            is_shown = timely_count >= MIN_VOTERS and not is_absorbed[group].any()
+            if is_shown or not is_wanted[group].any():
                 continue
             group = group[is_by_time[group] & (index.session[group] >= 0)]
             (vote,) = index.vote([group[self.originals[group] < 0]], WIDE_REACHES_MS[-1])

@@ -15,8 +15,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 
-from pipeline.replay.columns import Longs, Mask
-from pipeline.replay.markers.intervals import Candidates
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.markers.intervals import OPEN_END, Candidates, ExpectedMarkers, Markers
 from pipeline.replay.markers.marker_time import (
     MAX_VOTERS,
     MIN_VOTERS,
@@ -41,6 +41,8 @@ WIDE_REACHES_MS = (60_000, 93_600_000)
 """Where markers misfit, clocks may differ by a minute, or by up to 26 hours if they show two time zones."""
 MAX_MISFITS = 2000
 """So many misfits of a group are examined one by one. Further ones get the configured skew."""
+COMMIT_ALLOWANCE_MS = 1_000
+"""Even a fast commit takes some time, so the range of two clocks that agree may exceed the skew by this much."""
 
 
 class Clock(NamedTuple):
@@ -263,6 +265,40 @@ class _Refinement(NamedTuple):
             max(self.clock.low_ms[misfit] - drift_ms, -skew_ms),
             min(self.clock.high_ms[misfit] + drift_ms, skew_ms),
         )
+
+
+def find_bounded(
+    markers: Markers, expected: ExpectedMarkers, matches: Longs, is_timely: Mask, limit_ms: int
+) -> Mask:
+    """Flags the markers of the groups whose timely markers allow no difference beyond a limit, in either direction.
+
+    A bound is only as tight as the commit was fast, and a coordinator waits for its last marker without a limit. For
+    example, a commit is prepared at second 0 and complete at second 150, and its marker is stamped 30. The leader may
+    then be 30 seconds ahead, or 120 seconds behind.
+    """
+    ms, rows = markers.ms[is_timely], matches[is_timely]
+    is_not_ahead, is_not_behind = is_timely.copy(), is_timely.copy()
+    is_not_ahead[is_timely] = ms - expected.prepare_ms[rows] <= limit_ms
+    is_not_behind[is_timely] = expected.end_ms[rows] - ms <= limit_ms
+    is_bounded: Mask = is_not_ahead & is_not_behind
+    if not is_bounded.all():
+        for group in group_row_numbers(*markers.get_clocks()):
+            is_bounded[group] = is_not_ahead[group].any() and is_not_behind[group].any()
+    return is_bounded
+
+
+def find_absorbed(expected: ExpectedMarkers, matches: Longs, is_own: Mask, limit_ms: int) -> Mask:
+    """Flags the markers that are no repeats (`is_own`), and share a transaction that took longer than a limit.
+
+    Under a wrong clock, the markers of many other transactions fall into a slow one, and so seem to fit.
+    """
+    own = np.flatnonzero(is_own & (matches >= 0))
+    rows = matches[own]
+    end_ms = expected.end_ms[rows]
+    is_slow = (end_ms != OPEN_END) & (end_ms - expected.prepare_ms[rows] > limit_ms)
+    is_absorbed = np.zeros_like(is_own)
+    is_absorbed[own] = is_slow & (np.bincount(rows)[rows] > 1)
+    return is_absorbed
 
 
 def is_crowded(is_odd: Mask) -> Mask:

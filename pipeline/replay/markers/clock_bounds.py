@@ -2,9 +2,10 @@
 
 A marker is written between Prepare* and Complete*, so a matched marker bounds the difference between two clocks. That
 holds for one pair of brokers: one leader epoch of the partition, and one epoch of one coordinator partition. A proof
-may compare the times of a pair only if such a marker exists. One correct clock says nothing about another.
+may compare the times of a pair only if the whole range that its markers allow is small. One correct clock says nothing
+about another.
 
-Tests: `tests/replay/test_late_markers.py`, `tests/property/test_network_lives.py`.
+Tests: `tests/replay/test_clock_bounds.py`, `tests/replay/test_late_markers.py`, `tests/property/test_network_lives.py`.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ import numpy as np
 
 from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.markers.alignment import AGREEING_SHARE, Alignment
-from pipeline.replay.markers.clock import WIDE_REACHES_MS
+from pipeline.replay.markers.clock import COMMIT_ALLOWANCE_MS, WIDE_REACHES_MS, find_bounded
 from pipeline.replay.markers.intervals import NONE, OPEN_END, take_or_none
 from pipeline.replay.markers.marker_time import TimeIndex
 
@@ -34,13 +35,16 @@ class ClockBounds:
     @cached_property
     def is_bounded(self) -> Mask:
         """For each marker, whether the clocks of its leader and its coordinator are shown to agree."""
+        return self._find_bounded(self._alignment.skew_ms + COMMIT_ALLOWANCE_MS)
+
+    def _find_bounded(self, limit_ms: int) -> Mask:
         alignment = self._alignment
-        is_bounded = np.full(len(alignment.matches), self._has_one_clock)
-        if not self._has_one_clock:
-            is_timely = alignment.find_timely() & ~alignment.is_untimed
-            for group in group_row_numbers(*alignment.markers.get_clocks()):
-                is_bounded[group] = is_timely[group].any()
-        return is_bounded
+        if self._has_one_clock:
+            return np.ones(len(alignment.matches), np.bool_)
+        is_timely = alignment.find_timely() & ~alignment.is_untimed
+        return find_bounded(
+            alignment.markers, alignment.expected, alignment.matches, is_timely, limit_ms
+        )
 
     def do_agree(
         self, leader_epoch: int, coordinator_partition: int, coordinator_epoch: int
@@ -66,7 +70,7 @@ class ClockBounds:
         """Returns for each marker by how much its leader's clock is ahead, if that exceeds the skew, or else `NONE`.
 
         Only markers of version 2 count, whose epoch names their transaction. A single one can be late, so the result is
-        the least difference of a pair of brokers, and a pair with a marker in time has none.
+        the least difference of a pair of brokers, and a pair whose other markers rule it out has none.
         """
         alignment = self._alignment
         differences_ms = np.full(len(alignment.matches), NONE)
@@ -75,7 +79,7 @@ class ClockBounds:
         if not is_off.any():
             return differences_ms
         is_first = np.isin(np.arange(len(is_off)), alignment.first_marker)
-        off = np.flatnonzero(is_off & is_first & ~self.is_bounded)
+        off = np.flatnonzero(is_off & is_first & ~self._find_bounded(alignment.skew_ms))
         for group in group_row_numbers(*(key[off] for key in alignment.markers.get_clocks())):
             differences_ms[off[group]] = min(ahead_ms[off[group]].tolist(), key=abs)
         return differences_ms
