@@ -96,6 +96,17 @@ def test_what_would_hang_in_kafka_is_a_doubt(service, blocked, change):
     assert "--scope cluster" not in screen
 
 
+def test_an_empty_list_of_transactions_is_named_as_a_limit(service, blocked, monkeypatch):
+    service.begin_relay("stock", [10])
+    del service.groups["stock"]
+    service.owners["stock"] = service.owners["stock"]._replace(partitions=())
+    assert "ListTransactions" not in blocked()[2]
+    monkeypatch.setattr(service, "list_transactions", lambda broker, producer_ids: [])
+    exit_code, _, screen = blocked()
+    assert exit_code == 3
+    assert "ListTransactions" in screen
+
+
 def test_a_kafka_without_transaction_state_keeps_all_checks(service, blocked, tmp_path):
     service.cluster_id = "kafka"
     service.write("stock", [10], is_open=True)

@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Literal
 
 from pipeline.model.earlier_formats import find_named_partitions
-from pipeline.model.redpanda import is_redpanda
+from pipeline.model.redpanda import NO_OWNER_ON_REDPANDA, is_redpanda
 from pipeline.wire.errors import WireError
 from schemas.codes import INTERNAL_TOPICS, TWO_PHASE_TIMEOUT_MS
 
@@ -197,7 +197,9 @@ class Visit:
         if not self.is_redpanda:
             return self
         txns = (
-            txn if txn.is_ordinary or txn.doubt else replace(txn, doubt=UNLISTED_ON_REDPANDA)
+            txn
+            if txn.is_ordinary or txn.doubt
+            else replace(txn, doubt=UNLISTED_ON_REDPANDA if txn.owner else NO_OWNER_ON_REDPANDA)
             for txn in self.open_transactions
             if txn.topic not in INTERNAL_TOPICS
         )
