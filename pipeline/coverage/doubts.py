@@ -90,12 +90,14 @@ class Doubt:
         message: The sentence for people, which may name only the first partitions. No code reads it.
         partitions: The topic and number of every partition that the doubt is about. It is empty if none is known.
         group_id: The consumer group, if the doubt is about one application.
+        marker_count: How many markers were not checked, if the doubt is about clocks.
     """
 
     kind: DoubtKind
     message: str
     partitions: frozenset[tuple[str, int]] = frozenset()
     group_id: str | None = None
+    marker_count: int | None = None
 
     def __str__(self) -> str:
         return f"{MAY_HANG}: {self.message}" if self.kind is DoubtKind.MAY_HANG else self.message
@@ -222,6 +224,8 @@ def _store(doubt: Doubt) -> StoredDoubt:
     stored = StoredDoubt(kind=doubt.kind.value, message=doubt.message, partitions=dict(numbers))
     if doubt.group_id is not None:
         stored["group_id"] = doubt.group_id
+    if doubt.marker_count is not None:
+        stored["marker_count"] = doubt.marker_count
     return stored
 
 
@@ -234,6 +238,7 @@ def read_doubts(summary: DoubtFacts | PartialSummary) -> list[Doubt]:
             row["message"],
             flatten_partitions(row["partitions"]),
             row.get("group_id"),
+            row.get("marker_count"),
         )
         for row in summary.get("doubts", ())
     ]

@@ -184,6 +184,7 @@ class StoredDoubt(TypedDict):
     message: str
     partitions: dict[str, list[int]]
     group_id: NotRequired[str]
+    marker_count: NotRequired[int]
 
 
 class GroupGaps(TypedDict):

@@ -30,6 +30,7 @@ from pipeline.model.summary import (
 from pipeline.model.text import format_count, plural
 from pipeline.model.verdict import BROKEN_TABLES
 from pipeline.registry import mirror
+from pipeline.report.doubt_text import summarise_doubts
 from pipeline.report.growth import list_grown
 from pipeline.report.night_text import describe_night, list_night_warnings
 from pipeline.report.scope_text import NOT_ON_REDPANDA, ONLY_IN_CLUSTER, name_scope
@@ -201,12 +202,16 @@ def list_possible_hangs(summary: PartialSummary) -> list[Line]:
     ]
 
 
-def list_other_doubts(summary: Summary) -> list[str]:
-    """Returns what could not be checked, without the open transactions that `list_possible_hangs` names."""
+def list_other_doubts(summary: Summary, *, with_details: bool = False) -> list[str]:
+    """Returns what could not be checked, without the open transactions that `list_possible_hangs` names.
+
+    Without details, doubts with one cause share a text.
+    """
     selected = select_for_groups(
         read_doubts(summary), summary.get("selection", {}).get("group"), summary.get("group_topics")
     )
-    return list_messages([doubt for doubt in selected if doubt.kind is not DoubtKind.MAY_HANG])
+    doubts = [doubt for doubt in selected if doubt.kind is not DoubtKind.MAY_HANG]
+    return list_messages(doubts) if with_details else summarise_doubts(doubts)
 
 
 def list_first_lines(summary: Summary) -> Iterator[Line]:
@@ -215,13 +220,14 @@ def list_first_lines(summary: Summary) -> Iterator[Line]:
     yield from list_overview(summary)
 
 
-def list_warnings(summary: Summary) -> Iterator[Line]:
+def list_warnings(summary: Summary, *, with_hangs: bool = True) -> Iterator[Line]:
     """Yields what a reader must know together with the verdict: what may hang, and the limits of the verdict."""
     if get_scope(summary) == "topics":
         topics = shorten(summary["scope_topics"], _MAX_TOPICS, "summary.json")
         yield Line("Topics", ", ".join(topics) or "none")
         yield NOT_ON_REDPANDA if summary.get("is_redpanda") else ONLY_IN_CLUSTER
-    yield from list_possible_hangs(summary)
+    if with_hangs:
+        yield from list_possible_hangs(summary)
     yield from list_remedies(summary)
     yield from (Line("Note", text) for text in _list_limits(summary))
 

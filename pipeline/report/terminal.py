@@ -211,9 +211,9 @@ def _print_top(target: Console, content: _Content) -> None:
     print_labelled(target, run_text.list_rule_lines(summary))
     if content.pipelines:
         print_labelled(target, [Line("Pipelines", content.pipelines)])
-    print_labelled(target, run_text.list_warnings(summary))
+    print_labelled(target, run_text.list_warnings(summary, with_hangs=False))
     print_labelled(target, list_suspected(content.result.findings))
-    print_labelled(target, _list_open_checks(summary))
+    print_labelled(target, _list_unmet_checks(summary))
 
 
 def _print_bottom(
@@ -225,10 +225,13 @@ def _print_bottom(
 ) -> None:
     result = content.result
     summary = result.summary
-    if problems or brevity < Brevity.BARE:
+    if problems:
         print_whole(target, "")
     if remarks:
         print_labelled(target, [Line("Minor", describe_remarks(remarks))])
+    print_labelled(target, _list_doubts(summary, brevity))
+    if not problems and brevity < Brevity.BARE:
+        print_whole(target, "")
     print_labelled(target, list_lines(summary, result.findings, content.problems, brevity))
     print_whole(target, f"Report    {result.output_dir}/report.html")
     if summary.get("data_docs"):
@@ -307,12 +310,20 @@ def _print_steps(target: Console, steps: Iterable[Step]) -> None:
         print_step(target, step, prefix=f"{'' if number else COMMAND:9} ")
 
 
-def _list_open_checks(summary: Summary) -> Iterator[Line]:
-    """Yields what keeps the run from passing, besides problems and rules."""
+def _list_unmet_checks(summary: Summary) -> Iterator[Line]:
+    """Yields the checks of the gate that keep the run from passing, besides its rules."""
     for check in run_text.list_unmet_expectations(summary):
         if not run_text.is_rule(check):
             yield Line("Gate", run_text.describe_unmet(check))
-    yield from _list_unchecked(run_text.list_other_doubts(summary))
+
+
+def _list_doubts(summary: Summary, brevity: Brevity) -> Iterator[Line]:
+    yield from run_text.list_possible_hangs(summary)
+    if brevity is Brevity.DETAILS:
+        reasons = run_text.list_other_doubts(summary, with_details=True)
+        yield from (Line("Unchecked", text) for text in reasons)
+    else:
+        yield from _list_unchecked(run_text.list_other_doubts(summary))
 
 
 def _list_unchecked(reasons: list[str]) -> list[Line]:

@@ -50,12 +50,12 @@ def test_the_whole_screen() -> None:
     expected = f"""\
 FAILED: 1 problem fails the run.
 Gate      The check rows failed: 2 rows are missing
-Unchecked orders-7 is absent
 
 PROBLEM       SEVERITY  WHERE              RECORDS      FAILS THE RUN
 abababababab  critical  orders-0 offset 0  not counted  yes
   New: {HANGING.title}.
 
+Unchecked orders-7 is absent
 Timeouts  One timed out.
 Waiting   Some wait.
 Changed   Since run r0, 1 problem is new.

@@ -157,4 +157,5 @@ def list_untimed(facts: Facts) -> Iterator[Doubt]:
             f"{format_count(count, 'marker')} of {topic} could not be checked, because the brokers' clocks seem to "
             f"differ by more than clock_skew_ms{ending}",
             frozenset((topic, row.partition) for row in rows),
+            marker_count=count,
         )

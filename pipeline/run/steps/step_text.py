@@ -7,9 +7,10 @@ from dataclasses import dataclass
 
 from rich.console import Console
 
-from pipeline.coverage.doubts import DoubtKind, list_messages, read_doubts
+from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.model.text import format_count
 from pipeline.report import run_text
+from pipeline.report.doubt_text import summarise_doubts
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.terminal import MAX_SHOWN
 from pipeline.report.words import Line, shorten
@@ -47,7 +48,7 @@ def print_step_result(result: StepResult, target: Console) -> None:
         for doubt in read_doubts(result.summary)
         if doubt.kind is not DoubtKind.NO_DETECTOR_RAN
     ]
-    unchecked = shorten(list_messages(doubts), MAX_SHOWN, "summary.json")
+    unchecked = shorten(summarise_doubts(doubts), MAX_SHOWN, "summary.json")
     print_labelled(
         target,
         [
