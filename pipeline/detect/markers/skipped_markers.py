@@ -22,6 +22,7 @@ from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_offsets, format_value
+from pipeline.replay.markers.labels import MissingSign
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC, ControlType
@@ -41,8 +42,18 @@ def find_torn_by_next_marker(
     )
     for marker in missing:
         lost_outcomes[_get_writer(marker)][marker.producer_epoch].add(marker.outcome)
+    located = {
+        (_get_writer(marker), marker.outcome)
+        for marker in missing
+        if marker.missing_sign != MissingSign.MARKER_COUNT
+    }
     for txn, parts in read_epoch_records(facts, txns).items():
-        yield _describe(txn, _select_torn(txn, parts, lost_outcomes[_get_writer(txn)]))
+        is_commit = txn.marker_type == ControlType.COMMIT
+        opposite = ControlType.ABORT if is_commit else ControlType.COMMIT
+        if txn.reason_code == Reason.SKIPPED or (_get_writer(txn), opposite) in located:
+            yield _describe(txn, _select_torn(txn, parts, lost_outcomes[_get_writer(txn)]))
+        else:
+            yield _describe(txn, [], is_by_count=True)
 
 
 def _select_torn(
@@ -58,7 +69,10 @@ def _select_torn(
     return torn
 
 
-def _describe(txn: PartitionTxnRow, torn: Sequence[EpochRecords]) -> Finding:
+def _describe(
+    txn: PartitionTxnRow, torn: Sequence[EpochRecords], *, is_by_count: bool = False
+) -> Finding:
+    """If `is_by_count`, the producer has too few markers, but it is not known which transaction lacks one."""
     is_proven = txn.reason_code == Reason.SKIPPED
     is_commit = txn.marker_type == ControlType.COMMIT
     marker, decided = ("COMMIT", "aborted") if is_commit else ("ABORT", "committed")
@@ -72,13 +86,14 @@ def _describe(txn: PartitionTxnRow, torn: Sequence[EpochRecords]) -> Finding:
     first, last = (torn[0], torn[-1]) if torn else (txn, txn)
     place = format_offsets([(first.first_offset or 0, last.last_offset or first.first_offset or 0)])
     remedy = REMEDIES[is_commit]
+    lacks, whose = ("may have no", "a nearby") if is_by_count else ("has no", "its")
     if is_proven:
         opening = Advice(f"The {records} {remedy.fate}.")
     else:
         opening = Advice(
             Step(
                 f"Find out from the application's log whether the {decided} transaction wrote to {txn.name}. The "
-                "finding about its missing marker has its time."
+                f"finding about the missing marker has {whose} time."
             ),
             Case(
                 "If it wrote nothing there, no record has the wrong outcome. Skip the other steps."
@@ -87,10 +102,13 @@ def _describe(txn: PartitionTxnRow, torn: Sequence[EpochRecords]) -> Finding:
         )
     return txn.describe_marker(
         label=TORN.name,
-        assumes=Assumption.TRANSACTION_WROTE_HERE.unless(is_proven),
+        assumes=[
+            *Assumption.TRANSACTION_WROTE_HERE.unless(is_proven),
+            *Assumption.MARKERS_ARE_OF_OTHERS.unless(not is_by_count),
+        ],
         title=f"A transaction {'was' if is_proven else 'may have been'} partly committed and partly aborted "
         f"({txn.name} {place})",
-        explanation=f"A transaction of {format_value(txn.transactional_id)} was {decided}, but {txn.name} has no "
+        explanation=f"A transaction of {format_value(txn.transactional_id)} was {decided}, but {txn.name} {lacks} "
         f"marker for it. The next marker of producer {txn.producer_id} is the {marker} at offset {txn.marker_offset}, "
         f"with epoch {txn.marker_epoch}. It ended {'the' if is_proven else 'any'} {records} with the wrong outcome.",
         advice=Advice(

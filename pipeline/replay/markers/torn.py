@@ -28,6 +28,7 @@ from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus, Missin
 from pipeline.replay.markers.partition import PartitionHistory
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.surplus_aborts import find_surplus_aborts
+from pipeline.replay.markers.suspected_losses import find_possible_losses
 
 _SURPLUS = (MarkerAlignment.RESENT, MarkerAlignment.UNEXPECTED, MarkerAlignment.TORN)
 """Alignments of markers that no transaction of the coordinator needs."""
@@ -93,9 +94,15 @@ def find_foreign_markers(
     is_questioned = ends_records & ~np.isin(alignments, _DECIDED)
     is_questioned[[row.marker for row in foreign]] = False
     matches = partition.alignment.matches
-    return foreign + [
+    foreign += [
         ForeignMarker(marker, matches[marker], alignments[marker], Reason.SURPLUS_ABORT)
         for marker in find_surplus_aborts(partition, is_questioned)
+    ]
+    named_markers = {row.marker for row in foreign}
+    return foreign + [
+        ForeignMarker(marker, matches[marker], alignments[marker], Reason.MAY_BE_SKIPPED)
+        for marker in _find_skipped_by_count(partition, ends_records)
+        if marker not in named_markers
     ]
 
 
@@ -262,6 +269,15 @@ def _find_skipped(
             yield ForeignMarker(marker, lost, MarkerAlignment.TORN, reason)
         elif reason:
             yield ForeignMarker(marker, match, alignments[marker], Reason.MAY_BE_SKIPPED)
+
+
+def _find_skipped_by_count(partition: PartitionHistory, ends_records: Mask) -> Iterator[int]:
+    """Finds the markers that may have ended the records of a lost one, where only their order and number show it."""
+    for marker, rows in find_possible_losses(partition):
+        if ends_records[marker] and partition.do_clocks_agree(partition.markers.offset[marker]):
+            transactions = map(partition.get_expected_marker, rows)
+            if any(_judge_skipped(partition, marker, lost) for lost in transactions):
+                yield marker
 
 
 def _judge_skipped(
