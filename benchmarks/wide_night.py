@@ -73,7 +73,9 @@ def main() -> None:
     write_next_day(broker, args.changed)
     broker.stop()
     second = audit_night(logs, output, 1, is_timed=True)
-    print(f"{second.seconds:6.1f} s the next night ({second.seconds / first.seconds:.2f})", flush=True)
+    print(
+        f"{second.seconds:6.1f} s the next night ({second.seconds / first.seconds:.2f})", flush=True
+    )
 
     for name in ("gate", "report"):
         print(f"{time_command(name, output):6.1f} s {name}", flush=True)

@@ -12,18 +12,22 @@ import numpy as np
 from pipeline.replay.columns import Longs, Mask
 
 _RANGE_PER_ROW = 4
+_FEW_ROWS = 100
+"""To search for so many values costs less than to set up a table."""
 
 
 class Combined(NamedTuple):
     """The distinct combinations of values, in ascending order.
 
     Attributes:
-        levels: For each column, its distinct values and the distinct keys of the columns up to it.
+        first_values: The distinct values of the first column.
+        levels: For each further column, its distinct values and the distinct keys of the columns up to it.
         first: The first row of each combination.
         number: The number of each row's combination.
         counts: The row count of each combination.
     """
 
+    first_values: Longs
     levels: tuple[tuple[Longs, Longs], ...]
     first: Longs
     number: Longs
@@ -31,9 +35,8 @@ class Combined(NamedTuple):
 
     def find(self, *columns: Longs) -> Longs:
         """Returns the number of the combination in each row of other columns, or -1."""
-        number = np.zeros(len(columns[0]), np.int64)
-        is_present = np.ones(len(number), np.bool_)
-        for (values, keys), column in zip(self.levels, columns, strict=True):
+        number, is_present = _find_ranks(self.first_values, columns[0])
+        for (values, keys), column in zip(self.levels, columns[1:], strict=True):
             rank, is_value = _find_ranks(values, column)
             number, is_key = _find_ranks(keys, number * len(values) + rank)
             is_present &= is_value & is_key
@@ -42,9 +45,9 @@ class Combined(NamedTuple):
 
 def number_combinations(*columns: Longs) -> Combined:
     """Numbers the rows of equally long columns."""
-    number = np.zeros(len(columns[0]), np.int64)
+    first_values, number = rank_values(columns[0])
     levels = []
-    for column in columns:
+    for column in columns[1:]:
         values, rank = rank_values(column)
         # A key is at most the square of the row count, so it cannot overflow.
         keys, number = rank_values(number * len(values) + rank)
@@ -52,7 +55,7 @@ def number_combinations(*columns: Longs) -> Combined:
     counts = np.bincount(number)
     first = np.empty(len(counts), np.int64)
     first[number[::-1]] = np.arange(len(number))[::-1]
-    return Combined(tuple(levels), first, number, counts)
+    return Combined(first_values, tuple(levels), first, number, counts)
 
 
 def rank_values(column: Longs) -> tuple[Longs, Longs]:
@@ -60,9 +63,8 @@ def rank_values(column: Longs) -> tuple[Longs, Longs]:
     if not _is_dense(column, len(column)):
         return np.unique(column, return_inverse=True)
     lowest = column.min()
-    is_present = np.zeros(column.max() - lowest + 1, np.bool_)
-    is_present[column - lowest] = True
-    return np.flatnonzero(is_present) + lowest, (np.cumsum(is_present) - 1)[column - lowest]
+    is_present = np.bincount(column - lowest) > 0
+    return is_present.nonzero()[0] + lowest, (is_present.cumsum() - 1)[column - lowest]
 
 
 def find_rows(column: Longs, wanted: Longs) -> Longs:
@@ -91,11 +93,11 @@ def _find_ranks(values: Longs, wanted: Longs) -> tuple[Longs, Mask]:
     """Returns the position of each wanted value among ascending values, and whether it is there."""
     if not len(values):
         return np.zeros(len(wanted), np.int64), np.zeros(len(wanted), np.bool_)
-    if _is_dense(values, len(wanted)):
+    if int(values[-1]) - int(values[0]) < _RANGE_PER_ROW * (len(wanted) - _FEW_ROWS):
         table = np.zeros(values[-1] - values[0] + 1, np.int64)
         table[values - values[0]] = np.arange(len(values))
         ranks = table[wanted.clip(values[0], values[-1]) - values[0]]
     else:
-        ranks = np.searchsorted(values, wanted)
+        ranks = values.searchsorted(wanted)
         ranks[ranks == len(values)] = 0
     return ranks, values[ranks] == wanted

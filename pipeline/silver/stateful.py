@@ -45,6 +45,8 @@ _MOST_BATCHES = 2_000_000
 _TASKS_PER_CORE = 8
 _PART_COUNT = 3
 """A task gets the places, the attached rows and the state of each log."""
+_FEWEST_COMPRESSED_ROWS = 64
+"""Arrow compresses each column of a state by itself, which gains nothing for a short one."""
 _BUNDLE_LOGS = 512
 _BUNDLE_BYTES = 1 << 20
 """A bundle ends when it has so many logs, or when their attached rows take so many bytes."""
@@ -286,7 +288,10 @@ def _replay_each(
             items = [item for item in log.state["state"].to_pylist() if item is not None]
             if is_unchanged(log.replica_id, log.attached, items):
                 kept = {name: log.state[name] for name in state_table.names}
-                yield state_table, build_batch(build_arrow_schema(state_table), kept, len(log.state))
+                yield (
+                    state_table,
+                    build_batch(build_arrow_schema(state_table), kept, len(log.state)),
+                )
                 continue
         replay = cast(ResumableReplay, start_replay(log.replica_id, log.attached))
         if len(log.state):
@@ -311,7 +316,8 @@ def _encode_state(replay: ResumableReplay) -> Iterator[tuple[Any, ...]]:
     for item in replay.save():
         if isinstance(item, SavedRows):
             sink = pa.BufferOutputStream()
-            options = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
+            codec = "zstd" if len(item.rows) >= _FEWEST_COMPRESSED_ROWS else None
+            options = pa.ipc.IpcWriteOptions(compression=codec, use_threads=False)
             with pa.ipc.new_stream(sink, item.rows.schema, options=options) as stream:
                 stream.write_table(item.rows.combine_chunks())
             yield item.name, None, sink.getvalue().to_pybytes(), item.producer_ids

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from pipeline.replay.markers.intervals import NONE
 from tests.replay.test_late_markers import judge_stopped, list_alignments, tell
 from tests.replay.test_surplus_aborts import write
 from tests.support.counts import choose_count
@@ -48,7 +49,8 @@ def test_clocks_agree_only_if_the_whole_range_is_small(waits_ms, do_agree, versi
 def test_a_slow_commit_hides_no_difference_that_other_markers_show(ahead_ms, waits_ms):
     logs = tell("CCCC", ahead_ms=ahead_ms, version=2)
     slow_down(*logs, 1, *waits_ms)
-    shown_ms = judge_stopped(*logs).txn_columns["clock_ahead_ms"].drop_null().to_pylist()
+    measured_ms = judge_stopped(*logs).txn_columns["clock_ahead_ms"]
+    shown_ms = measured_ms[measured_ms != NONE].tolist()
     assert len(shown_ms) == 3
     assert all(abs(ms - ahead_ms) < 10 for ms in shown_ms)
 

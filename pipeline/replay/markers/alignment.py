@@ -377,7 +377,8 @@ class Alignment:
         Otherwise a wrong clock would leave markers without a transaction, and transactions without a marker.
         """
         markers = self.markers
-        unmarked = self._list_unmarked()
+        if not len(unmarked := self._list_unmarked()):
+            return
         has_candidate = self.pair(np.flatnonzero(self.is_ambiguous), unmarked).has_marker()
         unmarked = unmarked[~has_candidate & (self.expected.end_ms[unmarked] != OPEN_END)]
         if not len(unmarked):

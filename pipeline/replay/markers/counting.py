@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.columns import Longs, Mask, group_row_numbers, is_one_of
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.markers.alignment import Alignment
 from pipeline.replay.markers.expected_markers import MarkerJudge
@@ -93,7 +93,7 @@ def _find_questioned(partition: PartitionHistory) -> Mask:
     skew_ms = partition.tolerances.clock_skew_ms
     first_marker = partition.alignment.first_marker
     is_questioned: Mask = first_marker < 0
-    is_questioned[is_questioned] = np.isin(
+    is_questioned[is_questioned] = is_one_of(
         partition.statuses[is_questioned], (MarkerStatus.AMBIGUOUS, MarkerStatus.IN_FLIGHT)
     )
     # Order alone can match a transaction to a repeat of the marker before it.

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.replay.columns import group_row_numbers
+from pipeline.replay.columns import group_row_numbers, is_one_of
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 from pipeline.replay.markers.intervals import NONE
@@ -64,7 +64,7 @@ def find_early_records(partition: PartitionHistory) -> None:
     skew_ms = partition.tolerances.clock_skew_ms
     unmarked = np.flatnonzero(partition.alignment.first_marker < 0)
     statuses = partition.statuses[unmarked]
-    unchecked = unmarked[np.isin(statuses, (MarkerStatus.CONTEXT, MarkerStatus.AMBIGUOUS))]
+    unchecked = unmarked[is_one_of(statuses, (MarkerStatus.CONTEXT, MarkerStatus.AMBIGUOUS))]
     for group in group_row_numbers(partition.expected.producer_id[unchecked]):
         rows = unchecked[group]
         producer_id = partition.expected.producer_id[rows[0]]

@@ -17,6 +17,7 @@ from pipeline.replay.combined import number_combinations
 NONE = -(2**62)
 """Stands for null in the arrays of this package."""
 OPEN_END = 2**62
+_NONE = np.array([NONE])
 
 
 class Markers(NamedTuple):
@@ -143,4 +144,4 @@ def to_optional(number: int) -> int | None:
 
 def take_or_none(values: Longs, rows: Longs) -> Longs:
     """Returns the values of some rows. The rows -1 and `len(values)` give `NONE`."""
-    return np.append(values, NONE)[rows]
+    return np.concatenate((values, _NONE))[rows]

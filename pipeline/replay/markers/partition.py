@@ -210,6 +210,9 @@ class PartitionHistory:
                 self.is_evidence[group] = is_covered(markers.ms[group], coordinator, skew_ms)
                 is_before_stop[group] = markers.ms[group] <= self._find_stop_ms(number) + skew_ms
         self.is_evidence &= ~may_precede
+        is_expected = is_before_stop & ~may_precede
+        if len(aligned_offsets) and may_precede.any():
+            is_expected |= may_precede & np.isin(markers.offset, aligned_offsets)
         self.alignment = Alignment(
             markers,
             self.expected,
@@ -217,9 +220,7 @@ class PartitionHistory:
             is_evidence=self.is_evidence,
             may_precede=may_precede,
             ends_nothing=self.txns.first_offset[self.txn_of_marker] == NONE,
-            is_expected=np.where(
-                may_precede, np.isin(markers.offset, aligned_offsets), is_before_stop
-            ),
+            is_expected=is_expected,
             history_start_offset=self.coverage.history_start_offset,
             has_one_clock=self.coverage.has_one_clock,
         )

@@ -66,6 +66,9 @@ def find_foreign_markers(
     partition: PartitionHistory, alignments: NDArray[np.object_]
 ) -> list[ForeignMarker]:
     """Examines the producers that have a surplus or a missing marker, given the alignment of each marker."""
+    is_marked = (partition.statuses == MarkerStatus.PRESENT) & ~partition.signs.astype(bool)
+    if is_marked.all() and (alignments == MarkerAlignment.ALIGNED).all():
+        return []
     producer_ids = partition.markers.producer_id
     is_surplus = np.isin(alignments, _SURPLUS)
     lacks_marker = (partition.statuses == MarkerStatus.MISSING) | (

@@ -43,7 +43,7 @@ from pydantic import TypeAdapter
 
 from pipeline.coverage.nights.night import MAX_AGE_MS, FullRead, Night, NightLog
 from pipeline.replay.columns import Longs, Mask
-from pipeline.replay.log_coverage import ALWAYS, Coverage
+from pipeline.replay.log_coverage import ALWAYS, NEVER, Coverage
 from pipeline.replay.markers.intervals import NONE
 from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.silver.array_rows import ArrayRows, Columns, count_rows, take_rows, to_columns
@@ -127,7 +127,7 @@ class NightlyPartitionReplay(PartitionReplay):
         super().__init__(partitions, replica_id, attached)
         self._night = night
         self._night_log = night.logs.get(replica_id, NightLog(FullRead.NEW))
-        if self._night_log.reason is not None:
+        if self._night_log.reason is not None and night.kept_since_ms != NEVER:
             self._coverage = _cut_history(self._coverage, night.kept_since_ms)
         self._is_expected_due = np.ones(count_rows(self._expected), np.bool_)
         self._provisional_markers: Longs = np.empty(0, np.int64)

@@ -434,6 +434,8 @@ def _find_context(
 
 def _spread(positions: Longs, distance: int, count: int) -> Mask:
     """Flags the positions of an array that are at most a distance away from one of some positions."""
-    begins = np.bincount((positions - distance).clip(0, count), minlength=count + 1)
-    ends = np.bincount((positions + distance + 1).clip(0, count), minlength=count + 1)
-    return np.asarray(np.cumsum(begins - ends)[:count] > 0)
+    if not len(positions):
+        return np.zeros(count, np.bool_)
+    begins = np.bincount(np.maximum(positions - distance, 0), minlength=count)[:count]
+    ends = np.bincount(np.maximum(positions + distance + 1, 0), minlength=count)[:count]
+    return np.asarray((begins - ends).cumsum() > 0)
