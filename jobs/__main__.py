@@ -30,9 +30,19 @@ def start() -> int:
     gc.set_threshold(_OBJECTS_PER_COLLECTION)
     # After each of its many calls to the JVM, a thread waits this long for another one that is importing.
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
+    if sys.argv[1:2] in (["gate"], ["report"]):
+        _prepare_short_command()
     code = main()
     gc.freeze()
     return code
+
+
+def _prepare_short_command() -> None:
+    """These commands keep nearly all that they read until they end, and they give Great Expectations only pandas."""
+    from pipeline import gate
+
+    gc.set_threshold(20 * _OBJECTS_PER_COLLECTION)
+    gate.unused_packages.update(("pyspark", "boto3"))
 
 
 def main() -> int:

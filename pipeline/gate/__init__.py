@@ -11,3 +11,6 @@ os.environ.setdefault("GX_ANALYTICS_ENABLED", "false")
 _MAIN = sys.modules["__main__"]
 if getattr(_MAIN, "__spec__", None) is None and not hasattr(_MAIN, "__file__"):
     _MAIN.__spec__ = ModuleSpec("__main__", None)
+
+unused_packages: set[str] = set()
+"""Great Expectations is told that these are missing, and can then never use them in this process."""

@@ -13,6 +13,8 @@ from importlib import import_module
 from importlib.util import LazyLoader, find_spec, module_from_spec
 from types import ModuleType
 
+from pipeline.gate import unused_packages
+
 _CONNECT_MESSAGES = "pyspark.sql.connect.proto"
 
 
@@ -48,6 +50,19 @@ def _postpone(package: str) -> Iterator[None]:
 
 
 @contextmanager
+def _hide_unused_packages() -> Iterator[None]:
+    """Great Expectations imports each of its optional packages that is installed."""
+    hidden = unused_packages - sys.modules.keys()
+    for package in hidden:
+        sys.modules[package] = None  # type: ignore[assignment]  # Python then raises ImportError.
+    try:
+        yield
+    finally:
+        for package in hidden:
+            del sys.modules[package]
+
+
+@contextmanager
 def _hide_unusable_spark_connect() -> Iterator[None]:
     """Great Expectations tries to import Spark Connect, and can do without it after an `ImportError`.
 
@@ -67,7 +82,7 @@ def _hide_unusable_spark_connect() -> Iterator[None]:
 
 _import_on_first_use("scipy", "stats")
 
-with _hide_unusable_spark_connect(), _postpone("altair"):
+with _hide_unused_packages(), _hide_unusable_spark_connect(), _postpone("altair"):
     import great_expectations as gx
 
 __all__ = ["gx"]

@@ -48,3 +48,23 @@ assert chart is altair.Chart
 def test_the_library_for_charts_is_imported_when_a_chart_is_drawn() -> None:
     done = run_command(sys.executable, "-c", CHARTS, cwd=ROOT)
     assert done.returncode == 0, done.stderr
+
+
+GATE_ALONE = """
+import sys
+from jobs import __main__ as entry
+
+def load_gate():
+    import pipeline.gate.own_suites
+    return int("pyspark" in sys.modules)
+
+sys.argv[1:], entry.main = ["gate"], load_gate
+assert entry.start() == 0
+import pyspark.sql
+"""
+
+
+@pytest.mark.slow
+def test_the_command_gate_does_not_import_spark_but_still_can() -> None:
+    done = run_command(sys.executable, "-c", GATE_ALONE, cwd=ROOT)
+    assert done.returncode == 0, done.stderr

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from itertools import starmap
 from typing import NamedTuple, get_args
 
 from pipeline.answers.copy_tables import CopyTables, open_copies
@@ -50,14 +49,15 @@ def format_metrics(
 
 def format_gauges(gauges: Iterable[Gauge], shared_labels: Mapping[str, str]) -> str:
     lines = []
-    format_label = cache(_format_label)  # Most labels come in many samples.
-    shared = [format_label(name, value) for name, value in shared_labels.items()]
+    escape = cache(_escape_label)  # Most values come in many samples.
+    shared_values = tuple(map(escape, shared_labels.values()))
     for gauge in gauges:
         name = f"kafka_transaction_audit_{gauge.name}"
         lines += [f"# HELP {name} {gauge.meaning}", f"# TYPE {name} gauge"]
         values = gauge.value.items() if isinstance(gauge.value, Mapping) else [((), gauge.value)]
+        form = ",".join(f'{label}="%s"' for label in (*shared_labels, *gauge.labels))
         samples = {
-            ",".join([*shared, *starmap(format_label, zip(gauge.labels, key, strict=True))]): value
+            form % (*shared_values, *map(escape, key)): value
             for key, value in values
             if value is not None
         }
@@ -65,9 +65,8 @@ def format_gauges(gauges: Iterable[Gauge], shared_labels: Mapping[str, str]) -> 
     return "\n".join([*lines, "# EOF\n"])
 
 
-def _format_label(name: str, value: str) -> str:
-    escaped = sanitise(value).replace("\\", "\\\\").replace('"', '\\"')
-    return f'{name}="{escaped}"'
+def _escape_label(value: str) -> str:
+    return sanitise(value).replace("\\", "\\\\").replace('"', '\\"')
 
 
 def _list_gauges(
