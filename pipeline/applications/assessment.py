@@ -32,7 +32,7 @@ from pipeline.applications.inferred.skipped_input import SkippedInput, find_skip
 from pipeline.applications.inferred.stale_owner import GuestCommits, read_guest_commits
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import GroupKey
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, once_per_input
 
 
 class Assessment(NamedTuple):
@@ -80,6 +80,7 @@ class Assessment(NamedTuple):
         ]
 
 
+@once_per_input
 def assess_applications(facts: Facts) -> list[Assessment]:
     """Returns the assessment of each copy and group that has committed an offset."""
     facts = recall_ledger(facts)

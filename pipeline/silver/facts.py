@@ -45,9 +45,10 @@ def _lack_history() -> History:
 
 
 def once_per_input(describe: Callable[[Facts], Value]) -> Callable[[Facts], Value]:
-    """Decorates a function that goes through all replicas, so that the stages and detectors of a run share its result.
+    """Decorates a function that goes through all replicas or groups, so that a run calls it only once.
 
-    The function may read only the attributes that are listed here, and nobody may change its result.
+    The function must not read what earlier runs have found, which differs between the `Facts` of one run. Nobody
+    may change its result.
     """
 
     @wraps(describe)
@@ -57,7 +58,7 @@ def once_per_input(describe: Callable[[Facts], Value]) -> Callable[[Facts], Valu
             facts.unreadable, facts.keep_from, facts.coverage, facts.night,
         )  # fmt: skip
         # The memo keeps these objects, so no others can get their ids.
-        key = describe, *map(id, read)
+        key = describe, facts.select, *map(id, read)
         return facts.memo.compute_once(key, lambda: (read, describe(facts)))[1]
 
     return recall

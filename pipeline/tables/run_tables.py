@@ -20,7 +20,13 @@ from pipeline.model.query import Span
 from pipeline.storage import threads
 from pipeline.storage.parquet import RUN
 from pipeline.tables import stored
-from pipeline.tables.history import History, TopicPartition, list_excluding_flags, read_progress
+from pipeline.tables.history import (
+    History,
+    Progress,
+    TopicPartition,
+    list_excluding_flags,
+    read_progress,
+)
 from pipeline.tables.lost_tables import make_loss_finder, read_written_counts
 from pipeline.tables.run_ranges import Division
 from pipeline.tables.scan import Part, Repeats, Scan
@@ -174,13 +180,21 @@ class RunTables:
         return Part(run_id, stored.list_files(table, self.output, run_id), **rules)
 
     def _plan_previous(self, table: Table, span: Span) -> list[Part]:
+        by_run = self._memo.compute_once(("previous", span), lambda: self._find_previous_logs(span))
+        return [
+            self._plan_run(table, run_id, logs=logs, log_columns=BY_REPLICA.columns)
+            for run_id, logs in by_run.items()
+        ]
+
+    def _find_previous_logs(self, span: Span) -> dict[str, dict[int, Progress]]:
+        """Returns for each earlier run its progress in the logs that this run continues, by their present ids."""
         by_run: dict[str, dict[TopicPartition, int]] = defaultdict(dict)
         for key, row in read_progress(self.output, self.run_id).items():
             if row.previous_run_id:
                 by_run[row.previous_run_id][key] = row.replica_id
             elif span is Span.BEFORE_HOLE and row.earlier_run_id and row.full_read_reason == "hole":
                 by_run[row.earlier_run_id][key] = row.replica_id
-        parts = []
+        logs = {}
         for run_id, replica_ids in by_run.items():
             earlier = read_progress(self.output, run_id)
             if replica_ids.keys() - earlier.keys():
@@ -188,9 +202,8 @@ class RunTables:
                     f"run {self.run_id} continues from run {run_id}, whose rows the output no longer holds. "
                     "Begin again with ingest."
                 )
-            logs = {replica_id: earlier[key] for key, replica_id in replica_ids.items()}
-            parts.append(self._plan_run(table, run_id, logs=logs, log_columns=BY_REPLICA.columns))
-        return parts
+            logs[run_id] = {replica_id: earlier[key] for key, replica_id in replica_ids.items()}
+        return logs
 
     def _plan_versions(self, table: Table, by_log: ByLog) -> list[Part]:
         constants = dict(by_log.reset_in_earlier_runs)

@@ -10,7 +10,7 @@ from pipeline.model.group_tool import GroupTool
 from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span
 from pipeline.replay.application import COMMITTER_AGGREGATES, ApplicationIndex, Committer
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, once_per_input
 from schemas.codes import OFFSETS_TOPIC
 from schemas.summaries import count_rows
 
@@ -300,6 +300,7 @@ PROFILES = Query(
 Profiles = dict[GroupKey, Profile]
 
 
+@once_per_input
 def read_profiles(facts: Facts) -> Profiles:
     """Returns the profile of each copy and group that has committed an offset."""
     profiles = recall_ledger(facts).select(PROFILES)

@@ -124,6 +124,8 @@ def describe_replicas(
             has_unread_records=replica.replica_id in unread,
             lacks_segment=replica.lacks_segment or replica.replica_id in with_holes,
         )
+        if replica.replica_id in unread or replica.replica_id in with_holes
+        else replica
         for replica in collect_replica_facts(plan, whole, damaged | with_holes)
     ]
 
@@ -149,14 +151,13 @@ def collect_replica_facts(
         kinds = missing[log_dir.path, replica.topic, replica.partition]
         if log and not replica.suffix and MIXED not in kinds:
             row = _build_facts(replica, log_dir, log, kinds, local_starts.get(replica.replica_id))
-            facts.append(row._replace(is_damaged=replica.replica_id in damaged))
+            facts.append(row._replace(is_damaged=True) if replica.replica_id in damaged else row)
     return _mark_one_instant(plan, _elect(facts))
 
 
 def _list_values(segments: list[Segment], name: str) -> list[int]:
     """Returns one attribute of the segments in which it is not None."""
-    values = (getattr(segment, name) for segment in segments)
-    return [value for value in values if value is not None]
+    return [value for segment in segments if (value := getattr(segment, name)) is not None]
 
 
 def _build_facts(
@@ -314,6 +315,9 @@ def _elect(facts: list[ReplicaFacts]) -> list[ReplicaFacts]:
             newest_ms[topic] = max(newest_ms.get(topic, 0), replica.read_until_ms)
     elected = set()
     for candidates in partitions.values():
+        if len(candidates) == 1:
+            elected.update(candidates)
+            continue
         topics = {(replica.copy, replica.topic_id) for replica in candidates}
         if topics <= newest_ms.keys():
             _, topic_id = max(topics, key=lambda topic: (newest_ms[topic], topic))
