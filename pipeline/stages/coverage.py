@@ -77,6 +77,7 @@ def find_coverage(
         select=step.open_queries(tables),
         earlier_runs=step.list_earlier_runs(started.origin),
         past=reader.describe_past() if reader else _NO_PAST,
+        described=reader.replicas if reader else None,
     )._replace(cuts=step.cuts)
     return run._replace(night=reader.describe_night(run.config.copy_started_ms)) if reader else run
 
@@ -91,6 +92,7 @@ def measure_coverage(
     select: Select,
     earlier_runs: Sequence[dict[str, Any]] = (),
     past: Past = _NO_PAST,
+    described: list[ReplicaFacts] | None = None,
 ) -> ActiveRun:
     """Returns the run as all later stages need it. `past` is what earlier incremental audits know of the logs."""
     read_earlier_ends = partial(
@@ -100,7 +102,13 @@ def measure_coverage(
         () if config.is_topic_scope else earlier_runs,
     )
     state = measure_logs(
-        plan, ingested, config, select=select, read_earlier_ends=read_earlier_ends, past=past
+        plan,
+        ingested,
+        config,
+        select=select,
+        read_earlier_ends=read_earlier_ends,
+        past=past,
+        described=described,
     )
     return ActiveRun(
         spark=spark,
@@ -126,13 +134,19 @@ def measure_logs(
     select: Select,
     read_earlier_ends: Callable[[list[ReplicaFacts]], Sequence[CopyEnds]] = lambda _: (),
     past: Past = _NO_PAST,
+    described: list[ReplicaFacts] | None = None,
 ) -> RunState:
-    """Returns the replicas, and how far each was read. This needs no output, so `read_logs` uses it too."""
+    """Returns the replicas, and how far each was read. This needs no output, so `read_logs` uses it too.
+
+    `described` is the result of `describe_replicas` for this plan and this ingest, if the caller has it.
+    """
+    given_plan = plan
     if ingested.text_flaws:
         plan = replace(plan, unread=plan.unread + ingested.text_flaws)
     plan = verify_clean_stops(plan, ingested.segments)
-    replicas = describe_replicas(plan, ingested.segments, ingested.unreadable)
-    replicas = [extend_history(replica, past) for replica in replicas]
+    if described is None or plan is not given_plan:
+        described = describe_replicas(plan, ingested.segments, ingested.unreadable)
+    replicas = [extend_history(replica, past) for replica in described]
     if config.copy_started_ms is None:
         started_ms = date_copy(plan, replicas)
         config = config.model_copy(update={"copy_started_ms": started_ms})

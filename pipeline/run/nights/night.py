@@ -47,6 +47,9 @@ class NightReader:
 
     Args:
         earlier_runs: The rows of `gold.run` of the other runs, oldest first.
+
+    Attributes:
+        replicas: After `read`, the result of `describe_replicas` for what it has ingested.
     """
 
     def __init__(
@@ -71,7 +74,7 @@ class NightReader:
         if self._previous and self._must_count_again(self._previous):
             self._reasons = dict.fromkeys(self._progress, FullRead.CHECKED_AGAIN)
         self._scans = self._read_scans()
-        self._replicas: list[ReplicaFacts] = []
+        self.replicas: list[ReplicaFacts] = []
         self._logs: Mapping[int, list[Segment]] = {}
 
     def read(self, ingest: Callable[[Mapping[int, Resume]], Ingested]) -> Ingested:
@@ -79,15 +82,15 @@ class NightReader:
         while True:
             self._follow_coordinators()
             ingested = ingest(self._list_resumes())
-            self._replicas = describe_replicas(self._plan, ingested.segments, ingested.unreadable)
+            self.replicas = describe_replicas(self._plan, ingested.segments, ingested.unreadable)
             self._logs = group_into_logs(ingested.segments)
             is_fetched = any(log_dir.fetch for log_dir in self._plan.log_dirs)
             changed_ids = find_changed_segments(
                 ingested.segments, self._scans, is_fetched=is_fetched
             )
             continued = self._list_continued()
-            misfits = dict(find_misfits(self._replicas, self._logs, continued, changed_ids))
-            for key in find_unread_holes(self._replicas, self._logs, self._find_read_ends()):
+            misfits = dict(find_misfits(self.replicas, self._logs, continued, changed_ids))
+            for key in find_unread_holes(self.replicas, self._logs, self._find_read_ends()):
                 misfits.setdefault(key, FullRead.HOLE)
             self._reasons |= misfits
             if continued and self._has_unseen_coordinator():
@@ -106,7 +109,7 @@ class NightReader:
 
     def describe_night(self, copy_started_ms: int | None) -> Night:
         """Returns where this run begins in each partition."""
-        replayed = [replica for replica in self._replicas if replica.is_replayed]
+        replayed = [replica for replica in self.replicas if replica.is_replayed]
         continued = self._list_continued()
         logs = {
             replica.replica_id: self._describe_log(
@@ -255,7 +258,7 @@ class NightReader:
         """Returns how far the previous run has read each replica of the continued partitions."""
         continued = self._list_continued()
         ends = {}
-        for replica in self._replicas:
+        for replica in self.replicas:
             if (replica.topic, replica.partition) in continued:
                 scans = self._scans.get(drop_sign(replica.replica_id), {}).values()
                 ends[replica.replica_id] = max(
@@ -279,7 +282,7 @@ class NightReader:
         return any(
             replica.log_end_offset
             and not (replica.is_complete and (replica.first_broker_ms or 0) > as_of_ms)
-            for replica in self._replicas
+            for replica in self.replicas
             if replica.is_replayed and replica.topic == TXN_TOPIC
             if (replica.topic, replica.partition) not in self._progress
         )
