@@ -24,6 +24,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 from pyspark.sql.types import ArrayType
 
+from pipeline.coverage.nights.night import Night
 from pipeline.ingest.shares import count_cores, send_to_shares
 from pipeline.silver.array_rows import ArrayRows, build_batches
 from pipeline.silver.record_reader import batch_rows
@@ -32,6 +33,7 @@ from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch
 from pipeline.storage.parquet import TableRows
 from pipeline.tables.log_reader import PLACES, READER_COLUMNS, BronzeFile, LogReader, find_places
+from pipeline.tables.packed import Key, PackedMapping, Value
 from pipeline.tables.search import Search, may_hold
 from pipeline.tables.spark_reader import plan_file_tasks
 from pipeline.tables.writer import TaskRows
@@ -144,6 +146,18 @@ def locate_logs(
             costs[segment.replica_id] += segment.batch_count - segment.earlier_batch_count
     shares = divide_replicas(costs, count_tasks(run, costs.total()))
     return StoredLogs(places, LogReader(files, run.ingested.keep_from).copy, shares)
+
+
+def pack_by_replica(
+    values: Mapping[Key, Value], get_replica_id: Callable[[Key], int]
+) -> Mapping[Key, Value]:
+    """Takes a value for each log, and returns a mapping of which the task of a replay unpacks only its own part."""
+    return PackedMapping((key, values[key]) for key in sorted(values, key=get_replica_id))
+
+
+def pack_night(night: Night | None) -> Night | None:
+    """Returns the night for the closure of a replay."""
+    return night and night._replace(logs=pack_by_replica(night.logs, int))
 
 
 def select_columns(table: Table, columns: Iterable[str], where: Any = None) -> Search:

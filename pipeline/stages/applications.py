@@ -22,7 +22,7 @@ from pipeline.silver.ledger_logs import (
     describe_logs,
 )
 from pipeline.silver.run import ActiveRun
-from pipeline.silver.stateful import TaskLog, locate_logs, replay_bundles
+from pipeline.silver.stateful import TaskLog, locate_logs, pack_by_replica, replay_bundles
 from pipeline.silver.summaries import add_summary
 from pipeline.storage.parquet import TableRows
 from pipeline.tables.job_names import JobThreads
@@ -63,9 +63,10 @@ def _write_inputs(
     """Replays only the partitions that some group commits. Their batches are not shuffled; the commits are."""
     tasks = [address.to_task(logs) for address in addresses]
     txns = run.tables.plan(ledger_commits.TXNS)
+    packed = pack_by_replica(logs, lambda key: logs[key].replica_id)
 
     def combine(pieces: Iterator[pa.Table]) -> Iterator[pa.RecordBatch]:
-        described = ledger_commits.describe_commits(logs, txns, pieces)
+        described = ledger_commits.describe_commits(packed, txns, pieces)
         return combined_commits.combine_by_partition(described)
 
     stored = run.tables.plan(ledger_commits.COMMITS)
@@ -77,6 +78,8 @@ def _write_inputs(
     earlier = None
     if run.to_facts().is_continued:
         earlier = run.tables.plan(ledger_inputs.SOURCES[0], Span.NIGHTS, task_ids)
+        parts = [part._replace(logs=pack_by_replica(part.logs, int)) for part in earlier.parts]
+        earlier = earlier._replace(parts=parts)
 
     def count(bundle: Sequence[TaskLog]) -> Iterator[TableRows]:
         bundle = [log for log in bundle if len(log.attached)]
@@ -86,7 +89,7 @@ def _write_inputs(
                 ledger_inputs.InputLog(log.replica_id, count, log.read)
                 for log, count in zip(bundle, counts, strict=True)
             ]
-            yield from ledger_inputs.count_inputs(logs, inputs, rows, earlier)
+            yield from ledger_inputs.count_inputs(packed, inputs, rows, earlier)
 
     batches = locate_logs(run, ledger_inputs.SOURCES, task_ids)
     replayed = replay_bundles(batches, count, attached=commits)

@@ -12,7 +12,7 @@ from pipeline.coverage.read_ranges import list_coordinator_logs
 from pipeline.silver.coordinators.coordinator_rows import SOURCES, CoordinatorReplay
 from pipeline.silver.coordinators.nightly import NightlyCoordinatorReplay
 from pipeline.silver.run import ActiveRun
-from pipeline.silver.stateful import locate_logs, replay_logs
+from pipeline.silver.stateful import locate_logs, pack_night, replay_logs
 from schemas import silver
 from schemas.nights import COORDINATOR_STATE
 
@@ -20,7 +20,7 @@ from schemas.nights import COORDINATOR_STATE
 def replay_coordinators(run: ActiveRun) -> None:
     """Replays `bronze.txn_state`, one partition of `__transaction_state` at a time, as its coordinator loads it."""
     logs = list_coordinator_logs(run.replicas, run.counts)
-    night = run.night
+    night = pack_night(run.night)
     written = (silver.COORDINATOR_STEP, silver.TRANSACTION, silver.OWNER)
 
     def start(replica_id: int, _: pa.Table) -> CoordinatorReplay:

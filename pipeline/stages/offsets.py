@@ -13,7 +13,7 @@ from pipeline.silver.offsets.offset_rows import (
 )
 from pipeline.silver.offsets.offset_summary import OFFSETS
 from pipeline.silver.run import ActiveRun
-from pipeline.silver.stateful import locate_logs, replay_logs
+from pipeline.silver.stateful import locate_logs, pack_night, replay_logs
 from pipeline.silver.summaries import add_summary
 from schemas import groups, silver
 from schemas.nights import GROUP_STATE
@@ -25,7 +25,7 @@ def replay_offsets(run: ActiveRun) -> None:
     replicas = {
         replica.replica_id: replica for replica in run.replicas if replica.replica_id in logs
     }
-    night = run.night
+    night = pack_night(run.night)
     patience_ms = run.coverage.tolerances.patience_ms
 
     def start(replica_id: int, _: pa.Table) -> CommittedOffsetReplay:

@@ -32,7 +32,7 @@ from pipeline.silver.producers.partitions import (
 )
 from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import ActiveRun
-from pipeline.silver.stateful import locate_logs, replay_logs
+from pipeline.silver.stateful import locate_logs, pack_night, replay_logs
 from pipeline.silver.summaries import add_summary
 from pipeline.tables.spark_reader import (
     make_local_frame,
@@ -75,15 +75,17 @@ def replay_partitions(run: ActiveRun) -> None:
     expected = listed_transactions.address_to_replicas(expected, replicas)
     if (earlier := read_earlier_expected(run, partitions)) is not None:
         expected = expected.unionByName(earlier)
+    packed = partitions.pack()
+    night = pack_night(run.night)
     replayed = replay_logs(
         locate_logs(run, SOURCES, partitions.keys),
-        partial(NightlyPartitionReplay, partitions, run.night)
-        if run.night
-        else partial(PartitionReplay, partitions),
+        partial(NightlyPartitionReplay, packed, night)
+        if night
+        else partial(PartitionReplay, packed),
         attached=expected.unionByName(owners, allowMissingColumns=True),
         initial_state=state,
-        state_table=PRODUCER_STATE if run.night else None,
-        is_unchanged=partial(is_unchanged, partitions, run.night) if run.night else None,
+        state_table=PRODUCER_STATE if night else None,
+        is_unchanged=partial(is_unchanged, packed, night) if night else None,
     )
     run.write_all(
         add_summary(replayed, PARTITION_TXNS),

@@ -20,7 +20,7 @@ from pipeline.replay.columns import HIGH, group_row_numbers
 from pipeline.storage import data_files
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
-from pipeline.tables.packed_files import PackedFiles
+from pipeline.tables.packed import PackedList
 from pipeline.tables.scan import Scan
 from pipeline.tables.search import Search, may_hold
 
@@ -128,7 +128,7 @@ class LogReader:
     """
 
     def __init__(self, files: Sequence[BronzeFile], keep_from: Mapping[int, int]) -> None:
-        self._files = PackedFiles([source.file for source in files])
+        self._files = PackedList([source.file for source in files])
         self._searches = [source.search for source in files]
         self._keep_from = keep_from
         self._footers: dict[int, pq.FileMetaData] = {}

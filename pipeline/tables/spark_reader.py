@@ -21,7 +21,7 @@ from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN, Function
 from pipeline.tables import run_ranges, stored
-from pipeline.tables.packed_files import PackedFiles
+from pipeline.tables.packed import PackedList
 from pipeline.tables.scan import Part, Scan, Source, read_sources
 from pipeline.tables.search import Search
 from schemas import get_physical_table
@@ -49,7 +49,7 @@ def plan_file_tasks(
     function: Callable[[Iterator[tuple[int, DataFile]]], Batches],
 ) -> tuple[DataFrame, Function]:
     """Returns the input and the function for `mapInArrow`. The given function gets a task's files and their numbers."""
-    packed = PackedFiles(files)
+    packed = PackedList(files)
 
     def run_task(batches: Batches) -> Batches:
         numbers = (number for batch in batches for number in batch.column(0).to_pylist())

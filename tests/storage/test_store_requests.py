@@ -21,7 +21,7 @@ from pipeline.run import expiry
 from pipeline.storage import cache, clients, commits, data_files, parquet, store
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.tables import spark_reader, stored
-from pipeline.tables.packed_files import PackedFiles
+from pipeline.tables.packed import PackedList
 from pipeline.tables.queries import RunQueries
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.scan import are_sound
@@ -223,7 +223,7 @@ def test_spark_knows_the_size_of_what_tasks_read(spark, tmp_path):
 
 def test_packed_files_keep_their_numbers():
     files = [commits.DataFile(str(number), {}, None, number) for number in range(200)]
-    packed = PackedFiles(files)
+    packed = PackedList(files)
     assert [packed[number] for number in range(200)] == files
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -103,7 +104,7 @@ class Night(NamedTuple):
     """
 
     previous_run_id: str | None
-    logs: dict[int, NightLog]
+    logs: Mapping[int, NightLog]
     settings_hash: str
     as_of_ms: int
     horizon_ms: int

@@ -38,7 +38,7 @@ from pipeline.silver.producers.partition_txns import (
     list_partition_txns,
 )
 from pipeline.silver.producers.producer_state import DERIVED
-from pipeline.silver.stateful import select_columns
+from pipeline.silver.stateful import pack_by_replica, select_columns
 from pipeline.storage.parquet import TableRows
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
@@ -73,6 +73,12 @@ class Partitions(NamedTuple):
     def list_replicas(self) -> list[tuple[int, int, str, int]]:
         """Returns the replayed replicas as `REPLICAS`."""
         return [(replica_id, *key) for replica_id, key in self.keys.items()]
+
+    def pack(self) -> Partitions:
+        """Returns the same for the closure of a replay, whose tasks each need only a few partitions."""
+        replica_ids = {key: replica_id for replica_id, key in self.keys.items()}
+        logs = pack_by_replica(self.coverage.partitions, lambda key: replica_ids.get(key, 0))
+        return Partitions(pack_by_replica(self.keys, int), self.coverage._replace(partitions=logs))
 
     def list_restored_producers(self) -> list[tuple[int, int]]:
         """Returns as `PRODUCERS` those that have an open transaction in a snapshot, and perhaps no batch."""
