@@ -25,7 +25,7 @@ from schemas import bronze, gold, nights
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 from schemas.table import ByLog
 
-_STATE_FORMAT = 5
+_STATE_FORMAT = 6
 """Raise it when a saved state, or a rule that judged the stored rows, changes. The next audit then reads everything."""
 _FREE_SETTINGS = {
     "gate",
