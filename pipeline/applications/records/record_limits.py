@@ -28,6 +28,8 @@ TOO_MANY_EMPTY = (
 
 _AVRO_SIZES = {"null": 0, "boolean": 1, "float": 4, "double": 8}
 _AVRO_RECORDS = ("record", "error")
+_AVRO_PRIMITIVES = (*_AVRO_SIZES, "int", "long", "bytes", "string")
+_AVRO_TYPES = (*_AVRO_PRIMITIVES, *_AVRO_RECORDS, "array", "map", "enum", "fixed")
 _MAP_KEY = "string"
 _PROTOBUF_SIZES = {1: 8, 5: 4}
 """The bytes of each fixed wire type."""
@@ -71,14 +73,17 @@ class AvroLimits:
             self._walk(data, at)
 
     def _resolve(self, schema: Any) -> tuple[str, Any]:
-        """Returns the name of a schema's type, and its definition."""
+        """Returns the name of a schema's type, and its definition.
+
+        A schema may have a record named `map` or `string`. As in fastavro, such a name still means Avro's own type.
+        """
         if isinstance(schema, str):
-            if schema not in self._named:
+            if schema in _AVRO_PRIMITIVES or schema not in self._named:
                 return schema, None
             schema = self._named[schema]
         if isinstance(schema, list):
             return "union", schema
-        if schema["type"] in self._named:
+        if schema["type"] not in _AVRO_TYPES and schema["type"] in self._named:
             return self._resolve(schema["type"])
         return schema["type"], schema
 
@@ -176,7 +181,8 @@ def check_protobuf(message_type: Any, data: bytes, at: int) -> None:
         LimitExceeded: It has too many values, or is nested too deeply.
         WireError: It is not a message.
     """
-    if len(data) * _find_heaviest(message_type) <= MAX_VALUES:
+    heaviest = _find_heaviest(message_type)
+    if len(data) * heaviest <= MAX_VALUES:
         return
     stack = [(message_type, len(data))]
     value_count = 0
@@ -187,7 +193,7 @@ def check_protobuf(message_type: Any, data: bytes, at: int) -> None:
             continue
         tag, at = read_uvarint(data, at)
         number, wire_type = divmod(tag, 8)
-        field = parent.fields_by_number.get(number) if parent else None
+        field = _list_fields(parent).get(number) if parent else None
         child = field.message_type if field else None
         value_count += _weigh(child) if child else 1
         if wire_type == _VARINT:
@@ -200,6 +206,10 @@ def check_protobuf(message_type: Any, data: bytes, at: int) -> None:
                 is_packed = field and field.type not in (field.TYPE_STRING, field.TYPE_BYTES)
                 value_count += min(size, end - at) // _FIELDS_PER_VALUE if is_packed else 0
                 at += size
+        elif wire_type == _GROUP_START and parent and parent.GetOptions().message_set_wire_format:
+            # Such a group can name its type after its bytes. So every two bytes of the set count as the heaviest type.
+            value_count += (end - at) // 2 * heaviest
+            at = end
         elif wire_type == _GROUP_START:
             stack.append((child, end))
         elif wire_type == _GROUP_END:
@@ -214,6 +224,13 @@ def check_protobuf(message_type: Any, data: bytes, at: int) -> None:
             raise LimitExceeded(TOO_DEEP)
 
 
+@lru_cache(maxsize=1024)
+def _list_fields(message_type: Any) -> dict[int, Any]:
+    """Returns the fields of a message by number, with the extensions that the schema declares for it."""
+    extensions = message_type.file.pool.FindAllExtensions(message_type)
+    return {field.number: field for field in (*message_type.fields, *extensions)}
+
+
 def _weigh(message_type: Any) -> int:
     """A message takes memory for all its fields, also for those that are not set."""
     return 1 + len(message_type.fields) // _FIELDS_PER_VALUE
@@ -225,7 +242,8 @@ def _find_heaviest(message_type: Any) -> int:
     found = {message_type}
     pending = [message_type]
     while pending:
-        children = {field.message_type for field in pending.pop().fields} - {None} - found
+        fields = _list_fields(pending.pop()).values()
+        children = {field.message_type for field in fields} - {None} - found
         found |= children
         pending += children
     return max(map(_weigh, found))

@@ -153,3 +153,50 @@ def test_large_records_are_decoded_one_by_one():
     payloads = [b"x"] * 64 + [bytes(1 << 20), None, b"x"]
     pieces = [(start, len(piece)) for start, piece in identity._split_payloads(payloads)]
     assert pieces == [(0, 64), (64, 1), (65, 1), (66, 1)]
+
+
+NULLS = varint(2 * MAX_EMPTY_ITEMS) + b"\0"
+NAMED_LIKE_TYPES = {
+    "map": ({"type": "map", "values": array("null")}, b"\2\2k" + NULLS + b"\0"),
+    "array": (array("null"), NULLS),
+    "string": ({"type": "map", "values": array("null")}, b"\2\2\0" + NULLS + b"\0"),
+    "null": (array("null"), NULLS),
+}
+
+
+@pytest.mark.parametrize("name", NAMED_LIKE_TYPES)
+def test_a_record_with_the_name_of_a_type_does_not_hide_that_type(name):
+    later_type, data = NAMED_LIKE_TYPES[name]
+    schema = record("Event", first=record(name, x="int"), later=later_type)
+    assert find_refusal(decode_avro, schema, b"\0" + data) == TOO_MANY_EMPTY
+
+
+EXTENDED = {
+    "an extension": (
+        "message A { extensions 4 to 9; } extend A { optional Items items = 4; }",
+        lambda items: sized(0x22, items),
+    ),
+    "an extension inside another message": (
+        "message A { extensions 4 to 9; message B { extend A { optional Items items = 4; } } }",
+        lambda items: sized(0x22, items),
+    ),
+    "a message set": (
+        "message A { option message_set_wire_format = true; extensions 4 to max; }"
+        "extend A { optional Items items = 4; }",
+        lambda items: b"\x0b\x10\x04" + sized(0x1A, items) + b"\x0c",
+    ),
+}
+
+
+@pytest.mark.parametrize("case", EXTENDED)
+@pytest.mark.parametrize(("count", "refusal"), [(20, None), (60, TOO_MANY)])
+def test_the_values_in_extensions_count(case, count, refusal, monkeypatch):
+    monkeypatch.setattr(record_limits, "MAX_VALUES", 150)
+    declaration, wrap = EXTENDED[case]
+    fields = "".join(f"optional string f{number} = {number};" for number in range(1, 17))
+    types = f"message Items {{ repeated Wide item = 1; }} message Wide {{ {fields} }}"
+    schema = ProtobufSchema(
+        compile_texts((("a.proto", f'syntax = "proto2"; {declaration} {types}'),))
+    )
+    decode = schema.build_decoder(SETTINGS.model_copy(update={"message": "A"}), False)
+    assert find_refusal(decode, wrap(b"\x0a\0" * count)) == refusal
