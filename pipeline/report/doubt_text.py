@@ -9,7 +9,7 @@ from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count
 from pipeline.report.words import join_some
 
-_ONE_CAUSE = (
+ONE_CAUSE = (
     DoubtKind.CLOCKS_DIFFER,
     DoubtKind.RETENTION_GAP,
     DoubtKind.EXPIRED_ROWS,
@@ -24,7 +24,7 @@ def summarise_doubts(doubts: Sequence[Doubt]) -> list[str]:
     """Returns one paragraph for each cause. The first of each kind comes before all others, so that a cut keeps it."""
     firsts, others = [], []
     for kind, same in group_rows(doubts, lambda doubt: doubt.kind).items():
-        if kind in _ONE_CAUSE and all(doubt.partitions for doubt in same):
+        if kind in ONE_CAUSE and all(doubt.partitions for doubt in same):
             firsts.append(_join(same))
         else:
             first, *rest = dict.fromkeys(map(str, same))

@@ -11,8 +11,8 @@ from typing import Literal
 
 from pipeline.coverage.doubts import (
     MAY_HANG,
+    Doubt,
     DoubtKind,
-    list_messages,
     read_doubts,
     select_for_groups,
 )
@@ -202,16 +202,17 @@ def list_possible_hangs(summary: PartialSummary) -> list[Line]:
     ]
 
 
-def list_other_doubts(summary: Summary, *, with_details: bool = False) -> list[str]:
-    """Returns what could not be checked, without the open transactions that `list_possible_hangs` names.
-
-    Without details, doubts with one cause share a text.
-    """
+def select_other_doubts(summary: Summary) -> list[Doubt]:
+    """Returns what could not be checked, without the open transactions that `list_possible_hangs` names."""
     selected = select_for_groups(
         read_doubts(summary), summary.get("selection", {}).get("group"), summary.get("group_topics")
     )
-    doubts = [doubt for doubt in selected if doubt.kind is not DoubtKind.MAY_HANG]
-    return list_messages(doubts) if with_details else summarise_doubts(doubts)
+    return [doubt for doubt in selected if doubt.kind is not DoubtKind.MAY_HANG]
+
+
+def list_other_doubts(summary: Summary) -> list[str]:
+    """Returns one text for each cause among `select_other_doubts`."""
+    return summarise_doubts(select_other_doubts(summary))
 
 
 def list_first_lines(summary: Summary) -> Iterator[Line]:

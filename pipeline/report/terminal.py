@@ -15,7 +15,7 @@ from typing import NamedTuple, Protocol
 
 from rich.console import Console
 
-from pipeline.coverage.doubts import DoubtKind, read_doubts
+from pipeline.coverage.doubts import DoubtKind, list_messages, read_doubts
 from pipeline.model.advice import ANY_CLUSTER, Step
 from pipeline.model.escaping import quote_words
 from pipeline.model.finding import CRITICAL, MAJOR, Finding
@@ -35,6 +35,7 @@ from pipeline.report.applications.deliveries import (
     sum_deliveries,
     warn_of_wrong_reads,
 )
+from pipeline.report.doubt_text import ONE_CAUSE, summarise_doubts
 from pipeline.report.examples import group_by_cause
 from pipeline.report.fault_kinds import FaultKind, list_kind_lines, sum_up_kinds
 from pipeline.report.finding_text import MAX_LISTED, print_list_entry
@@ -319,11 +320,12 @@ def _list_unmet_checks(summary: Summary) -> Iterator[Line]:
 
 def _list_doubts(summary: Summary, brevity: Brevity) -> Iterator[Line]:
     yield from run_text.list_possible_hangs(summary)
+    doubts = run_text.select_other_doubts(summary)
     if brevity is Brevity.DETAILS:
-        reasons = run_text.list_other_doubts(summary, with_details=True)
-        yield from (Line("Unchecked", text) for text in reasons)
-    else:
-        yield from _list_unchecked(run_text.list_other_doubts(summary))
+        joined = [doubt for doubt in doubts if doubt.kind in ONE_CAUSE]
+        yield from (Line("Unchecked", text) for text in list_messages(joined))
+        doubts = [doubt for doubt in doubts if doubt.kind not in ONE_CAUSE]
+    yield from _list_unchecked(summarise_doubts(doubts))
 
 
 def _list_unchecked(reasons: list[str]) -> list[Line]:
