@@ -258,7 +258,8 @@ class _Context:
         has_transactions = any(row["transaction_count"] for row in topics)
         has_state = bool(changelogs or local_stores)
         is_service = has_transactions and not has_state
-        notes = [*_list_notes(inputs), *self._explain_differences(inputs, findings)]
+        notes = list(_list_notes(inputs))
+        notes += self._explain_differences(inputs, findings) if findings or self._pins else ()
         notes += self._describe_scope(topics, len(copies))
         rules = self._unmet_rules.select_for_writer([name])
         ratio = None if name in self.declared_groups else self._ratios.get(name)
@@ -275,15 +276,15 @@ class _Context:
             topic_findings=topic_findings,
             transaction_findings=self._transaction_findings.get(name, ()),
             unchecked=[
-                *warn_of_wrong_reads(topic_findings, topic_names),
+                *(warn_of_wrong_reads(topic_findings, topic_names) if topic_findings else ()),
                 *self.limits,
                 *self._list_own_doubts(name),
                 *(_describe_gaps(self._gaps[name]) if name in self._gaps else ()),
                 *(() if deliveries else _list_unchecked_counts(topics)),
                 *self._list_doubts([*topic_names, *INTERNAL_TOPICS]),
-                *_list_unchecked_findings(findings),
+                *(_list_unchecked_findings(findings) if findings else ()),
                 *(stores.list_unchecked_stores(changelogs, local_stores) if has_state else ()),
-                *_list_unchecked_rules(rules),
+                *(_list_unchecked_rules(rules) if rules else ()),
             ],
             notes=notes,
             caveat=self._choose_caveat(name) if is_service or deliveries else "",
@@ -349,6 +350,8 @@ class _Context:
 
     def _list_blockers(self, name: str, topics: set[str]) -> list[Finding]:
         """An application that has passed an open transaction, or has left its topic, does not wait for it."""
+        if not self._pins:
+            return []
         former = {row.topic for row in self._findings.get(name, ()) if row.is_of(FORMER_INPUT)}
         return [
             pin
@@ -437,6 +440,8 @@ def _divide_by_role(topics: list[Row]) -> tuple[list[Row], list[Row]]:
 
 def _hide_partial_lags(inputs: list[Row], findings: Sequence[Finding]) -> list[Row]:
     """If a partition has no commit, the lag of the other partitions would pass for that of the whole topic."""
+    if not findings:
+        return inputs
     uncommitted = {
         row.topic
         for row in findings
