@@ -39,7 +39,7 @@ from pipeline.tables.spark_reader import plan_file_tasks
 from pipeline.tables.writer import TaskRows
 from schemas.table import Table
 
-_BATCHES_PER_REPLICA = 5_000
+_BATCHES_PER_REPLICA = 2_000
 """A replica costs as much as so many batches, even if it is empty."""
 _FEWEST_BATCHES = 100_000
 _MOST_BATCHES = 2_000_000

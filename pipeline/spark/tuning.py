@@ -13,6 +13,8 @@ INTERPRETED_BYTES = 8 << 20
 """For a smaller input, generating code takes longer than running without it."""
 PLANNED_ONCE_BYTES = 64 << 20
 """For a smaller input, planning again after every shuffle would take much of the time."""
+BYTES_PER_LOG = 4 << 10
+"""Even if it has no new bytes, a partition gives the queries as many rows as so many bytes do."""
 
 _PARTITIONS = "spark.sql.shuffle.partitions"
 _PARTITION_BYTES = 8 << 20

@@ -49,7 +49,7 @@ from pipeline.run.steps.step import AuditStep
 from pipeline.settings.config import Config
 from pipeline.silver.broker_versions import set_abort_scan
 from pipeline.silver.run import ActiveRun
-from pipeline.spark.tuning import tune_session
+from pipeline.spark.tuning import BYTES_PER_LOG, tune_session
 from pipeline.tables.history import Progress
 from pipeline.tables.run_tables import RunTables
 from schemas import silver
@@ -66,7 +66,9 @@ def find_coverage(
     step.begin_stage("finding how far each log was read")
     # The size of a night or a fetch is known only now.
     if reader or step.config.cluster.bootstrap_server:
-        step.cleanup.enter_context(tune_session(step.spark, ingested.count_read_bytes()))
+        log_count = len({(log.topic, log.partition) for log in started.plan.replicas})
+        input_bytes = ingested.count_read_bytes() + log_count * BYTES_PER_LOG
+        step.cleanup.enter_context(tune_session(step.spark, input_bytes))
     tables = RunTables(started.config.output, started.origin.run_id, is_being_written=True)
     run = measure_coverage(
         step.spark,
