@@ -29,7 +29,9 @@ explains these steps, and when a finding is only info.
   and too often to be chance. If they never vary, at least 20 commits must alternate with transactions at irregular
   times. An alarm also needs commits that follow their transactions within 50 ms, or a lasting difference at a restart
   of the group. Otherwise the finding is info, as it is if the group has no members, or if a second group fits the
-  same topic. The alarm is minor if the counts show no harm.
+  same topic. The alarm is minor if the counts show no harm. A group is compared with the 20 writers whose rate is
+  closest to its own, and with those whose transactions most often come just before or after its commits. So among
+  many writers with one rate, a group that commits on a timer can be missed.
 * `ahead_of_output`: Offsets are committed before their output is written. For example, one transaction consumes 10
   records and writes 6, and the next consumes none and writes the other 4. Later transactions must make up the
   difference exactly, and the output must never get ahead of the input. Extra output is allowed just after a restart, or

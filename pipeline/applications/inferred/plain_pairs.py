@@ -36,8 +36,9 @@ _PERIOD_MS = 60_000
 """Neighbours in time are looked for within periods of this length, so that tasks can share the work."""
 _SAMPLE_PLACES = 6
 _SAMPLE_LENGTH = 3
-_SAMPLE_MATCHES = 2
-"""The sample has so many commits in a row at evenly spread places, and so many of them have to match."""
+_SAMPLE_SHARE = 0.15
+"""A sample has so many commits in a row at evenly spread places. It may be unlucky, so a low share of matches will do.
+A reader with fewer commits is compared in full."""
 
 _READER = "copy, is_whole_group, group_id, member_id"
 _WRITER = "copy, is_whole_group, topic, producer_id"
@@ -299,14 +300,15 @@ _COMPARISONS = {
     "sample": f"""
         SELECT * FROM (
             SELECT *, row_number() OVER (PARTITION BY {_READER} ORDER BY at_ms) - 1 AS number,
-                ceil(count(*) OVER (PARTITION BY {_READER}) / {_SAMPLE_PLACES}) AS stride
+                greatest((count(*) OVER (PARTITION BY {_READER})) DIV {_SAMPLE_PLACES}, 1) AS stride
             FROM {{commits}}
         )
         WHERE number % stride < {_SAMPLE_LENGTH}""",
     "compared_sample": _format_comparison("candidate", "sample"),
     "promising": f"""
         SELECT {_PAIR}, search_factor FROM {{compared_sample}} GROUP BY ALL
-        HAVING {_MATCH_COUNT} >= {_SAMPLE_MATCHES}""",
+        HAVING {_MATCH_COUNT} >= (count(consumed) - 1)
+            * if(count(*) < {_SAMPLE_PLACES * _SAMPLE_LENGTH}, {MATCHING_SHARE}, {_SAMPLE_SHARE})""",
     "compared": _format_comparison("promising", "commits"),
 }
 
