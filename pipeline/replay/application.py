@@ -121,6 +121,9 @@ class ApplicationIndex:
             if (name := committer.transactional_id) is not None:
                 self._groups_by_id[name].add(committer.group_id)
                 self._groups_by_guess[self.guess(name)].add(committer.group_id)
+        self._first_by_guess = {
+            guess: min(groups) for guess, groups in self._groups_by_guess.items()
+        }
 
     def guess(self, transactional_id: str) -> IdentifiedApplication:
         """Returns what the form of an id suggests."""
@@ -134,10 +137,11 @@ class ApplicationIndex:
         """
         guess = self.guess(transactional_id)
         own = tuple(sorted(self._groups_by_id.get(transactional_id, ())))
-        groups = own or sorted(self._groups_by_guess.get(guess, ()))
+        groups = own or self._groups_by_guess.get(guess)
         if not groups:
             return guess
-        group = guess.name if guess.name in groups else groups[0]
+        first = own[0] if own else self._first_by_guess[guess]
+        group = guess.name if guess.name in groups else first
         is_streams = self._is_streams.get(group)
         if guess.framework.is_streams and guess.name == group and is_streams is not False:
             # Kafka Streams chooses its ids itself, so all its ids have this form.

@@ -375,13 +375,22 @@ def add_known_causes(
         version: What the brokers had at least at the time of the finding. It rules out causes.
         present: What they have at least now, if that is more. It rules out upgrades.
     """
+    paragraphs = _describe_known_causes(finding_class, version, present)
+    return Advice(advice, *paragraphs) if paragraphs else advice
+
+
+@cache
+def _describe_known_causes(
+    finding_class: str, version: Version | None, present: Version | None
+) -> tuple[str, ...]:
+    """Choosing an upgrade takes milliseconds, and one failure of a broker can cause thousands of findings."""
     causes = [
         defect
         for defect in read_defects().values()
         if defect.is_in_advice and finding_class in defect.classes and not defect.has_fix(version)
     ]
     if not causes:
-        return advice
+        return ()
 
     opening = (
         "The logs do not show whether a defect of Kafka caused this. Older brokers have these known defects, "
@@ -389,4 +398,4 @@ def add_known_causes(
     )
     cited = "; ".join(defect.cite(with_upgrade=False) for defect in causes)
     note = f"{opening} {cited}. An upgrade helps only if your release is affected."
-    return Advice(advice, note, advise_upgrade(*causes, at_least=present or version))
+    return note, advise_upgrade(*causes, at_least=present or version)

@@ -123,9 +123,16 @@ class TopicGraph:
         """
         links = [outputs | self.get_inputs(group) for group, outputs in self._outputs.items()]
         links += more_links
+        links_of: dict[str, set[int]] = defaultdict(set)
+        for number, link in enumerate(links):
+            for topic in link:
+                links_of[topic].add(number)
+        followed: set[int] = set()
 
         def list_neighbours(topic: str) -> set[str]:
-            return {neighbour for link in links if topic in link for neighbour in link}
+            new_numbers = links_of[topic] - followed
+            followed.update(new_numbers)
+            return {neighbour for number in new_numbers for neighbour in links[number]}
 
         return _walk(topics, list_neighbours)
 

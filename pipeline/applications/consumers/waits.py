@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cache
 from typing import NamedTuple
 
 from pipeline.applications.consumers.classes import NO_COMMIT, REBALANCE_LOOP, STUCK_PARTITION
@@ -77,6 +78,7 @@ class Waits:
         wanted += [self._locate(row, 1) for row in incidents if row.kind == IncidentKind.STANDSTILL]
         wanted += [self._locate_advance(row, step) for row in incidents for step in row.advances]
         self._readable = count_readable(facts, wanted)
+        self._read_own_topics = cache(lambda: set(facts.select(_OWN_TOPICS)))
 
     def find(self) -> Iterator[Finding]:
         loops = []
@@ -143,7 +145,7 @@ class Waits:
         has_waited = new_ms is not None and new_ms < row.turns[-1].start_ms
         if row.next_offset is not None and not has_waited:
             return
-        if _OwnTopic(row.copy, row.group_id, row.topic) in self._facts.select(_OWN_TOPICS):
+        if _OwnTopic(row.copy, row.group_id, row.topic) in self._read_own_topics():
             return
         is_passed = new_ms is not None and (
             any(self._has_passed_over(row, turn, new_ms) for turn in row.turns)

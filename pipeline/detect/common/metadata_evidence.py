@@ -31,9 +31,9 @@ def cite_metadata(facts: Facts, copy: int, records: Mapping[int, str]) -> dict[i
     """Takes what the records at some offsets are, and returns the place of each one's batch."""
     wanted = (
         (copy, log.replica_id, offset)
-        for offset in records
         for log in facts.replicas
         if (log.copy, log.topic) == (copy, METADATA_TOPIC)
+        for offset in records
     )
     rows = sorted(facts.select(_BATCHES_OF_RECORDS, records=wanted))
     bases = {row.offset: row.base_offset for row in rows}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from pipeline.model.text import format_span
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, once_per_input
 from pipeline.silver.totals import PARTITION_TOTALS
 from schemas.codes import MAX_CLOCK_SKEW_MS
 
@@ -36,6 +36,7 @@ class ClockDifference(NamedTuple):
         return f"Set clock_skew_ms to {self.sufficient_skew_ms}, and run the audit again"
 
 
+@once_per_input
 def find_clock_differences(facts: Facts) -> dict[int, ClockDifference]:
     """Returns the difference for each copy in which it exceeds `clock_skew_ms`."""
     shown = [
@@ -49,8 +50,15 @@ def find_clock_differences(facts: Facts) -> dict[int, ClockDifference]:
 
 def find_obstructing_difference(facts: Facts, copy: int, name: str) -> ClockDifference | None:
     """Returns the difference of a copy, if it has left markers of the partition with this name unchecked."""
-    for totals in facts.select(PARTITION_TOTALS):
-        is_own = (totals.copy, totals.name) == (copy, name)
-        if is_own and totals.has_unjudged_markers and any(totals.clock_ahead_ms):
-            return find_clock_differences(facts).get(copy)
-    return None
+    if (copy, name) not in _find_obstructed(facts):
+        return None
+    return find_clock_differences(facts).get(copy)
+
+
+@once_per_input
+def _find_obstructed(facts: Facts) -> set[tuple[int, str]]:
+    return {
+        (totals.copy, totals.name)
+        for totals in facts.select(PARTITION_TOTALS)
+        if totals.has_unjudged_markers and any(totals.clock_ahead_ms)
+    }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from pipeline.detect.markers.classes import MISSING, VANISHED
@@ -11,6 +12,9 @@ from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.silver.facts import Facts
 
 _PLACE = "topic string, partition int, producer_id bigint, first_offset bigint"
+
+_Location = tuple[str | None, int | None, int | None, int | None]
+"""A topic, a partition, a producer id and a first offset."""
 
 
 class _Place(NamedTuple):
@@ -69,10 +73,25 @@ def is_marker_punctual(facts: Facts, finding: Finding) -> bool:
 
 def _is_selected(facts: Facts, query: Query[_Place], finding: Finding) -> bool:
     """Asks about all stored findings of a detector at once, so that they share one query."""
-    places = {_locate(row) for row in facts.earlier_findings if row.code == finding.code}
-    rows = facts.select(query, places=sorted(places | {_locate(finding)}, key=str))
-    return any(row[1:] == _locate(finding) for row in rows)
+    location = _locate(finding)
+    earlier = facts.earlier_findings
+
+    def check_earlier() -> tuple[Sequence[Finding], dict[_Location, bool]]:
+        # The memo keeps the findings, so no others can get their id.
+        return earlier, _check(
+            facts, query, {_locate(row) for row in earlier if row.code == finding.code}
+        )
+
+    _, answers = facts.memo.compute_once(
+        (query, facts.select, finding.code, id(earlier)), check_earlier
+    )
+    return (answers if location in answers else _check(facts, query, {location}))[location]
 
 
-def _locate(finding: Finding) -> tuple[str | None, int | None, int | None, int | None]:
+def _check(facts: Facts, query: Query[_Place], locations: set[_Location]) -> dict[_Location, bool]:
+    selected = {row[1:] for row in facts.select(query, places=sorted(locations, key=str))}
+    return {location: location in selected for location in locations}
+
+
+def _locate(finding: Finding) -> _Location:
     return finding.topic, finding.partition, finding.producer_id, finding.first_offset

@@ -7,7 +7,12 @@ from functools import cache
 from operator import attrgetter
 
 from pipeline.detect import hanging_transaction
-from pipeline.detect.common.rows import UNUSUAL_MARKERS, UNUSUAL_TXNS, PartitionTxnRow
+from pipeline.detect.common.rows import (
+    UNUSUAL_MARKERS,
+    UNUSUAL_TXNS,
+    ExpectedMarkerRow,
+    PartitionTxnRow,
+)
 from pipeline.detect.hangs.open_transactions import find_visited
 from pipeline.detect.hangs.visited import list_unreplayed
 from pipeline.detect.markers.sibling_markers import find_committed_hangs
@@ -49,6 +54,7 @@ class OpenRecords:
         self._logs = logs
         self._facts = logs.facts
         self._get_open = cache(self._read_open)
+        self._get_commits = cache(self._read_commits)
         self._get_totals = cache(self._read_totals)
         self._committed_elsewhere = find_committed_hangs(self._facts)
         self._proofs = {
@@ -125,11 +131,7 @@ class OpenRecords:
         is_stuck = txn.judgement == TxnJudgement.PREPARE_STUCK
         if not is_stuck and txn.reason_code != Reason.LISTED_LATER:
             return False
-        commits = [
-            marker
-            for marker in self._facts.select(UNUSUAL_MARKERS)
-            if marker.outcome == ControlType.COMMIT and _get_producer(marker) == _get_producer(txn)
-        ]
+        commits = self._get_commits().get(_get_producer(txn), [])
         if is_stuck:
             return any(marker.status == MarkerStatus.PREPARE_STUCK for marker in commits)
         return any(
@@ -173,6 +175,12 @@ class OpenRecords:
         replayed = (txn for txn in self._facts.select(UNUSUAL_TXNS) if txn.is_open)
         visited = (outlook.txn for outlook in list_unreplayed(self._facts))
         return group_rows([*replayed, *visited], _get_producer)
+
+    def _read_commits(self) -> dict[tuple[str, int, int], list[ExpectedMarkerRow]]:
+        markers = self._facts.select(UNUSUAL_MARKERS)
+        return group_rows(
+            (row for row in markers if row.outcome == ControlType.COMMIT), _get_producer
+        )
 
     def _sum_batches(self, txn: PartitionTxnRow) -> BatchTotals | None:
         """Returns None unless the tables have all batches of the transaction."""
