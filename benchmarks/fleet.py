@@ -14,7 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from itertools import pairwise, product
 from pathlib import Path
@@ -70,6 +70,7 @@ def measure_audit(
     *options: str,
     checkout: Path = ROOT,
     launcher: Sequence[str] = (),
+    spark_settings: Mapping[str, str] | None = None,
 ) -> dict[str, float]:
     """Run the audit as a user does, with Spark's default heaps of 1 GiB, and return its figures.
 
@@ -81,9 +82,12 @@ def measure_audit(
     """
     launcher = launcher or [str(checkout / "spark-submit.sh")]
     command = [*launcher, "--input", str(logs), "--output", str(output), *options]
+    command += ["--spark", "--master", master]
+    for name, value in (spark_settings or {}).items():
+        command += ["--conf", f"{name}={value}"]
     started = time.monotonic()
     audit = subprocess.Popen(
-        [*command, "--spark", "--master", master],
+        command,
         env=os.environ | {"SPARK_LOCAL_IP": "127.0.0.1"},
         stdout=subprocess.DEVNULL,
     )

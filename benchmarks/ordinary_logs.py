@@ -1,4 +1,4 @@
-"""Writes the healthy logs of one broker in four shapes that ordinary clusters have. The bytes never vary."""
+"""Writes the healthy logs of one broker in five shapes that ordinary clusters have. The bytes never vary."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import random
 import struct
 from collections import Counter, defaultdict
 from collections.abc import Callable
+from itertools import product
 from pathlib import Path
 
 import google_crc32c
@@ -57,6 +58,27 @@ class Broker:
             self._log_dir.segment(*log, self._batches.pop(log))
             self._sizes[log] = 0
 
+    def append_state(
+        self,
+        name: str,
+        producer_id: int,
+        state: int,
+        logs: list[TopicPartition] | None,
+        *,
+        start_ms: int,
+        time_ms: int,
+    ) -> None:
+        """Appends a record of the coordinator about a transactional id."""
+        value = builders.txn_value(
+            state,
+            producer_id=producer_id,
+            partitions=logs,
+            last_update_ms=time_ms,
+            start_ms=start_ms,
+        )
+        log = TXN_TOPIC, compute_coordinator_partition(name, _COORDINATOR_PARTITIONS)
+        self.append(log, builders.txn_entry(0, name, value, timestamp_ms=time_ms))
+
     def stop(self) -> None:
         """Writes the last segments, the empty partitions of the coordinators, and the checkpoints."""
         for topic in {topic for topic, _ in self.end_offsets} & {OFFSETS_TOPIC, TXN_TOPIC}:
@@ -68,7 +90,7 @@ class Broker:
         self._log_dir.finish()
 
 
-def _stamp(template: bytes, time_ms: int, producer_id: int = -1, sequence: int = -1) -> bytes:
+def stamp(template: bytes, time_ms: int, producer_id: int = -1, sequence: int = -1) -> bytes:
     """Returns a batch with another time and producer. That is much faster than encoding it again."""
     epoch = 0 if producer_id >= 0 else -1
     checked = (
@@ -103,13 +125,11 @@ def write_commits(broker: Broker, scale: float) -> None:
         for producer_id, topic in enumerate(broker.topics):
             for partition in partitions:
                 sequence = broker.end_offsets[topic, partition]
-                broker.append(
-                    (topic, partition), _stamp(data, time_ms - 100, producer_id, sequence)
-                )
+                broker.append((topic, partition), stamp(data, time_ms - 100, producer_id, sequence))
         for log, template in templates:
             batch = template.replace(_LONG.pack(offset_placeholder), _LONG.pack(step * 3))
             batch = batch.replace(_LONG.pack(time_placeholder), _LONG.pack(time_ms))
-            broker.append(log, _stamp(batch, time_ms))
+            broker.append(log, stamp(batch, time_ms))
 
 
 def write_transactions(broker: Broker, scale: float) -> None:
@@ -120,38 +140,43 @@ def write_transactions(broker: Broker, scale: float) -> None:
     sequences: Counter[tuple[int, TopicPartition]] = Counter()
     ids = [f"{broker.choose_word()}-writer-{number}" for number in range(300)]
 
-    def write_state(
-        producer_id: int, state: int, logs: list[TopicPartition] | None, start_ms: int, time_ms: int
-    ) -> None:
-        name = ids[producer_id]
-        value = builders.txn_value(
-            state,
-            producer_id=producer_id,
-            partitions=logs,
-            last_update_ms=time_ms,
-            start_ms=start_ms,
-        )
-        log = TXN_TOPIC, compute_coordinator_partition(name, _COORDINATOR_PARTITIONS)
-        broker.append(log, builders.txn_entry(0, name, value, timestamp_ms=time_ms))
-
     def choose_log(producer_id: int) -> TopicPartition:
         topic = broker.topics[(producer_id + chance.randrange(3)) % _TOPICS]
         return topic, chance.randrange(_PARTITIONS)
 
     for number in range(int(300_000 * scale)):
         producer_id = number % len(ids)
+        name = ids[producer_id]
         start_ms = NOW_MS + number * 5
         if number < len(ids):
-            write_state(producer_id, builders.EMPTY, None, -1, start_ms)
+            broker.append_state(
+                name, producer_id, builders.EMPTY, None, start_ms=-1, time_ms=start_ms
+            )
         logs = sorted({choose_log(producer_id) for _ in range(chance.randint(1, 6))})
         for count in sorted({1, len(logs)}):
-            write_state(producer_id, builders.ONGOING, logs[:count], start_ms, start_ms)
-        write_state(producer_id, builders.PREPARE_COMMIT, logs, start_ms, start_ms + 2)
+            broker.append_state(
+                name,
+                producer_id,
+                builders.ONGOING,
+                logs[:count],
+                start_ms=start_ms,
+                time_ms=start_ms,
+            )
+        broker.append_state(
+            name,
+            producer_id,
+            builders.PREPARE_COMMIT,
+            logs,
+            start_ms=start_ms,
+            time_ms=start_ms + 2,
+        )
         for log in logs:
-            broker.append(log, _stamp(data, start_ms + 1, producer_id, sequences[producer_id, log]))
-            broker.append(log, _stamp(marker, start_ms + 3, producer_id))
+            broker.append(log, stamp(data, start_ms + 1, producer_id, sequences[producer_id, log]))
+            broker.append(log, stamp(marker, start_ms + 3, producer_id))
             sequences[producer_id, log] += 3
-        write_state(producer_id, builders.COMPLETE_COMMIT, [], start_ms, start_ms + 4)
+        broker.append_state(
+            name, producer_id, builders.COMPLETE_COMMIT, [], start_ms=start_ms, time_ms=start_ms + 4
+        )
 
 
 def write_producers(broker: Broker, scale: float) -> None:
@@ -160,7 +185,7 @@ def write_producers(broker: Broker, scale: float) -> None:
     for producer_id in range(int(1_000_000 * scale)):
         log = broker.topics[0], producer_id % _PARTITIONS
         for sequence in (0, 1):
-            broker.append(log, _stamp(data, NOW_MS + producer_id * 50, producer_id, sequence))
+            broker.append(log, stamp(data, NOW_MS + producer_id * 50, producer_id, sequence))
 
 
 def write_payloads(broker: Broker, scale: float) -> None:
@@ -168,7 +193,62 @@ def write_payloads(broker: Broker, scale: float) -> None:
     data = builders.batch(0, [Rec(b"key", broker.chance.randbytes(1000))] * 16)
     for number in range(int(250_000 * scale)):
         log = broker.topics[0], number % _PARTITIONS
-        broker.append(log, _stamp(data, NOW_MS + number, 1, broker.end_offsets[log]))
+        broker.append(log, stamp(data, NOW_MS + number, 1, broker.end_offsets[log]))
+
+
+def write_wide(broker: Broker, scale: float) -> None:
+    """A shared cluster with little traffic: 500 topics of 6 partitions, each with 4 transactional ids and 4 groups."""
+    data = builders.batch(0, 3, transactional=True)
+    marker = builders.marker()
+    sequences: Counter[tuple[int, TopicPartition]] = Counter()
+    topics = [
+        f"{broker.choose_word()}.{broker.choose_word()}.v{number}"
+        for number in range(int(500 * scale))
+    ]
+    partitions = list(range(6))
+    id_count = 4 * len(topics)
+
+    def write_transaction(
+        name: str, producer_id: int, logs: list[TopicPartition], time_ms: int
+    ) -> None:
+        broker.append_state(
+            name, producer_id, builders.ONGOING, logs, start_ms=time_ms, time_ms=time_ms
+        )
+        broker.append_state(
+            name, producer_id, builders.PREPARE_COMMIT, logs, start_ms=time_ms, time_ms=time_ms
+        )
+        broker.append_state(
+            name, producer_id, builders.COMPLETE_COMMIT, [], start_ms=time_ms, time_ms=time_ms
+        )
+        for log in logs:
+            broker.append(log, stamp(data, time_ms, producer_id, sequences[producer_id, log]))
+            broker.append(log, stamp(marker, time_ms, producer_id))
+            sequences[producer_id, log] += 3
+
+    def write_group_records(group: str, records: list[Rec], time_ms: int) -> None:
+        log = OFFSETS_TOPIC, compute_coordinator_partition(group, _COORDINATOR_PARTITIONS)
+        broker.append(log, stamp(builders.batch(0, records), time_ms))
+
+    for step, producer_id in product(range(12), range(id_count)):
+        topic = topics[producer_id // 4]
+        name = f"{topic}-writer-{producer_id % 4}"
+        group = f"{topic}-reader-{producer_id % 4}"
+        time_ms = NOW_MS + step * 60_000 + producer_id * 50_000 // id_count
+        if step == 0:
+            member = group_records.Member(f"consumer-{group}", {topic: partitions})
+            write_group_records(group, [group_records.classic_group(group, [member])], time_ms)
+            broker.append_state(
+                name, producer_id, builders.EMPTY, None, start_ms=-1, time_ms=time_ms
+            )
+        write_transaction(name, producer_id, [(topic, step % 3), (topic, 3 + step % 3)], time_ms)
+        commits = [
+            Rec(
+                builders.offset_key(group, topic, partition),
+                builders.offset_value(broker.end_offsets[topic, partition], commit_ms=time_ms + 1),
+            )
+            for partition in partitions
+        ]
+        write_group_records(group, commits, time_ms + 1)
 
 
 SHAPES: dict[str, Callable[[Broker, float], None]] = {
@@ -176,6 +256,7 @@ SHAPES: dict[str, Callable[[Broker, float], None]] = {
     "producers": write_producers,
     "transactions": write_transactions,
     "payloads": write_payloads,
+    "wide": write_wide,
 }
 
 
