@@ -17,6 +17,7 @@ from pipeline.model.finding import (
     PROVEN,
     SUSPICION,
 )
+from pipeline.model.premises import Premise
 
 CODE = "application_offsets"
 SKIPPED_AFTER_ABORT = FindingClass(
@@ -25,6 +26,7 @@ SKIPPED_AFTER_ABORT = FindingClass(
     (MAJOR, INFO),
     CONSISTENT_WITH,
     "After an abort, input was committed without its output.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 BESIDE_TRANSACTION = FindingClass(
     CODE,
@@ -32,6 +34,7 @@ BESIDE_TRANSACTION = FindingClass(
     (MAJOR, MINOR, INFO),
     CONSISTENT_WITH,
     "A member also commits outside its transactions. This is minor if the counts show no harm.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 READ_ABORTED_INPUT = FindingClass(
     CODE,
@@ -39,6 +42,7 @@ READ_ABORTED_INPUT = FindingClass(
     (MAJOR, INFO),
     CONSISTENT_WITH,
     "The application seems to process records of aborted transactions.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 SHORT_AT_RESTART = FindingClass(
     CODE,
@@ -46,6 +50,7 @@ SHORT_AT_RESTART = FindingClass(
     (INFO, MAJOR),
     SUSPICION,
     "Output is missing at a restart or a rebalance.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 REPEATED_OUTPUT = FindingClass(
     CODE,
@@ -53,6 +58,7 @@ REPEATED_OUTPUT = FindingClass(
     (MAJOR, INFO),
     SUSPICION,
     "There is extra output at a restart, a rebalance, an abort or a rewind.",
+    rests_on=(Premise.PARTITION_NAME,),
     report=ClassReport(needs_review=True, review_from=10),
 )
 CANCELLED_OUT = FindingClass(
@@ -61,6 +67,7 @@ CANCELLED_OUT = FindingClass(
     (MAJOR, INFO),
     SUSPICION,
     "One transaction lacks output and another has an equal surplus, which may be a loss and a duplicate.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 STALE_OWNER = FindingClass(
     CODE,
@@ -68,6 +75,7 @@ STALE_OWNER = FindingClass(
     (MAJOR, INFO),
     CONSISTENT_WITH,
     "An instance seems to have committed offsets of a partition that it no longer owned.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 OUTSIDE_TRANSACTION = FindingClass(
     CODE,
@@ -75,6 +83,7 @@ OUTSIDE_TRANSACTION = FindingClass(
     (MAJOR, MINOR, INFO),
     SUSPICION,
     "Offsets seem to be committed outside the transaction. This is minor if the counts show no harm.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(corrected_in=1),
 )
 AHEAD_OF_OUTPUT = FindingClass(
@@ -83,6 +92,7 @@ AHEAD_OF_OUTPUT = FindingClass(
     (MAJOR, MINOR),
     SUSPICION,
     "Offsets seem to be committed before their output. This is minor if the counts show no loss.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 OUTPUT_WITHOUT_OFFSETS = FindingClass(
     CODE,
@@ -90,6 +100,7 @@ OUTPUT_WITHOUT_OFFSETS = FindingClass(
     (MAJOR, INFO),
     SUSPICION,
     "An instance committed its last output without offsets, so its successor may have repeated it.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 WITHOUT_PLUS_ONE = FindingClass(
     CODE,
@@ -98,6 +109,7 @@ WITHOUT_PLUS_ONE = FindingClass(
     CONSISTENT_WITH,
     "The committed offsets seem to be one too low. This is minor if the counts show no duplicate, and info if the "
     "only sign is an offset that stands still.",
+    rests_on=(Premise.PARTITION_NAME,),
     report=ClassReport(needs_review=True),
 )
 FORMER_INPUT = FindingClass(
@@ -106,6 +118,7 @@ FORMER_INPUT = FindingClass(
     (INFO,),
     PROVEN,
     "The group has old offsets for a topic that it has stopped reading.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(lifetime=Lifetime.RUN),
 )
 OVERTAKEN = FindingClass(
@@ -114,6 +127,7 @@ OVERTAKEN = FindingClass(
     (MINOR, MAJOR, INFO),
     PROVEN,
     "Input was deleted before the group committed it.",
+    rests_on=(Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
     shows_unread_input=True,
     identity=ClassIdentity(replaced_by=[FORMER_INPUT]),
     lifecycle=ClassLifecycle(corrected_in=1),
@@ -125,6 +139,7 @@ SKIPPED_DELETED_INPUT = FindingClass(
     (MAJOR,),
     PROVEN,
     "A commit moved past deleted input, and no output was written for that input.",
+    rests_on=(Premise.PARTITION_NAME,),
     shows_unread_input=True,
     lifecycle=ClassLifecycle(corrected_in=1),
     gate=ClassGate(prevents_pass=DoubtRule.DELETED_INPUT),
@@ -135,6 +150,7 @@ REPEATED_REWIND = FindingClass(
     (MINOR,),
     CONSISTENT_WITH,
     "The group's offset goes back repeatedly while the group has members.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(corrected_in=1),
 )
 CLASSES = (

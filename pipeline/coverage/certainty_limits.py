@@ -1,8 +1,6 @@
-"""Limits the certainty of findings by the kind of input that they come from.
+"""Names the inputs that limit what a run can prove: exports, edited texts, and files that could not be read.
 
-An export holds no batch headers and no markers, and may lack records, so nothing from it is `proven`. An edited dump
-text gives only suspicions, and so does one in which two names may look alike. Any other text has no such limit:
-`pipeline.registry.text_assumptions` says what it leaves open.
+`pipeline.certainty.decision` says how certain a finding from an export or an edited text can be.
 """
 
 from __future__ import annotations
@@ -15,7 +13,6 @@ from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.files.segments import Unreadable
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import EXPORT, Plan, Skipped, TextKind
-from pipeline.model.finding import PROVEN_IF_COMPLETE, SUSPICION
 from pipeline.model.text import format_count
 from pipeline.wire.altered import is_altered
 from pipeline.wire.batch import MISSING_LINES, is_not_judged, is_read_failure
@@ -30,7 +27,6 @@ from pipeline.wire.dump_text.section import (
     TOOL_FAILED,
 )
 from pipeline.wire.log_dir import parse_file, parse_name
-from schemas.gold import CERTAINTIES
 
 TEXT_REASONS = (
     EDITED,
@@ -156,15 +152,17 @@ def _describe_not_judged(
         )
 
 
-def max_certainty_by_copy(plan: Plan) -> dict[int, str]:
-    """Returns the highest certainty that findings can have, for each copy with an export or an edited text."""
+def find_exported_copies(plan: Plan) -> set[int]:
+    """Returns the copies that have an export of records."""
+    return {log.copy for log in plan.replicas if log.source == EXPORT}
+
+
+def find_edited_copies(plan: Plan) -> set[int]:
+    """Returns the copies that have a dump text which was edited, or in which two names may look alike."""
     edited = {skipped.name for skipped in plan.unread if skipped.reason in CHANGED_TEXTS}
-    ceilings = {log.copy: PROVEN_IF_COMPLETE for log in plan.replicas if log.source == EXPORT}
-    return ceilings | {
-        log.copy: SUSPICION for name in edited for log in plan.list_replicas_of_text(name)
-    }
+    return {log.copy for name in edited for log in plan.list_replicas_of_text(name)}
 
 
-def cap_certainty(certainty: str, ceiling: str | None) -> str:
-    """Returns the weaker of two certainties."""
-    return max(certainty, ceiling or certainty, key=CERTAINTIES.index)
+def find_unreliable_copies(plan: Plan) -> set[int]:
+    """Returns the copies of both kinds. No finding of theirs is proven."""
+    return find_exported_copies(plan) | find_edited_copies(plan)

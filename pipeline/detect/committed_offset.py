@@ -79,6 +79,7 @@ from pipeline.model.finding import (
     Place,
 )
 from pipeline.model.group_tool import GroupTool
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query
 from pipeline.model.text import format_value, plural
 from pipeline.settings.patterns import fits
@@ -111,6 +112,7 @@ REGRESSED = FindingClass(
     (MINOR, INFO),
     PROVEN,
     "A commit is lower than the one that it replaces. This is info for a commit outside a transaction.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 BLOCKED = FindingClass(
     CODE,
@@ -118,6 +120,7 @@ BLOCKED = FindingClass(
     (CRITICAL, INFO),
     PROVEN,
     "Committed offsets wait for the end of a transaction. This is info unless the transaction hangs.",
+    rests_on=(Premise.LOG_END, Premise.PARTITION_NAME, Premise.CAUSE_HANGS),
     lifecycle=ClassLifecycle(
         lifetime=Ending(
             silver.COMMITTED_OFFSET,
@@ -133,6 +136,7 @@ UNSTABLE = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The coordinator withholds a committed offset, although no commit is in progress.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(
         lifetime=Repair(
             _has_asked_coordinators, "audit the running cluster with Describe on all groups"
@@ -145,6 +149,7 @@ MIXED = FindingClass(
     (INFO,),
     PROVEN,
     "The group commits both inside and outside transactions.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(lifetime=Lifetime.RUN),
 )
 BEYOND_END = FindingClass(
@@ -153,6 +158,7 @@ BEYOND_END = FindingClass(
     (MINOR,),
     PROVEN,
     "The committed offset is beyond the log end offset of every replica.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(
         lifetime=Repair(_has_log_end, "audit a copy of brokers that were stopped together")
     ),
@@ -163,6 +169,7 @@ NO_GROUP = FindingClass(
     (MAJOR,),
     CONSISTENT_WITH,
     "The group was deleted while its commit waited for the marker, so the broker may return no offset.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 DELETED_AT_JOIN = FindingClass(
     CODE,
@@ -170,6 +177,7 @@ DELETED_AT_JOIN = FindingClass(
     (MAJOR, INFO),
     CONSISTENT_WITH,
     "An old offset was deleted just before the group got members again.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 CLASSES = (REGRESSED, BLOCKED, UNSTABLE, MIXED, BEYOND_END, NO_GROUP, DELETED_AT_JOIN)
 _HANGS = Advice(

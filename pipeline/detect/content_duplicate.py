@@ -38,6 +38,7 @@ from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, SUSPICION, Finding, Place
 from pipeline.model.grouping import group_rows
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_count, plural
@@ -55,6 +56,7 @@ RESENT = FindingClass(
     CONSISTENT_WITH,
     "Equal records have the same CreateTime, but another producer id or epoch. This is minor if a producer has "
     "no id.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 REPEATED = FindingClass(
     CODE,
@@ -63,6 +65,7 @@ REPEATED = FindingClass(
     SUSPICION,
     "Two sessions wrote the same records in the same order at different times. This is info if the earlier "
     "session began with them.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 CLASSES = (RESENT, REPEATED)
 _NEW_SESSION = Advice(

@@ -44,6 +44,7 @@ from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.model.advice import Advice, Role, Step
 from pipeline.model.finding import MAJOR, MINOR, PROVEN, Finding, Place
 from pipeline.model.grouping import group_rows
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_span, format_value
@@ -60,7 +61,12 @@ from schemas.codes import TXN_TOPIC
 
 CODE = "coordinator_state"
 ILLEGAL_TRANSITION = FindingClass(
-    CODE, "illegal_transition", (MAJOR,), PROVEN, "A state cannot follow the state before it."
+    CODE,
+    "illegal_transition",
+    (MAJOR,),
+    PROVEN,
+    "A state cannot follow the state before it.",
+    rests_on=(),
 )
 PARTITION_SET_SHRANK = FindingClass(
     CODE,
@@ -68,6 +74,7 @@ PARTITION_SET_SHRANK = FindingClass(
     (MAJOR,),
     PROVEN,
     "A partition disappeared from a transaction before it ended.",
+    rests_on=(),
 )
 EPOCH_RULE = FindingClass(
     CODE,
@@ -75,6 +82,7 @@ EPOCH_RULE = FindingClass(
     (MAJOR,),
     PROVEN,
     "An epoch or a producer id cannot follow the one before it.",
+    rests_on=(),
 )
 IMPOSSIBLE_STATE_ON_DISK = FindingClass(
     CODE,
@@ -82,6 +90,7 @@ IMPOSSIBLE_STATE_ON_DISK = FindingClass(
     (MAJOR,),
     PROVEN,
     "A record has a state that Kafka never writes.",
+    rests_on=(),
 )
 WRONG_PARTITION = FindingClass(
     CODE,
@@ -89,9 +98,15 @@ WRONG_PARTITION = FindingClass(
     (MAJOR,),
     PROVEN,
     "A record is in another partition than the hash of its id requires.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 PRODUCER_ID_SHARED = FindingClass(
-    CODE, "producer_id_shared", (MAJOR,), PROVEN, "Two transactional ids have the same producer id."
+    CODE,
+    "producer_id_shared",
+    (MAJOR,),
+    PROVEN,
+    "Two transactional ids have the same producer id.",
+    rests_on=(),
 )
 TIMEOUT_CHANGED = FindingClass(
     CODE,
@@ -99,6 +114,7 @@ TIMEOUT_CHANGED = FindingClass(
     (MAJOR,),
     PROVEN,
     "The timeout changed without an InitProducerId request.",
+    rests_on=(),
 )
 PREPARE_WITH_ALL_MARKERS = FindingClass(
     CODE,
@@ -106,6 +122,7 @@ PREPARE_WITH_ALL_MARKERS = FindingClass(
     (MAJOR,),
     PROVEN,
     "All markers were written, but the coordinator never completed the transaction.",
+    rests_on=(Premise.LOG_END, Premise.COPY_AFTER_EVENT),
     lifecycle=ClassLifecycle(
         lifetime=Ending(
             silver.TRANSACTION,
@@ -121,6 +138,7 @@ DOUBLE_EPOCH_BUMP = FindingClass(
     (MAJOR,),
     PROVEN,
     "The epoch was raised twice in one step, as the defect KAFKA-19367 does.",
+    rests_on=(),
 )
 FORGOTTEN_PRODUCER_ID = FindingClass(
     CODE,
@@ -128,6 +146,7 @@ FORGOTTEN_PRODUCER_ID = FindingClass(
     (MAJOR, MINOR),
     PROVEN,
     "The coordinator forgot the producer id that it had chosen for a client.",
+    rests_on=(),
 )
 CLASSES = (
     ILLEGAL_TRANSITION,

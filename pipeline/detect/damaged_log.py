@@ -69,6 +69,7 @@ from pipeline.inputs.inventory import Replica
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import INFO, MAJOR, MINOR, PROVEN, Finding, Place
 from pipeline.model.grouping import group_rows
+from pipeline.model.premises import Premise
 from pipeline.model.text import format_value, plural
 from pipeline.replay.index_check import IndexProblem
 from pipeline.replay.known_defects import get_defect
@@ -78,14 +79,22 @@ from pipeline.wire.batch import is_damage, is_read_failure
 from schemas.codes import INTERNAL_TOPICS
 
 CODE = "damaged_log"
-CRC = FindingClass(CODE, "crc", (MAJOR,), PROVEN, "A batch has a wrong checksum.")
-UNREADABLE = FindingClass(CODE, "unreadable", (MAJOR,), PROVEN, "Some bytes do not form a batch.")
+CRC = FindingClass(CODE, "crc", (MAJOR,), PROVEN, "A batch has a wrong checksum.", rests_on=())
+UNREADABLE = FindingClass(
+    CODE,
+    "unreadable",
+    (MAJOR,),
+    PROVEN,
+    "Some bytes do not form a batch.",
+    rests_on=(Premise.PARTITION_NAME,),
+)
 TORN_TAIL = FindingClass(
     CODE,
     "torn_tail",
     (INFO, MAJOR),
     PROVEN,
     "The last batch is incomplete. This is info in the newest segment.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 ZERO_TAIL = FindingClass(
     CODE,
@@ -93,6 +102,7 @@ ZERO_TAIL = FindingClass(
     (INFO, MAJOR),
     PROVEN,
     "A segment ends with zeroes. This is info in the newest segment.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 GAP_BETWEEN_SEGMENTS = FindingClass(
     CODE,
@@ -100,6 +110,7 @@ GAP_BETWEEN_SEGMENTS = FindingClass(
     (INFO, MAJOR),
     PROVEN,
     "A segment is missing between two others. This is info in a copy of a running broker.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 SEGMENT_OVERLAP = FindingClass(
     CODE,
@@ -107,6 +118,7 @@ SEGMENT_OVERLAP = FindingClass(
     (INFO,),
     PROVEN,
     "The offsets of a segment are also in the segment before it.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 INDEX_MISMATCH = FindingClass(
     CODE,
@@ -114,6 +126,7 @@ INDEX_MISMATCH = FindingClass(
     (MAJOR, INFO),
     PROVEN,
     "An entry of `.index` points at no batch. This is info if the broker was running or had crashed.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice("Fetches may begin at the wrong place.", REBUILD_INDEXES),
 )
 SNAPSHOT_MISMATCH = FindingClass(
@@ -123,6 +136,7 @@ SNAPSHOT_MISMATCH = FindingClass(
     PROVEN,
     "A producer snapshot does not match the batches before it. This is info if the broker was running or had "
     "crashed.",
+    rests_on=(Premise.WHOLE_FILES, Premise.PARTITION_NAME),
     advice=Advice(
         "After a restart, the broker may accept duplicates or refuse valid batches.",
         REPLAY_PRODUCERS,
@@ -135,6 +149,7 @@ LEADER_EPOCH_MISMATCH = FindingClass(
     PROVEN,
     "The file `leader-epoch-checkpoint` does not match the log. This is info if the broker was running or had "
     "crashed.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice("Followers may truncate their logs at the wrong offset.", REBUILD_LEADER_EPOCHS),
 )
 TIMEINDEX_MISMATCH = FindingClass(
@@ -143,6 +158,7 @@ TIMEINDEX_MISMATCH = FindingClass(
     (MINOR, INFO),
     PROVEN,
     "An entry of `.timeindex` does not match its batch. This is info if the broker was running or had crashed.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         "Searches by timestamp may give wrong offsets, and retention may act at the wrong time.",
         REBUILD_INDEXES,

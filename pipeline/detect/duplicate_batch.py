@@ -47,6 +47,7 @@ from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, PROVEN, Finding
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_offsets, format_span, is_one_offset, plural
 from pipeline.silver.facts import Facts
@@ -60,6 +61,7 @@ EXACT = FindingClass(
     (CRITICAL,),
     PROVEN,
     "Two batches have the same sequence numbers.",
+    rests_on=(Premise.BATCH_HEADERS,),
     gate=ClassGate(prevents_pass=DoubtRule.UNHEALTHY_LOG),
 )
 OVERLAP = FindingClass(
@@ -68,6 +70,7 @@ OVERLAP = FindingClass(
     (CRITICAL,),
     PROVEN,
     "Two batches share some of their sequence numbers.",
+    rests_on=(Premise.BATCH_HEADERS,),
     gate=ClassGate(prevents_pass=DoubtRule.UNHEALTHY_LOG),
 )
 CLASSES = (EXACT, OVERLAP)

@@ -45,6 +45,7 @@ from pipeline.detect.fences.shared_prefix import SharedPrefix, find_shared_prefi
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import MAJOR, MINOR, PROVEN, Finding, Place
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query, format_list
 from pipeline.model.text import format_count, format_span
 from pipeline.replay.application import FLINK_SINK_ID, Framework, IdentifiedApplication
@@ -63,6 +64,7 @@ STORM = FindingClass(
     (MINOR,),
     PROVEN,
     "InitProducerId requests aborted many transactions of one id in a short time.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         Step("Check whether the application restarts in a loop."),
         Step(
@@ -78,6 +80,7 @@ EPOCH_BURN = FindingClass(
     (MINOR,),
     PROVEN,
     "The id will soon run out of producer epochs.",
+    rests_on=(Premise.LOG_END, Premise.PARTITION_NAME),
     advice=Advice(
         "No records are lost when the epochs run out, because the id then gets a new producer id.",
         Step("Find out what calls initTransactions so often."),
@@ -92,6 +95,7 @@ ID_REUSE_RACE = FindingClass(
     PROVEN,
     "InitProducerId requests aborted transactions of one id in quick succession, as when two instances share "
     "the id.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         Step("Check whether two instances run with this transactional.id at the same time."),
         Step(

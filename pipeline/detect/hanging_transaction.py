@@ -64,6 +64,7 @@ Refuted by: A file that was not copied, or was copied too early, and that holds 
 #   adds what a running cluster said. The replay stores the result in `silver.partition_txn.judgement`.
 # * `find` selects those rows, and makes a finding of each.
 # * `pipeline/detect/hangs/advice.py` decides whether the advice of that finding has an abort.
+# * `pipeline/certainty` then checks what each class `rests_on`. If the hang is not proven, it takes the abort away.
 #
 # The next step is `pipeline/gold/findings.py`, which collects the findings of all detectors.
 # Tests: `tests/detect/test_hang_findings.py`, `tests/detect/test_hanging_transaction.py`.
@@ -108,6 +109,7 @@ from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
+from pipeline.model.premises import Premise
 from pipeline.model.text import format_count, format_value
 from pipeline.replay.log_coverage import NEVER, NO_COORDINATOR, NOT_COPIED
 from pipeline.replay.markers.labels import TxnJudgement
@@ -119,12 +121,19 @@ from pipeline.silver.facts import Facts
 from schemas.gold import Effect
 
 CODE = "hanging_transaction"
+_OF_A_HANG = (
+    Premise.LOG_END,
+    Premise.PARTITION_NAME,
+    Premise.OVERDUE_MARKER,
+    Premise.AGE_OF_RECORDS,
+)
 ORPHAN_PRODUCER = FindingClass(
     CODE,
     "orphan_producer",
     (CRITICAL,),
     PROVEN,
     "No transactional id holds the producer id.",
+    rests_on=_OF_A_HANG,
     # ACLs can hide the owner of a healthy transaction from a fetch.
     lifecycle=ClassLifecycle(corrected_for_fetches_in=1),
 )
@@ -134,6 +143,7 @@ NOT_IN_TRANSACTION = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The coordinator's transaction does not include the partition, or it is already complete.",
+    rests_on=_OF_A_HANG,
 )
 EPOCH_MISMATCH = FindingClass(
     CODE,
@@ -141,6 +151,7 @@ EPOCH_MISMATCH = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The transactional id has moved on to a later producer epoch.",
+    rests_on=_OF_A_HANG,
 )
 PREPARE_STUCK = FindingClass(
     CODE,
@@ -148,6 +159,7 @@ PREPARE_STUCK = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The coordinator decided the outcome, but its marker never arrived.",
+    rests_on=_OF_A_HANG,
 )
 PAST_DEADLINE = FindingClass(
     CODE,
@@ -155,6 +167,8 @@ PAST_DEADLINE = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The coordinator kept running long after the timeout, but it did not abort the transaction.",
+    # A deadline needs only the coordinator's own clock.
+    rests_on=(Premise.LOG_END, Premise.PARTITION_NAME, Premise.OVERDUE_MARKER),
 )
 LAST_EPOCH = FindingClass(
     CODE,
@@ -162,6 +176,7 @@ LAST_EPOCH = FindingClass(
     (MAJOR,),
     PROVEN,
     "The transaction began at the last producer epoch, at which some brokers cannot end it.",
+    rests_on=_OF_A_HANG,
 )
 LOST_COMMIT = FindingClass(
     CODE,
@@ -169,6 +184,7 @@ LOST_COMMIT = FindingClass(
     (MAJOR,),
     CONSISTENT_WITH,
     "A COMMIT marker is missing, and the records wait for the next marker of their producer.",
+    rests_on=_OF_A_HANG,
 )
 SNAPSHOT_ONLY = FindingClass(
     CODE,
@@ -177,6 +193,7 @@ SNAPSHOT_ONLY = FindingClass(
     PROVEN,
     "All batches were deleted, and only the producer snapshot holds the transaction open. This is info if some "
     "partitions of `__transaction_state` were not read.",
+    rests_on=_OF_A_HANG,
 )
 OWNER_NOT_COPIED = FindingClass(
     CODE,
@@ -185,6 +202,7 @@ OWNER_NOT_COPIED = FindingClass(
     CONSISTENT_WITH,
     "The partition of `__transaction_state` that may know the transaction is not in the copy, or was copied "
     "too early. This is major if the transaction has been open for longer than any timeout allows.",
+    rests_on=_OF_A_HANG,
 )
 CLASSES = (
     ORPHAN_PRODUCER,

@@ -37,6 +37,7 @@ from pipeline.detect.common.detector import (
 )
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, MINOR, PROVEN, Finding, Place
+from pipeline.model.premises import Premise
 from pipeline.model.query import Labelled, Query, Span
 from pipeline.model.text import format_count, format_span
 from pipeline.replay.application import IdentifiedApplication, identify_application
@@ -52,6 +53,7 @@ UNBOUNDED_IDS = FindingClass(
     (MINOR,),
     PROVEN,
     "An application has many ids, and used most of them only once.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         Step(
             "Build the transactional.id from something stable, such as a partition, a task or an instance number. "
@@ -67,6 +69,7 @@ IDLE_EXPIRED = FindingClass(
     (MINOR,),
     PROVEN,
     "Ids expired and were then used again.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         Step(
             "Set the brokers' transactional.id.expiration.ms above the application's longest pause, or create a "
@@ -88,6 +91,7 @@ INTERLEAVED_PRODUCERS = FindingClass(
     (MINOR,),
     PROVEN,
     "The old and the new producer id of one transactional id wrote at the same time.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         "Nothing fences the instance that uses the old producer id.",
         Step("If that instance is still running, stop it."),
@@ -103,6 +107,7 @@ TIMEOUT_ABOVE_MAX = FindingClass(
     (INFO,),
     PROVEN,
     "The brokers allowed timeouts above the setting `transaction_max_timeout_ms`.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         "If the application needs such a long timeout, there is nothing to do. Flink needs it: if "
         "a job is restored after the timeout, the records of its open transactions are lost."

@@ -46,6 +46,7 @@ from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import PartitionKey
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count, format_span, plural
 from pipeline.silver.facts import Facts
@@ -60,6 +61,7 @@ PINNED = FindingClass(
     PROVEN,
     "The oldest open transaction of a partition. If it hangs, this is as severe as its `hanging_transaction` "
     "finding.",
+    rests_on=(Premise.LOG_END, Premise.PARTITION_NAME, Premise.CAUSE_HANGS),
 )
 CLASSES = (PINNED,)
 _UNTIL = (

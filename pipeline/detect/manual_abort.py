@@ -28,6 +28,7 @@ from pipeline.detect.markers.classes import TORN, WRONG_OUTCOME
 from pipeline.detect.markers.corrections import is_marker_harmless
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, PROVEN, Finding
+from pipeline.model.premises import Premise
 from pipeline.model.text import format_value
 from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.markers.reasons import Reason
@@ -41,6 +42,7 @@ MANUAL_ABORT = FindingClass(
     (INFO,),
     PROVEN,
     "An ABORT marker has no decision of the coordinator, which is what an abort by an operator looks like.",
+    rests_on=(Premise.PARTITION_NAME,),
     identity=ClassIdentity(replaced_by=[TORN, WRONG_OUTCOME]),
 )
 CLASSES = (MANUAL_ABORT,)

@@ -69,6 +69,7 @@ SHARED_MARKER = FindingClass(
     (CRITICAL, MAJOR),
     PROVEN,
     "Records of an older epoch have no marker of their own, and get the outcome of a later transaction.",
+    rests_on=(),
     identity=ClassIdentity(replaced_by=[zombie_write.AFTER_FENCE]),
     gate=ClassGate(prevents_pass=DoubtRule.UNCONFIRMED_REPAIR),
 )

@@ -49,6 +49,7 @@ from pipeline.detect.offsets.race_signs import (
 )
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, SUSPICION, Finding, Place
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_count, format_value, plural
@@ -67,6 +68,7 @@ WINDOW = FindingClass(
     (INFO,),
     PROVEN,
     "Commits followed the previous marker so quickly that the race was possible.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 BYPASS = FindingClass(
     CODE,
@@ -74,6 +76,7 @@ BYPASS = FindingClass(
     (MAJOR,),
     CONSISTENT_WITH,
     "A commit has an earlier timestamp than the previous marker.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 EARLY_COMPLETION = FindingClass(
     CODE,
@@ -81,6 +84,7 @@ EARLY_COMPLETION = FindingClass(
     (MAJOR,),
     CONSISTENT_WITH,
     "The marker of an offset commit arrived after its transaction was recorded as complete.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 REGRESSION = FindingClass(
     CODE,
@@ -88,6 +92,7 @@ REGRESSION = FindingClass(
     (INFO,),
     CONSISTENT_WITH,
     "After a commit that the race could affect, the group got a new generation and committed a lower offset.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 HEALED = FindingClass(
     CODE,
@@ -95,6 +100,7 @@ HEALED = FindingClass(
     (INFO,),
     SUSPICION,
     "This is like `regression`, but under a later leader that had read the log again.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 CLASSES = (WINDOW, BYPASS, EARLY_COMPLETION, REGRESSION, HEALED)
 

@@ -21,6 +21,7 @@ from pipeline.detect.common.detector import Detector, DetectorCoverage, FindingC
 from pipeline.detect.common.metadata_evidence import cite_metadata
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import MAJOR, PROVEN, Finding
+from pipeline.model.premises import Premise
 from pipeline.model.text import format_utc
 from pipeline.replay.cluster_history import ProducerIdBlock
 from pipeline.silver.facts import Facts
@@ -33,6 +34,7 @@ OVERLAP = FindingClass(
     (MAJOR,),
     PROVEN,
     "Two blocks of producer ids overlap.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         Step("Look for these producer ids in the other findings and in the table silver.owner."),
         Step("Find out whether the metadata log was restored or migrated at that time."),

@@ -54,6 +54,7 @@ LOST = FindingClass(
     (MAJOR, INFO),
     PROVEN,
     "Sequence numbers are missing. For a producer's first batch in a partition, this is info and unproven.",
+    rests_on=(),
     advice=Advice(
         "Records may have been lost. Only the producer can tell.",
         Step(
@@ -78,6 +79,7 @@ RESET = FindingClass(
     (INFO,),
     PROVEN,
     "The sequence numbers restart at an unexpected number.",
+    rests_on=(),
     advice=Advice(
         "There is nothing to do, unless the producer's log shows delivery errors at that time."
     ),

@@ -56,6 +56,7 @@ from pipeline.inputs.served_offsets import NO_OFFSET
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding, Place
+from pipeline.model.premises import Premise
 from pipeline.model.text import format_count, format_offsets, sanitise
 from pipeline.replay.known_defects import get_defect
 from pipeline.replay.version_bounds import Version
@@ -72,6 +73,7 @@ POSSIBLY_USED = FindingClass(
     (MAJOR, INFO),
     PROVEN,
     "The wrong offset that an earlier run found is gone, but a member may have continued at it.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=CHECK_RECORDS,
     lifecycle=ClassLifecycle(lifetime=Lifetime.RECORDS),
 )
@@ -81,6 +83,7 @@ AHEAD = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The served offset is too high, so the next member will skip records.",
+    rests_on=(Premise.PARTITION_NAME,),
     identity=ClassIdentity(replaced_by=[POSSIBLY_USED]),
 )
 BEHIND = FindingClass(
@@ -89,6 +92,7 @@ BEHIND = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The served offset is too low, so the next member will repeat records.",
+    rests_on=(Premise.PARTITION_NAME,),
     identity=ClassIdentity(replaced_by=[POSSIBLY_USED]),
 )
 FORGOTTEN = FindingClass(
@@ -97,6 +101,7 @@ FORGOTTEN = FindingClass(
     (CRITICAL,),
     PROVEN,
     "No offset is served, so the next member will start where `auto.offset.reset` says.",
+    rests_on=(Premise.PARTITION_NAME,),
     identity=ClassIdentity(replaced_by=[POSSIBLY_USED]),
 )
 STILL_SERVED = (AHEAD, BEHIND, FORGOTTEN)

@@ -47,6 +47,7 @@ from pipeline.model.advice import Advice, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import MINOR, PROVEN, Finding, Place
 from pipeline.model.grouping import group_rows
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
 from pipeline.model.text import format_count, format_span
@@ -71,6 +72,7 @@ TIMED_OUT = FindingClass(
     (MINOR,),
     PROVEN,
     "The coordinator aborted transactions at their timeout. Their records are lost unless they are sent again.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 LONG_RUNNING = FindingClass(
     CODE,
@@ -78,6 +80,7 @@ LONG_RUNNING = FindingClass(
     (MINOR,),
     PROVEN,
     "Transactions stayed open for a long time.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         "read_committed consumers wait while a transaction is open.",
         Step("Check whether the application stalls between its first send and its commit."),
@@ -93,6 +96,7 @@ SLOW_MARKERS = FindingClass(
     (MINOR,),
     PROVEN,
     "Writing the markers took a long time.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         "read_committed consumers wait until the markers are written.",
         Step(
@@ -110,6 +114,7 @@ NEAR_TIMEOUT = FindingClass(
     (MINOR,),
     PROVEN,
     "Transactions ended shortly before their timeout.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         "If a transaction reaches its timeout, the coordinator aborts it and fences the producer.",
         Step(

@@ -33,6 +33,7 @@ from pipeline.detect.common.detector import (
 from pipeline.model.advice import Advice, Role, Step, make_command
 from pipeline.model.finding import INFO, PROVEN, Finding, Place
 from pipeline.model.grouping import group_rows
+from pipeline.model.premises import Premise
 from pipeline.replay import version_bounds, version_times
 from pipeline.replay.known_defects import warn_of_version_2
 from pipeline.replay.version_bounds import VersionEvidence, format_version
@@ -48,6 +49,7 @@ TRANSACTION_VERSION = FindingClass(
     (INFO,),
     PROVEN,
     "This says which transaction.version the transactions use.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
         "If all transactions use version 2, there is nothing to do.",
         Step.for_release(warn_of_version_2, Role.NOTE),
@@ -61,6 +63,7 @@ BROKER_VERSION = FindingClass(
     (INFO,),
     PROVEN,
     "This gives the minimum version of all brokers, or of one broker that led a partition.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice("If the brokers are newer than this, pass their version with --kafka-version."),
 )
 GROUP_COORDINATOR = FindingClass(
@@ -69,6 +72,7 @@ GROUP_COORDINATOR = FindingClass(
     (INFO,),
     PROVEN,
     "The new group coordinator (KIP-848) led a partition.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice("There is nothing to do."),
 )
 CLASSES = (TRANSACTION_VERSION, BROKER_VERSION, GROUP_COORDINATOR)

@@ -34,6 +34,7 @@ from pipeline.detect.common.rows import UNUSUAL_TXNS, PartitionTxnRow
 from pipeline.detect.hangs.open_transactions import INSIDE_HANGING_TRANSACTION, identify_stray_write
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, SUSPICION, Finding
+from pipeline.model.premises import Premise
 from pipeline.model.text import format_value
 from pipeline.replay.known_defects import advise_against_late_writes
 from pipeline.silver.facts import Facts
@@ -47,6 +48,7 @@ PARTITION_NOT_ADDED = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The partition was never added to the transaction.",
+    rests_on=(Premise.PARTITION_NAME, Premise.CAUSE_HANGS),
     identity=ClassIdentity(get_fault_key=identify_stray_write),
 )
 AFTER_COMPLETION = FindingClass(
@@ -55,6 +57,7 @@ AFTER_COMPLETION = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The records came after the marker, and no new transaction had begun.",
+    rests_on=(Premise.PARTITION_NAME, Premise.CAUSE_HANGS),
     identity=ClassIdentity(get_fault_key=identify_stray_write),
 )
 SWALLOWED = FindingClass(
@@ -63,6 +66,7 @@ SWALLOWED = FindingClass(
     (MAJOR,),
     SUSPICION,
     "The producer's next transaction seems to have ended records that were written before it added the partition.",
+    rests_on=(Premise.PARTITION_NAME, Premise.CAUSE_HANGS),
 )
 CLASSES = (PARTITION_NOT_ADDED, AFTER_COMPLETION, SWALLOWED)
 _MEANINGS = {entry.name: entry.meaning for entry in CLASSES}

@@ -51,6 +51,7 @@ from pipeline.detect.hangs.open_transactions import INSIDE_HANGING_TRANSACTION, 
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.keys import PartitionKey
+from pipeline.model.premises import Premise
 from pipeline.model.text import format_value
 from pipeline.replay.known_defects import advise_against_late_writes
 from pipeline.silver.facts import Facts
@@ -65,6 +66,7 @@ EPOCH_REGRESSED = FindingClass(
     (CRITICAL,),
     PROVEN,
     "A batch has a lower epoch than an earlier batch or marker of its producer in the partition.",
+    rests_on=(Premise.CAUSE_HANGS,),
     report=ClassReport(second_instance=_SECOND_INSTANCE),
 )
 AFTER_FENCE = FindingClass(
@@ -73,6 +75,7 @@ AFTER_FENCE = FindingClass(
     (CRITICAL,),
     PROVEN,
     "Records of an old epoch belong to no transaction of that epoch.",
+    rests_on=(Premise.PARTITION_NAME, Premise.CAUSE_HANGS),
     identity=ClassIdentity(get_fault_key=identify_stray_write),
     report=ClassReport(second_instance=_SECOND_INSTANCE),
 )
@@ -82,6 +85,7 @@ STALE_COORDINATOR = FindingClass(
     (CRITICAL,),
     PROVEN,
     "A marker has a lower coordinator epoch than an earlier marker.",
+    rests_on=(Premise.PARTITION_NAME, Premise.CAUSE_HANGS),
 )
 CLASSES = (EPOCH_REGRESSED, AFTER_FENCE, STALE_COORDINATOR)
 

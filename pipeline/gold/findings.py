@@ -1,7 +1,8 @@
 """Runs the detectors, and completes their findings with what no detector has to provide.
 
-`pipeline/registry/detectors.py` lists the detectors. Their findings get an id, the file and position of their
-evidence, and the known causes here. Next, `pipeline/gold/lifecycle.py` compares them with those of earlier runs.
+`pipeline/registry/detectors.py` lists the detectors. `pipeline/certainty` decides how certain their findings are.
+They then get an id, the file and position of their evidence, and the known causes here. Next,
+`pipeline/gold/lifecycle.py` compares them with those of earlier runs.
 """
 
 from __future__ import annotations
@@ -12,7 +13,9 @@ from dataclasses import replace
 from functools import reduce
 from typing import Any
 
-from pipeline.coverage import certainty_limits
+from pipeline.certainty.advice import fit_advice
+from pipeline.certainty.decision import decide_findings
+from pipeline.certainty.signs import CopySigns
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.replicas.elections import Elections, find_unclean_elections
@@ -25,8 +28,8 @@ from pipeline.model.advice import Advice
 from pipeline.model.affected_range import count_offsets, join_ranges
 from pipeline.model.finding import Evidence, Finding, Place
 from pipeline.model.text import sanitise
-from pipeline.registry.detectors import DETECTORS, get_class, get_detector
-from pipeline.registry.links import link_findings
+from pipeline.registry.detectors import DECLARED, DETECTORS, get_class, get_detector
+from pipeline.registry.links import drop_explained, name_causes
 from pipeline.replay import known_defects
 from pipeline.replay.version_bounds import Version
 from pipeline.silver import broker_versions
@@ -49,13 +52,23 @@ def detect(
     detectors = [detector for detector in DETECTORS if unmet_needs.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
     findings = [finding for of_detector in by_detector for finding in of_detector]
-    return complete_findings(facts, link_findings(facts, findings), facts.earlier_findings)
+    findings = weigh_findings(facts, drop_explained(facts, findings))
+    return complete_findings(facts, name_causes(facts, findings), facts.earlier_findings)
+
+
+def weigh_findings(facts: Facts | None, findings: list[Finding]) -> list[Finding]:
+    """Takes what detectors have found, and returns it with its certainty, and with advice that fits this certainty.
+
+    `facts` is None if the findings are not made of an audit's tables.
+    """
+    signs = CopySigns(facts, findings) if facts else None
+    return [fit_advice(finding) for finding in decide_findings(findings, DECLARED, signs)]
 
 
 def complete_findings(
     facts: Facts, findings: list[Finding], previous: Iterable[Finding] = ()
 ) -> list[Finding]:
-    """Takes what detectors have found. Returns it with ids, evidence and known causes, and each fault only once.
+    """Takes weighed findings. Returns them with ids, evidence and known causes, and each fault only once.
 
     A fault is found several times if the input has several copies of a cluster. An incremental audit does not read
     old batches again, so it takes their evidence from the `previous` findings.
@@ -65,7 +78,6 @@ def complete_findings(
     }
     elections = find_unclean_elections(facts)
     positions = locate_evidence(facts, findings, earlier_evidence)
-    ceilings = certainty_limits.max_certainty_by_copy(facts.plan)
     get_version = broker_versions.find_proven(facts)
     present_version = broker_versions.find_present(facts)
     applications = select_applications(facts, findings)
@@ -81,7 +93,6 @@ def complete_findings(
                 _name_election(finding, elections),
                 complete_advice(finding, get_version, present_version),
             ),
-            certainty=certainty_limits.cap_certainty(finding.certainty, ceilings.get(finding.copy)),
         )
         finding = _finish(
             finding,
@@ -101,7 +112,7 @@ def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
 
 def complete_finding(code: str, finding: Finding, broker: int | None = None) -> Finding:
     """Completes a finding whose evidence is a broker's answer instead of a file."""
-    finding = _apply_declaration(get_detector(code), finding)
+    (finding,) = weigh_findings(None, [_apply_declaration(get_detector(code), finding)])
     finding = replace(finding, advice=finding.advice.fit_to_release(None))
     return _finish(finding, lambda *_: [(broker, None, None)])
 

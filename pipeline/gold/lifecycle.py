@@ -174,6 +174,7 @@ class Comparison:
             if reason := reasons.get(proof.finding_id) or self._find_end(proof, repaired_ids):
                 self._end(proof, reason)
         if torn:
+            torn = finding_rows.weigh_findings(self._facts, torn)
             self._add(finding_rows.complete_findings(self._facts, torn))
 
     def _end_missing_markers(self) -> None:

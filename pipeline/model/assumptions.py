@@ -4,7 +4,8 @@ A rule lists in `Finding.assumes` the assumptions that its evidence has left ope
 
     assumes=[*Assumption.TIMESTAMP_IS_ARRIVAL.unless(is_broker_time), Assumption.NO_PAUSE]
 
-`Finding.apply_assumptions` derives the certainty and `refuted_by` from that list.
+`pipeline/certainty/decision.py` adds those that the kind of input leaves open, such as a dump or a wrong clock. The
+certainty and `refuted_by` follow from that list.
 """
 
 from __future__ import annotations

@@ -97,8 +97,10 @@ class Finding:
 
     Attributes:
         assumes: The assumptions that its evidence leaves open. These are stored as `open_assumptions`.
-        certainty: No detector sets it. It follows from the class, the assumptions and the kind of input.
+        certainty: No detector sets it. `pipeline.certainty.decision` derives it from the class, the assumptions
+            and the input.
         refuted_by: A detector names here only faults of the evidence. Ordinary behaviour belongs in `assumes`.
+        warning: What its reader has to know first, if the input has taken its proof. It is stored as part of `advice`.
         copy: The copy of the cluster. It is not stored.
         places: What proves it. These are stored as `evidence`.
         ranges: The affected records. These are stored in `gold.affected_range`.
@@ -135,6 +137,7 @@ class Finding:
     leader_change_offset: int | None = None
     is_lower_bound: bool | None = None
     evidence: tuple[Evidence, ...] = ()
+    warning: str = ""
     copy: int = 0
     places: Sequence[Place] = ()
     ranges: Sequence[AffectedRange] = ()

@@ -29,13 +29,15 @@ from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, MAJOR, MINOR, PROVEN
 
 CODE = "mirror"
+# The comparison of two clusters has no `Facts`. So it opens all its assumptions itself, and `rests_on` is empty.
 LOST_RECORDS = FindingClass(
     CODE,
     "lost_records",
     (CRITICAL,),
     PROVEN,
     "The mirror has passed committed records that the target lacks.",
-    Advice(
+    rests_on=(),
+    advice=Advice(
         "The mirror will not copy these records by itself.",
         Step("Save them from the source before its retention deletes them."),
         Step(
@@ -51,7 +53,8 @@ ABORTED_RECORDS = FindingClass(
     (CRITICAL,),
     PROVEN,
     "Records that the source has aborted are readable on the target.",
-    Advice(
+    rests_on=(),
+    advice=Advice(
         Step(
             "Let the mirror read only committed records. In MirrorMaker's properties, set "
             "SOURCE.consumer.isolation.level=read_committed, where SOURCE is the alias of the source."
@@ -68,7 +71,8 @@ REPEATED_RECORDS = FindingClass(
     (MINOR, CRITICAL),
     PROVEN,
     "The target has records more often than the source. This is critical only with `--exactly-once`.",
-    Advice(
+    rests_on=(),
+    advice=Advice(
         "A mirror without exactly-once mode repeats records after a crash.",
         Step(
             "If consumers of the target cannot tolerate that, check that all nodes of MirrorMaker have "
@@ -83,7 +87,8 @@ FOREIGN_RECORDS = FindingClass(
     (MINOR,),
     PROVEN,
     "The target has records that the source lacks. Unless they follow a complete copy, the run cannot pass.",
-    Advice(
+    rests_on=(),
+    advice=Advice(
         "Another producer may write to the target, or the mirror may change records. The source may also have lost "
         "them, or its cleaner may have removed them because they were aborted or deleted.",
         Step("Read some of these records on the target, to see where they come from."),
@@ -95,7 +100,8 @@ STOPPED = FindingClass(
     (MAJOR,),
     PROVEN,
     "Records have waited for longer than `mirror.max_delay`, and the target partition does not grow.",
-    Advice(
+    rests_on=(),
+    advice=Advice(
         Step(
             "Check that the mirror runs, that no task has failed, and that it selects this topic."
         ),
@@ -110,7 +116,8 @@ MISSING_PARTITION = FindingClass(
     (MAJOR, MINOR),
     PROVEN,
     "The target lacks a partition of a mirrored topic, or of one that `--topics` names. It is minor without records.",
-    Advice(
+    rests_on=(),
+    advice=Advice(
         "By default, MirrorMaker looks for new topics and partitions every 10 minutes.",
         Step(
             "Check that the mirror selects this topic, and may create and alter it on the target."
@@ -123,7 +130,8 @@ MISSING_START = FindingClass(
     (MAJOR,),
     PROVEN,
     "The target lacks the oldest records of the source, and its retention has not deleted them.",
-    Advice(
+    rests_on=(),
+    advice=Advice(
         "If the target topic was created again, MirrorMaker goes on from its stored offsets, and does not copy "
         "these records again.",
         Step("If consumers of the target need them, mirror the topic again into a new one."),
@@ -135,7 +143,8 @@ GROUP_WOULD_SKIP = FindingClass(
     (CRITICAL,),
     PROVEN,
     "A group's offset on the target lies after records that it has not processed on the source.",
-    Advice(
+    rests_on=(),
+    advice=Advice(
         "Do not start the group on the target with this offset.",
         Step("Give the group's name to the command show. It prints how to set the right offsets."),
     ),
@@ -146,7 +155,10 @@ GROUP_BEFORE_TARGET = FindingClass(
     (MINOR,),
     PROVEN,
     "A group has not processed records that are older than all which the target has.",
-    Advice(Step("Let the group process these records on the source before you fail it over.")),
+    rests_on=(),
+    advice=Advice(
+        Step("Let the group process these records on the source before you fail it over.")
+    ),
 )
 
 DETECTOR = Detector(

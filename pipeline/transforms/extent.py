@@ -14,7 +14,7 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from pipeline.coverage.certainty_limits import max_certainty_by_copy
+from pipeline.coverage.certainty_limits import find_unreliable_copies
 from pipeline.model.errors import UsageError
 from pipeline.model.query import Argument, Query, RowT
 from pipeline.silver.facts import Facts
@@ -65,7 +65,7 @@ class Extent:
 
     def _list_logs(self) -> DataFrame:
         plan = self.facts.plan
-        uncertain_copies = max_certainty_by_copy(plan)
+        uncertain_copies = find_unreliable_copies(plan)
         unnamed = {replica.replica_id for replica in plan.replicas if replica.is_name_guessed}
         rows = [
             (*key, key[0] not in uncertain_copies and replica_id not in unnamed)

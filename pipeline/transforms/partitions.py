@@ -14,16 +14,18 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.detect import hanging_transaction
+from pipeline.certainty.decision import Decision, decide
+from pipeline.certainty.signs import Sign
+from pipeline.detect import hanging_transaction, lso_pinned, zombie_write
 from pipeline.detect.common.producer_faults import REGRESSED, STALE_MARKER, list_fenced_writes
 from pipeline.detect.common.rows import UNUSUAL_TXNS, PartitionTxnRow
 from pipeline.detect.hangs.hang_assumptions import (
     MissingMarker,
-    assumes_equal_clocks,
     assumes_late_copy,
     find_running_copies,
 )
 from pipeline.detect.hangs.open_transactions import HANGING, UNDECIDED, is_at_risk
+from pipeline.model.finding import INFO
 from pipeline.model.query import build_row
 from pipeline.replay.log_coverage import (
     ALWAYS,
@@ -34,7 +36,7 @@ from pipeline.replay.log_coverage import (
     PartitionCoverage,
     Tolerances,
 )
-from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus, MissingSign, TxnJudgement
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus, MissingSign
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import INPUT
 from pipeline.silver.producers import listed_transactions
@@ -56,11 +58,19 @@ NOT_CERTAIN = "the input is a dump text or an export, which may be cut or incomp
 MAY_LAG = "the replica may have been copied just before it received the marker"
 CLOCKS_DIFFER = "the clocks of the brokers seem to differ by more than clock_skew_ms"
 CLOCKS_UNCHECKED = "running brokers were copied, and only the batches of all topics show whether their clocks agree"
+_REASONS = {
+    Sign.MARKER_DUE_BY_COPY_TIME: MAY_LAG,
+    Sign.WRONG_CLOCK: CLOCKS_DIFFER,
+    Sign.UNCHECKED_CLOCKS: CLOCKS_UNCHECKED,
+}
 _ZOMBIE = (
     "offset bigint, last_offset bigint, kind string, producer_epoch int, transactional_id string, "
     "is_proven boolean"
 )
-_TXNS = f"{silver.PARTITION_TXN.ddl()}, is_text boolean, may_lag boolean, needs_clocks boolean, has_one_clock boolean"
+_TXNS = (
+    f"{silver.PARTITION_TXN.ddl()}, is_text boolean, may_lag boolean, is_running_copy boolean, "
+    "is_seen_on_leader boolean, has_one_clock boolean"
+)
 _MissingMarkers = dict[int, list[MissingMarker]]
 """By producer id."""
 _SHOWS_WRONG_CLOCK = f"alignment = '{MarkerAlignment.OTHER_CLOCK}' OR clock_ahead_ms IS NOT NULL"
@@ -94,25 +104,42 @@ def _rate_open(row: dict[str, Any]) -> Iterator[tuple[str, str | None, str | Non
     kind = hanging_transaction.choose_class(txn) if hanging_transaction.is_reported(txn) else None
     if txn.judgement in UNDECIDED or is_at_risk(txn):
         yield "unknown", kind, txn.reason
-    elif row["is_text"] or not row["is_certain"]:
-        yield "unknown", kind, NOT_CERTAIN
-    elif txn.judgement not in HANGING:
-        yield "running", kind, txn.reason
-    elif doubt := _name_open_assumption(row):
-        yield "unknown", kind, doubt
+        return
+    signs = _read_signs(row)
+    decision = _decide_open(txn, signs)
+    if decision.is_proven:
+        yield "hanging" if txn.judgement in HANGING else "running", kind, txn.reason
     else:
-        yield "hanging", kind, txn.reason
+        yield "unknown", kind, _explain_unproven(decision, signs)
 
 
-def _name_open_assumption(row: dict[str, Any]) -> str | None:
-    """Takes a hang with the columns of `_add_assumptions`, and returns the assumption that is open, if one is."""
-    if row["may_lag"]:
-        return MAY_LAG
-    if not row["needs_clocks"]:
-        return None
-    if row["has_wrong_clock"]:
-        return CLOCKS_DIFFER
-    return None if row["has_all_logs"] or row["has_one_clock"] else CLOCKS_UNCHECKED
+def _read_signs(row: dict[str, Any]) -> set[Sign]:
+    """Takes a row of `_replay_partitions`, and returns what its input shows."""
+    shows = {
+        Sign.DOUBTFUL_ROWS: not (row["is_whole"] and row["is_certain"]),
+        Sign.TEXT: row["is_text"],
+        Sign.MARKER_DUE_BY_COPY_TIME: row["may_lag"],
+        Sign.RUNNING_BROKERS: row["is_running_copy"],
+        Sign.LEADER_NOT_ASKED: not row["is_seen_on_leader"],
+        Sign.WRONG_CLOCK: row["has_wrong_clock"],
+        Sign.UNCHECKED_CLOCKS: not (row["has_all_logs"] or row["has_one_clock"]),
+    }
+    return {sign for sign, is_shown in shows.items() if is_shown}
+
+
+def _decide_open(txn: PartitionTxnRow, signs: set[Sign]) -> Decision:
+    """Decides about the finding that an audit makes of an open transaction: a hang, or else `lso_pinned`."""
+    if txn.judgement in HANGING:
+        name = hanging_transaction.choose_class(txn)
+        return decide(hanging_transaction.DETECTOR.get_class(name), signs)
+    return decide(lso_pinned.PINNED, signs, severity=INFO)
+
+
+def _explain_unproven(decision: Decision, signs: set[Sign]) -> str:
+    """Returns `status_reason`. The kind of input comes first, because no setting makes up for it."""
+    if not signs.isdisjoint((Sign.TEXT, Sign.DOUBTFUL_ROWS)):
+        return NOT_CERTAIN
+    return next(_REASONS[sign] for sign in decision.rules[0].signs if sign in _REASONS)
 
 
 def zombie_writes(
@@ -150,13 +177,17 @@ def _list_zombies(row: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
     """Takes a regressed batch, an unusual partition transaction, or both if the transaction begins with that batch."""
     txn = build_row(PartitionTxnRow, row["txn"])
     owner = txn.transactional_id
+    get_class = zombie_write.DETECTOR.get_class
     if batch := row["regressed"]:
         offsets = row["first_offset"], batch["last_offset"]
-        yield *offsets, REGRESSED, batch["producer_epoch"], owner, batch["is_reliable"]
-    is_proven = bool(row["txn"]["is_whole"] and row["txn"]["is_certain"])
-    if is_proven and txn.judgement in HANGING:
-        is_proven = _name_open_assumption(row["txn"]) is None
+        decision = decide(
+            get_class(REGRESSED), [] if batch["is_reliable"] else [Sign.DOUBTFUL_ROWS]
+        )
+        yield *offsets, REGRESSED, batch["producer_epoch"], owner, decision.is_proven
     for kind in list_fenced_writes(txn, is_regressed=batch is not None):
+        signs = _read_signs(row["txn"])
+        of_hang = _decide_open(txn, signs).rules if txn.judgement in HANGING else ()
+        is_proven = decide(get_class(kind), signs, of_causes=of_hang).is_proven
         if kind == STALE_MARKER:
             yield txn.marker_offset, txn.marker_offset, kind, txn.marker_epoch, owner, is_proven
         else:
@@ -201,7 +232,10 @@ def _replay_partitions(
         "*", f"any({_SHOWS_WRONG_CLOCK}) OVER (PARTITION BY copy) AS has_wrong_clock"
     )
     if extent is None:
-        return unusual.selectExpr("*", "boolean(NULL) AS is_whole", "boolean(NULL) AS is_certain")
+        return unusual.selectExpr(
+            "*",
+            *(f"boolean(NULL) AS {name}" for name in ("is_whole", "has_all_logs", "is_certain")),
+        )
     logs = extent.check_logs(batches, transaction_state)
     return unusual.join(logs.hint("broadcast"), LOG).where("has_rows OR is_whole")
 
@@ -241,26 +275,22 @@ def _replay_partition(
 
     log = coverage.partitions.get(key, NOT_COPIED)
     for rows in txns:
-        yield _add_assumptions(rows, log, missing, is_running_copy=key[0] in running)
+        yield _add_signs(rows, log, missing, is_running_copy=key[0] in running)
 
 
-def _add_assumptions(
+def _add_signs(
     txns: pa.RecordBatch, log: PartitionCoverage, missing: _MissingMarkers, *, is_running_copy: bool
 ) -> pa.RecordBatch:
-    """Takes partition transactions, and returns them as `_TXNS`, with what the open ones assume if they hang."""
+    """Takes partition transactions, and returns them as `_TXNS`, with what their log shows for `_read_signs`."""
     may_lag = np.zeros(len(txns), np.bool_)
-    needs_clocks = np.zeros(len(txns), np.bool_)
     for row in pc.indices_nonzero(txns["is_open"]).to_pylist():
         markers = missing.get(txns["producer_id"][row].as_py(), ())
         may_lag[row] = assumes_late_copy(log, txns["before_ms"][row].as_py(), markers)
-        is_past_deadline = txns["judgement"][row].as_py() == TxnJudgement.PAST_DEADLINE
-        needs_clocks[row] = assumes_equal_clocks(
-            log, is_running_copy=is_running_copy, is_past_deadline=is_past_deadline
-        )
     return (
         txns.append_column("is_text", pa.repeat(log.is_text, len(txns)))
         .append_column("may_lag", pa.array(may_lag))
-        .append_column("needs_clocks", pa.array(needs_clocks))
+        .append_column("is_running_copy", pa.repeat(is_running_copy, len(txns)))
+        .append_column("is_seen_on_leader", pa.repeat(log.is_seen_on_leader, len(txns)))
         .append_column("has_one_clock", pa.repeat(log.has_one_clock, len(txns)))
     )
 

@@ -8,8 +8,12 @@ from typing import Any
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
+from pipeline.certainty.decision import decide
+from pipeline.certainty.signs import Sign
+from pipeline.detect import duplicate_batch
 from pipeline.detect.common.producer_faults import REGRESSED, REPEATS, find_duplicates
 from pipeline.detect.common.rows import Repeated, SequenceEvent
+from pipeline.model.assumptions import Assumption
 from pipeline.model.query import build_row, format_list
 from pipeline.replay.next_marker import format_next_marker
 from pipeline.silver.producers.sequence_events import find_steps
@@ -114,13 +118,18 @@ def _describe(event: SequenceEvent, batch: dict[str, Any]) -> dict[str, Any]:
     original_offset = min(part.other_offset for part in repeated)
     # A hole could hide an ABORT, or a batch with which the producer started again at sequence 0.
     is_unbroken = batch["unbroken_from"] <= original_offset
+    decision = decide(
+        duplicate_batch.DETECTOR.get_class(event.kind),
+        [] if is_unbroken and batch["is_reliable"] else [Sign.DOUBTFUL_ROWS],
+        assumes=Assumption.TRANSACTION_COMMITS.unless(batch["outcome"] == "COMMIT"),
+    )
     return batch | {
         "kind": event.kind,
         "original_offset": original_offset,
         "base_offset": event.offset,
         "last_sequence": batch["end_sequence"],
         "repeated": [part._asdict() for part in repeated],
-        "is_proven": batch["outcome"] == "COMMIT" and is_unbroken and batch["is_reliable"],
+        "is_proven": decision.is_proven,
     }
 
 

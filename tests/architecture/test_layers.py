@@ -147,7 +147,7 @@ def test_only_coverage_reads_the_log_start_that_a_checkpoint_lists() -> None:
 
 def test_no_rule_sets_the_certainty_of_a_finding() -> None:
     """It lists its assumptions instead, so that the reader learns why the finding is not proven."""
-    folders = ("detect", "applications", "registry", "answers")
+    folders = ("detect", "applications", "registry", "answers", "gold", "transforms")
     assert _find_users(r'\bcertainty=(?!"")', *(f"pipeline/{name}" for name in folders)) == set()
 
 

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from pipeline.coverage.certainty_limits import max_certainty_by_copy
+from pipeline.coverage.certainty_limits import find_edited_copies
 from pipeline.ingest import redaction
 from pipeline.ingest.redaction import Redaction
 from pipeline.model.errors import AuditError, ConfigError, UsageError
@@ -108,4 +108,4 @@ def test_a_text_that_is_named_like_a_partition_is_hidden_and_still_limits_certai
     write_files(tmp_path, {"host-7": (DUMPS / "13-numbered-and-edited.txt").read_bytes()})
     plan = redaction.redact_plan(plan_inputs(tmp_path), NAMES)
     assert "host-7" not in {replica.name for replica in plan.replicas}
-    assert max_certainty_by_copy(plan) == {0: "suspicion"}
+    assert find_edited_copies(plan) == {0}

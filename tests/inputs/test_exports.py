@@ -86,7 +86,7 @@ def test_an_export_gives_the_states_of_its_logs_and_no_further_finding(export_an
     export, original = export_and_original
     get_state = itemgetter("transactional_id", "offset", "state", "producer_id", "producer_epoch")
     assert set(map(get_state, export.steps)) == set(map(get_state, original.steps)) != set()
-    assert certainty_limits.max_certainty_by_copy(export.plan) == {0: "proven_if_complete"}
+    assert certainty_limits.find_exported_copies(export.plan) == {0}
     assert {replica.source for replica in export.plan.replicas} == {"export"}
     expected = identify_findings(original.findings)
     # An export does not say who committed an offset. A rewind is then only info, and names no producer.

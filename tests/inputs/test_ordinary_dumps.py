@@ -10,11 +10,10 @@ from dataclasses import replace
 import google_crc32c
 import pytest
 
-from pipeline.coverage.certainty_limits import list_unread, max_certainty_by_copy
+from pipeline.coverage.certainty_limits import find_edited_copies, list_unread
 from pipeline.ingest.tasks import balance_tasks, list_tasks
 from pipeline.inputs import text_input, text_stream
 from pipeline.inputs.text_flaws import WRAPPED
-from pipeline.model.finding import SUSPICION
 from pipeline.wire.dump_text import marker as marker_module
 from pipeline.wire.dump_text import reader
 from pipeline.wire.dump_text.marker import recover_marker
@@ -185,7 +184,7 @@ def print_state(offset, name, producer_id):
 def list_flaws(folder, text):
     plan, ingested, _ = ingest(write_files(folder, {"a.txt": text}))
     plan = replace(plan, unread=plan.unread + ingested.text_flaws)
-    assert list(max_certainty_by_copy(plan).values()) == [SUSPICION] * len(plan.unread)
+    assert len(find_edited_copies(plan)) == len(plan.unread)
     return [file.reason for file in plan.unread]
 
 

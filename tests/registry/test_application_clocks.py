@@ -2,9 +2,9 @@
 
 import pytest
 
+from pipeline.gold.findings import weigh_findings
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import MAJOR, PROVEN, Finding
-from pipeline.registry.links import link_findings
 from pipeline.settings.config import Config
 from schemas.codes import OFFSETS_TOPIC
 from tests.detect.small import HERE, STATE_TOPIC, TOPIC, start
@@ -49,7 +49,7 @@ def audit_relay(root, *, group_broker=3, has_marker=False, is_clean=False, **set
 
 @shared_fixture
 def assumptions(root, changes):
-    (loss,) = link_findings(audit_relay(root, **changes), [LOSS])
+    (loss,) = weigh_findings(audit_relay(root, **changes), [LOSS])
     return list(loss.assumes)
 
 

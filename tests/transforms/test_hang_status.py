@@ -8,7 +8,7 @@ from pipeline.detect.hangs.hang_assumptions import (
     MissingMarker,
 )
 from pipeline.replay.log_coverage import NOT_COPIED
-from pipeline.transforms.partitions import _add_assumptions, _rate_open
+from pipeline.transforms.partitions import _add_signs, _rate_open
 
 HANG = PartitionTxnRow(
     0, "orders", 0, 7, True, first_offset=5, judgement="not_in_transaction"
@@ -17,7 +17,8 @@ HANG = PartitionTxnRow(
     "is_certain": True,
     "is_text": False,
     "may_lag": False,
-    "needs_clocks": True,
+    "is_running_copy": True,
+    "is_seen_on_leader": False,
     "has_wrong_clock": False,
     "has_all_logs": True,
     "has_one_clock": False,
@@ -35,7 +36,11 @@ HANG = PartitionTxnRow(
         ({"is_text": True}, "unknown"),
         ({"may_lag": True}, "unknown"),
         ({"has_wrong_clock": True}, "unknown"),
-        ({"has_wrong_clock": True, "needs_clocks": False}, "hanging"),
+        ({"has_wrong_clock": True, "is_running_copy": False}, "hanging"),
+        ({"has_wrong_clock": True, "is_seen_on_leader": True}, "hanging"),
+        ({"has_wrong_clock": True, "judgement": "past_deadline"}, "hanging"),
+        ({"has_wrong_clock": True, "judgement": "open"}, "running"),
+        ({"is_text": True, "judgement": "open"}, "unknown"),
         ({"has_all_logs": False}, "unknown"),
         ({"has_all_logs": False, "has_one_clock": True}, "hanging"),
     ],
@@ -46,16 +51,15 @@ def test_the_status_of_an_open_transaction(changes, status):
 
 
 @pytest.mark.parametrize(
-    ("judgement", "markers", "may_lag", "needs_clocks"),
+    ("markers", "may_lag"),
     [
-        ("past_deadline", [], False, False),
-        ("not_in_transaction", [MissingMarker(20, True)], True, True),
-        ("not_in_transaction", [MissingMarker(15, False), MissingMarker(20, True)], False, True),
-        ("not_in_transaction", [MissingMarker(5, False), MissingMarker(20, True)], True, True),
+        ([], False),
+        ([MissingMarker(20, True)], True),
+        ([MissingMarker(15, False), MissingMarker(20, True)], False),
+        ([MissingMarker(5, False), MissingMarker(20, True)], True),
     ],
 )
-def test_a_row_assumes_what_its_finding_does(judgement, markers, may_lag, needs_clocks):
-    txn = {"is_open": True, "producer_id": 7, "before_ms": 10, "judgement": judgement}
-    txns = pa.RecordBatch.from_pylist([txn])
-    (row,) = _add_assumptions(txns, NOT_COPIED, {7: markers}, is_running_copy=True).to_pylist()
-    assert (row["may_lag"], row["needs_clocks"]) == (may_lag, needs_clocks)
+def test_a_row_assumes_what_its_finding_does(markers, may_lag):
+    txns = pa.RecordBatch.from_pylist([{"is_open": True, "producer_id": 7, "before_ms": 10}])
+    (row,) = _add_signs(txns, NOT_COPIED, {7: markers}, is_running_copy=True).to_pylist()
+    assert row["may_lag"] == may_lag

@@ -9,11 +9,13 @@ from dataclasses import replace
 from pipeline.applications.declared.counts import DeclaredCount
 from pipeline.applications.declared.stretch_obstacles import StretchObstacle
 from pipeline.applications.declared.stretches import Stretch
+from pipeline.detect.common.declarations import list_declared_outputs
 from pipeline.detect.common.detector import ClassGate, ClassLifecycle, DoubtRule, FindingClass
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, MAJOR, Finding
+from pipeline.model.premises import Premise
 from pipeline.model.text import format_count
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
@@ -39,6 +41,8 @@ MISSING_BETWEEN_COMMITS = FindingClass(
     (MAJOR,),
     CONSISTENT_WITH,
     "Between two commits that compaction has left, the application wrote fewer records than declared.",
+    rests_on=(Premise.COUNTED_LOGS, Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
+    list_compared_logs=list_declared_outputs,
     advice=_ADVICE,
     lifecycle=ClassLifecycle(corrected_in=3),
     gate=ClassGate(prevents_pass=DoubtRule.OTHER_COUNT, name_if_proven="missing_output"),
@@ -49,6 +53,8 @@ EXTRA_BETWEEN_COMMITS = FindingClass(
     (MAJOR,),
     CONSISTENT_WITH,
     "Between two commits that compaction has left, the application wrote more records than declared.",
+    rests_on=(Premise.COUNTED_LOGS, Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
+    list_compared_logs=list_declared_outputs,
     advice=_ADVICE,
     gate=ClassGate(prevents_pass=DoubtRule.OTHER_COUNT, name_if_proven="extra_output"),
 )

@@ -73,7 +73,7 @@ from pipeline.applications.declared.stretch_findings import (
 from pipeline.applications.declared.totals import explain_unconfirmed
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.fetches.topic_scope import NEEDS_COMMITS
-from pipeline.detect.common.declarations import format_declaration
+from pipeline.detect.common.declarations import format_declaration, list_declared_outputs
 from pipeline.detect.common.detector import (
     ClassIdentity,
     ClassLifecycle,
@@ -87,6 +87,7 @@ from pipeline.detect.common.detector import (
 )
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, MAJOR, PROVEN, Finding
+from pipeline.model.premises import Premise
 from pipeline.model.summary import CountedStretch
 from pipeline.model.text import format_bound, format_count, sanitise, suggest_nearest
 from pipeline.settings.patterns import fits
@@ -102,6 +103,8 @@ MISSING_OUTPUT = FindingClass(
     (MAJOR,),
     PROVEN,
     "The application wrote fewer records than declared.",
+    rests_on=(Premise.COUNTED_LOGS, Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
+    list_compared_logs=list_declared_outputs,
     lifecycle=ClassLifecycle(corrected_in=1),
 )
 EXTRA_OUTPUT = FindingClass(
@@ -110,6 +113,8 @@ EXTRA_OUTPUT = FindingClass(
     (MAJOR,),
     PROVEN,
     "The application wrote more records than declared.",
+    rests_on=(Premise.COUNTED_LOGS, Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
+    list_compared_logs=list_declared_outputs,
     lifecycle=ClassLifecycle(corrected_in=1),
 )
 COUNTED = FindingClass(
@@ -118,6 +123,8 @@ COUNTED = FindingClass(
     (INFO,),
     PROVEN,
     "The counted transactions wrote as many records as declared.",
+    rests_on=(Premise.COUNTED_LOGS, Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
+    list_compared_logs=list_declared_outputs,
     advice=Advice(
         "A right count can still hide a loss and a duplicate that cancel out.",
         Step(

@@ -47,6 +47,7 @@ from pipeline.applications.declared.delivery_causes import (
 )
 from pipeline.applications.declared.missing_records import DELETABLE, Variant, explain_causes
 from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.detect.common.declarations import list_declared_outputs
 from pipeline.detect.common.detector import (
     CausedBy,
     ClassGate,
@@ -66,6 +67,7 @@ from pipeline.model.assumptions import Assumption
 from pipeline.model.delivery import Delivery
 from pipeline.model.finding import INFO, MAJOR, MINOR, PROVEN, Finding, Place
 from pipeline.model.grouping import group_rows
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query
 from pipeline.model.text import format_count, format_span, format_utc, plural, sanitise
 from pipeline.settings.applications import DeclaredApplication
@@ -75,18 +77,47 @@ from schemas.delivery import CANDIDATE_EFFECTS, MissingCause
 from schemas.gold import Effect
 
 CODE = "delivery"
-LOST = FindingClass(CODE, "lost", (MAJOR,), PROVEN, "Input records are missing from the output.")
+LOST = FindingClass(
+    CODE,
+    "lost",
+    (MAJOR,),
+    PROVEN,
+    "Input records are missing from the output.",
+    rests_on=(Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
+    list_compared_logs=list_declared_outputs,
+)
 REMOVED = FindingClass(
-    CODE, "removed", (MAJOR, MINOR), PROVEN, "Rows that had arrived in a table are gone."
+    CODE,
+    "removed",
+    (MAJOR, MINOR),
+    PROVEN,
+    "Rows that had arrived in a table are gone.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 REPEATED = FindingClass(
-    CODE, "repeated", (MAJOR, INFO), PROVEN, "Input records were delivered too often."
+    CODE,
+    "repeated",
+    (MAJOR, INFO),
+    PROVEN,
+    "Input records were delivered too often.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 ABORTED = FindingClass(
-    CODE, "aborted", (MAJOR,), PROVEN, "Records of aborted transactions were delivered."
+    CODE,
+    "aborted",
+    (MAJOR,),
+    PROVEN,
+    "Records of aborted transactions were delivered.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 UNEXPECTED = FindingClass(
-    CODE, "unexpected", (MAJOR,), PROVEN, "The output has records without an input."
+    CODE,
+    "unexpected",
+    (MAJOR,),
+    PROVEN,
+    "The output has records without an input.",
+    rests_on=(Premise.LOG_END, Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
+    list_compared_logs=list_declared_outputs,
 )
 STALLED = FindingClass(
     CODE,
@@ -94,6 +125,7 @@ STALLED = FindingClass(
     (MAJOR,),
     PROVEN,
     "Records wait, and the pipeline makes no progress.",
+    rests_on=(Premise.LOG_END, Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
     lifecycle=ClassLifecycle(lifetime=Lifetime.RUN),
     gate=ClassGate(prevents_pass=DoubtRule.LONG_PAUSE),
 )

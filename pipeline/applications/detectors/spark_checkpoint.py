@@ -46,6 +46,7 @@ from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import MAJOR, MINOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import TopicKey
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query
 from pipeline.model.text import format_count, plural, sanitise
 from pipeline.settings.config import Config
@@ -75,6 +76,7 @@ OVERTAKEN = FindingClass(
     (MAJOR, MINOR),
     PROVEN,
     "Input was deleted before the job had finished it.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(*map(Step, AFTER_REMOVAL)),
 )
 RECREATED = FindingClass(
@@ -83,6 +85,7 @@ RECREATED = FindingClass(
     (MAJOR,),
     PROVEN,
     "The job's offset belongs to an earlier topic of that name.",
+    rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(*map(Step, AFTER_LOWER_END)),
     lifecycle=ClassLifecycle(lifetime=_UNTIL_NEW_START),
 )
@@ -92,6 +95,7 @@ BEYOND_END = FindingClass(
     (MAJOR,),
     PROVEN,
     "The job's offset is beyond the end of the log.",
+    rests_on=(Premise.LOG_END, Premise.PARTITION_NAME, Premise.COPY_AFTER_EVENT),
     advice=Advice(*map(Step, AFTER_LOWER_END)),
     identity=ClassIdentity(replaced_by=[RECREATED]),
     lifecycle=ClassLifecycle(lifetime=_UNTIL_NEW_START),

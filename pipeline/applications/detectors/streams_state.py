@@ -55,6 +55,7 @@ from pipeline.detect.common.detector import (
 from pipeline.inputs.input_check import join_first
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, PROVEN, SUSPICION, Finding
 from pipeline.model.grouping import group_rows
+from pipeline.model.premises import Premise
 from pipeline.model.query import Query
 from pipeline.model.text import format_count, sanitise
 from pipeline.silver.facts import Facts
@@ -100,6 +101,7 @@ CHANGELOG_TRIMMED = FindingClass(
     PROVEN,
     "The changelog of a key-value store has lost its oldest records. This is proven only if a compared store "
     "holds keys that the topic lacks, and the topic has no time to live.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(corrected_in=1),
 )
 CHANGELOG_RECREATED = FindingClass(
@@ -108,6 +110,7 @@ CHANGELOG_RECREATED = FindingClass(
     (MAJOR,),
     CONSISTENT_WITH,
     "The changelog was deleted and created again, and the logs show no reset of the application.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(corrected_in=1),
 )
 UNSAFE_CHANGELOG = FindingClass(
@@ -117,6 +120,7 @@ UNSAFE_CHANGELOG = FindingClass(
     PROVEN,
     "A setting of the changelog topic puts the store at risk. This is unproven for a cleanup.policy, "
     "which may be intended, or if the topic may be no changelog.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(
         lifetime=Repair(
             _has_settings, "audit the running cluster, or a copy with __cluster_metadata"
@@ -130,6 +134,7 @@ OFFSET_BEYOND_END = FindingClass(
     (MAJOR,),
     PROVEN,
     "A store is ahead of the end of its changelog.",
+    rests_on=(Premise.LOG_END, Premise.PARTITION_NAME, Premise.COPY_AFTER_EVENT),
     lifecycle=ClassLifecycle(lifetime=_UNTIL_STORE_IS_SOUND, corrected_in=1),
 )
 CHECKPOINT_OUTLIVED_CRASH = FindingClass(
@@ -139,6 +144,7 @@ CHECKPOINT_OUTLIVED_CRASH = FindingClass(
     PROVEN,
     "A store will not be wiped, although its process had a transaction aborted. This proves only the risk. "
     "It is unproven unless the store holds aborted writes, because an older copy looks the same.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(lifetime=_UNTIL_STORE_IS_SOUND, corrected_in=1),
 )
 ABORTED_WRITES = FindingClass(
@@ -147,6 +153,7 @@ ABORTED_WRITES = FindingClass(
     (MAJOR,),
     PROVEN,
     "A store holds aborted values, and Kafka Streams will use it as it is.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(lifetime=_UNTIL_STORE_IS_SOUND, corrected_in=1),
 )
 STORE_DIFFERS = FindingClass(
@@ -156,6 +163,7 @@ STORE_DIFFERS = FindingClass(
     PROVEN,
     "A store has other keys or values than its committed changelog. This is unproven if a time to "
     "live on the changelog explains the difference.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(lifetime=_UNTIL_STORE_IS_SOUND, corrected_in=1),
 )
 CHANGED_AFTER_ABORT = FindingClass(
@@ -165,6 +173,7 @@ CHANGED_AFTER_ABORT = FindingClass(
     SUSPICION,
     "A process computed other values when it repeated an aborted transaction. This is info if a record cache "
     "or a clock can also explain it.",
+    rests_on=(Premise.PARTITION_NAME,),
     report=ClassReport(needs_review=True),
 )
 CLASSES = (

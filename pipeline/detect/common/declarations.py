@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pipeline.detect.common.detector import ComparedLog
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
@@ -23,6 +24,12 @@ def assume_position(
 ) -> tuple[Assumption, ...]:
     """Returns the assumption of every rule that takes "not committed" for "missed", unless the group is declared."""
     return Assumption.COMMITS_ARE_POSITION.unless(must_read(config, group_id, topic))
+
+
+def list_declared_outputs(config: Config, finding: Finding) -> list[ComparedLog]:
+    """Returns the output topics of a finding's application, for `FindingClass.list_compared_logs`."""
+    entries = (entry for entry in config.applications if entry.name == finding.group_id)
+    return [ComparedLog(topic) for entry in entries for topic in entry.output_topics]
 
 
 def format_declaration(config: Config, finding: Finding) -> str | None:

@@ -20,6 +20,7 @@ from typing import NamedTuple
 from pipeline.coverage.doubts import Doubt
 from pipeline.model.advice import Advice
 from pipeline.model.finding import Finding
+from pipeline.model.premises import Premise
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from schemas.table import Table
@@ -162,6 +163,18 @@ class ClassReport(NamedTuple):
     second_instance: str = ""
 
 
+class ComparedLog(NamedTuple):
+    """A partition whose times a rule has compared with a commit. Without `partition`, it is each one of the topic."""
+
+    topic: str | None
+    partition: int | None = None
+
+
+def list_own_log(_: Config, finding: Finding) -> list[ComparedLog]:
+    """Returns the partition or the topic that a finding is about."""
+    return [ComparedLog(finding.topic, finding.partition)]
+
+
 class FindingClass(NamedTuple):
     """Everything that the audit knows about one class of findings.
 
@@ -172,6 +185,10 @@ class FindingClass(NamedTuple):
         name: The `label` of its findings.
         severities: There are several if the circumstances decide. The first is the usual one.
         certainty: The highest that its rule can reach. A finding's open assumptions (`Finding.assumes`) lower it.
+        rests_on: What its proof needs from the input. It has no default, because a class that rests on nothing is
+            proven in any dump and under any clock. `pipeline/certainty/decision.py` decides from it.
+        list_compared_logs: For `COPY_AFTER_COMMIT` and `ORDER_OF_EVENTS`, the logs whose times a finding has compared
+            with a commit of its group.
         can_follow_lost_tail: An unclean leader election can cause it.
         has_coordinator_offset: Its `first_offset` is an offset of `__transaction_state`, not of its partition.
         shows_unread_input: A group has passed input without reading it, or is about to. One continuing fault gets
@@ -183,7 +200,9 @@ class FindingClass(NamedTuple):
     severities: tuple[str, ...]
     certainty: str
     meaning: str
+    rests_on: tuple[Premise, ...]
     advice: Advice | None = None
+    list_compared_logs: Callable[[Config, Finding], Iterable[ComparedLog]] = list_own_log
     can_follow_lost_tail: bool = False
     has_coordinator_offset: bool = False
     shows_unread_input: bool = False
@@ -252,7 +271,7 @@ class DetectorReport(NamedTuple):
         is_about_waiting: The offsets of its findings only wait to be read, so their number is no extent of damage.
         cause_rank: Of several findings about the same bytes, the one with the lowest rank is the cause.
         caused_by: Which finding about other bytes can be the cause of one of its findings. If the finding is a
-            state, it also shares the assumptions of that cause, and can end with it.
+            state, it can end with that cause. `rests_on` of its class says which assumptions it shares with it.
         get_cause_key: Gives equal keys to those of its findings that have one cause, and None to all others.
     """
 
@@ -299,7 +318,7 @@ class Detector(NamedTuple):
         for finding_class in self.classes:
             if finding_class.name == name:
                 return finding_class
-        return FindingClass(self.code, name, severities=(), certainty="", meaning="")
+        return FindingClass(self.code, name, severities=(), certainty="", meaning="", rests_on=())
 
     def get_lifetime(self, name: str) -> AnyLifetime:
         return self.get_class(name).lifecycle.lifetime or self.lifecycle.lifetime

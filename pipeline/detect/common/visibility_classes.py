@@ -10,6 +10,7 @@ from pipeline.detect.files.broker_files import (
 )
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, INFO, MINOR, PROVEN
+from pipeline.model.premises import Premise
 
 CODE = "visibility"
 identify_transaction = attrgetter("label", "topic", "partition", "producer_id", "last_offset")
@@ -20,6 +21,7 @@ ABORTED_EXPOSED = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The `.txnindex` or a Fetch response does not list an aborted transaction.",
+    rests_on=(Premise.WHOLE_FILES, Premise.PARTITION_NAME),
     advice=Advice(
         "Consumers may have processed aborted records.",
         REBUILD_TXN_INDEXES,
@@ -33,6 +35,7 @@ COMMITTED_HIDDEN = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The `.txnindex` or a Fetch response lists a committed transaction as aborted.",
+    rests_on=(Premise.WHOLE_FILES, Premise.PARTITION_NAME),
     advice=Advice(
         "Consumers that read from this broker have skipped committed records.",
         REBUILD_TXN_INDEXES,
@@ -46,6 +49,7 @@ OUTCOME_REMOVED = FindingClass(
     (CRITICAL,),
     PROVEN,
     "A compacted log has kept records of a transaction, but has lost their marker or their entry in `.txnindex`.",
+    rests_on=(Premise.WHOLE_FILES, Premise.PARTITION_NAME),
 )
 INDEX_WRONG = FindingClass(
     CODE,
@@ -54,6 +58,7 @@ INDEX_WRONG = FindingClass(
     PROVEN,
     "An entry of `.txnindex` has the wrong first offset, or no marker. This is minor if the entry is only in "
     "the file of another segment, and info if its producer is not in the log.",
+    rests_on=(Premise.WHOLE_FILES, Premise.PARTITION_NAME),
     advice=REBUILD_TXN_INDEXES,
 )
 CLASSES = (ABORTED_EXPOSED, COMMITTED_HIDDEN, OUTCOME_REMOVED, INDEX_WRONG)

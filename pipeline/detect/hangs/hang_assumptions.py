@@ -1,18 +1,28 @@
-"""Decides what the proof of a hang still assumes, after the replay has judged its partition.
+"""Says whether a hang rests on the time at which its partition was copied, after the replay has judged it.
 
-The audit applies these rules to findings (`registry/assumed_hangs.py`, `registry/clock_assumptions.py`), and the
-DataFrame functions to rows (`transforms/partitions.py`).
+A log may end just before a marker, and then only the time of the copy makes that marker look overdue. That happens if
+the brokers' clocks are behind that time, which no log shows, or if the replica is a lagging follower.
 
-Tests: `tests/registry/test_assumed_hangs.py`, `tests/transforms/test_hang_status.py`.
+The audit asks this about findings (`certainty/signs.py`), and the DataFrame functions about rows
+(`transforms/partitions.py`). `certainty/decision.py` says what follows from it.
+
+Tests: `tests/certainty/test_assumed_hangs.py`, `tests/transforms/test_hang_status.py`.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable
+from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.detect.markers.classes import MISSING
+from pipeline.model.assumptions import Assumption
+from pipeline.model.finding import Finding
 from pipeline.replay.log_coverage import PartitionCoverage
 from pipeline.silver.facts import Facts
+
+_get_writer = attrgetter("copy", "topic", "partition", "producer_id")
 
 
 class MissingMarker(NamedTuple):
@@ -37,11 +47,16 @@ def assumes_late_copy(
     return all(marker.is_due_only_by_copy_time for marker in own)
 
 
-def assumes_equal_clocks(
-    log: PartitionCoverage, *, is_running_copy: bool, is_past_deadline: bool
-) -> bool:
-    """Whether a wrong clock anywhere in the copy takes the proof from a hang. A deadline needs only one clock."""
-    return is_running_copy and not is_past_deadline and not log.is_seen_on_leader
+def group_missing_markers(
+    findings: Iterable[Finding],
+) -> dict[tuple[int, str, int, int], list[MissingMarker]]:
+    """Takes the findings of a run, and returns their missing markers by copy, topic, partition and producer id."""
+    markers = defaultdict(list)
+    for row in findings:
+        if row.is_of(MISSING):
+            is_assumed = Assumption.COPY_FOLLOWED_MARKER in row.assumes
+            markers[_get_writer(row)].append(MissingMarker(row.last_timestamp_ms, is_assumed))
+    return markers
 
 
 def find_running_copies(facts: Facts) -> set[int]:

@@ -20,6 +20,7 @@ from pipeline.model.finding import (
     PROVEN,
     SUSPICION,
 )
+from pipeline.model.premises import Premise
 from pipeline.replay.markers.labels import MarkerStatus
 from schemas import silver
 
@@ -32,6 +33,7 @@ TORN = FindingClass(
     (CRITICAL,),
     PROVEN,
     "One transaction was partly committed and partly aborted.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     gate=ClassGate(prevents_pass=DoubtRule.UNHEALTHY_LOG),
 )
 WRONG_OUTCOME = FindingClass(
@@ -40,6 +42,7 @@ WRONG_OUTCOME = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The marker has the opposite outcome of the coordinator's decision.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     identity=ClassIdentity(replaced_by=[TORN]),
 )
 _ENDS_IF_PRESENT = Ending(
@@ -55,6 +58,7 @@ VANISHED = FindingClass(
     PROVEN,
     "A committed transaction has neither records nor a marker in one of its partitions. This is minor for the aborted "
     "transactions that the same partition lacks.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     can_follow_lost_tail=True,
     has_coordinator_offset=True,
     lifecycle=ClassLifecycle(lifetime=_ENDS_IF_PRESENT),
@@ -66,6 +70,7 @@ MISSING = FindingClass(
     (MAJOR,),
     PROVEN,
     "The transaction is complete, but one of its partitions has no marker.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME, Premise.CAUSE_IS_OPEN),
     can_follow_lost_tail=True,
     has_coordinator_offset=True,
     identity=ClassIdentity(replaced_by=[VANISHED]),
@@ -78,6 +83,7 @@ WRONG_EPOCH = FindingClass(
     (MAJOR,),
     PROVEN,
     "The marker has another producer epoch than the decision.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     identity=ClassIdentity(replaced_by=[TORN]),
 )
 DUPLICATE = FindingClass(
@@ -86,6 +92,7 @@ DUPLICATE = FindingClass(
     (INFO,),
     PROVEN,
     "The marker was sent again, which Kafka allows.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     identity=ClassIdentity(replaced_by=[TORN]),
 )
 UNEXPECTED = FindingClass(
@@ -94,6 +101,7 @@ UNEXPECTED = FindingClass(
     (MAJOR,),
     PROVEN,
     "A COMMIT marker belongs to no transaction of the coordinator.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     identity=ClassIdentity(replaced_by=[TORN, WRONG_OUTCOME, WRONG_EPOCH, DUPLICATE]),
 )
 EARLY_COMPLETION = FindingClass(
@@ -102,6 +110,7 @@ EARLY_COMPLETION = FindingClass(
     (MAJOR,),
     CONSISTENT_WITH,
     "The marker arrived after the coordinator had recorded the transaction as complete.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     identity=ClassIdentity(replaced_by=[TORN]),
 )
 SPLIT = FindingClass(
@@ -111,6 +120,7 @@ SPLIT = FindingClass(
     SUSPICION,
     "Two transactions with opposite outcomes look like the halves of one, or a commit lacks its last write. This is "
     "info if the committed part has only offsets, because an application that gives up on its input does the same.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     has_coordinator_offset=True,
 )
 OTHER_CLOCK = FindingClass(
@@ -119,6 +129,7 @@ OTHER_CLOCK = FindingClass(
     (INFO,),
     CONSISTENT_WITH,
     "Markers were not checked, because the brokers' clocks seem to differ by more than `clock_skew_ms`.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     lifecycle=ClassLifecycle(lifetime=Lifetime.RUN),
 )
 AMBIGUOUS = FindingClass(
@@ -127,6 +138,7 @@ AMBIGUOUS = FindingClass(
     (INFO,),
     CONSISTENT_WITH,
     "Markers were not checked, because each of them fits two transactions.",
+    rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     lifecycle=ClassLifecycle(lifetime=Lifetime.RUN),
 )
 CLASSES = (

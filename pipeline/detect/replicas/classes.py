@@ -14,6 +14,7 @@ from pipeline.model.finding import (
     MAJOR,
     PROVEN,
 )
+from pipeline.model.premises import Premise
 
 CODE = "replica_divergence"
 SAME_OFFSET_OTHER_BYTES = FindingClass(
@@ -22,6 +23,7 @@ SAME_OFFSET_OTHER_BYTES = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The same offset has other bytes or another leader epoch on two replicas.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(lifetime=Lifetime.FILES),
 )
 LOST_TAIL = FindingClass(
@@ -30,6 +32,7 @@ LOST_TAIL = FindingClass(
     (CRITICAL,),
     PROVEN,
     "The replica with the newer leader epoch lacks acknowledged records.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 TRUNCATED_LOG = FindingClass(
     CODE,
@@ -37,6 +40,7 @@ TRUNCATED_LOG = FindingClass(
     (CRITICAL,),
     PROVEN,
     "A later leader lacks or has overwritten records that an earlier run read below the high watermark.",
+    rests_on=(Premise.PARTITION_NAME,),
     # A log can be truncated to the same offset twice.
     identity=ClassIdentity(also_in_id=("last_offset",)),
 )
@@ -47,6 +51,7 @@ MISSED_MARKER = FindingClass(
     PROVEN,
     "A replica lacks the marker of a transaction, which hangs there or has the wrong outcome. This is major and "
     "not proven if the logs do not show the right outcome.",
+    rests_on=(Premise.WHOLE_FILES, Premise.PARTITION_NAME, Premise.ORDER_OF_EVENTS),
     lifecycle=ClassLifecycle(lifetime=Lifetime.FILES),
     gate=ClassGate(severity_if_proven=CRITICAL),
 )
@@ -56,6 +61,7 @@ RECORDS_ON_ONE_REPLICA = FindingClass(
     (MAJOR,),
     PROVEN,
     "One replica of a compacted log serves records that another does not, whenever their cleaners run.",
+    rests_on=(Premise.WHOLE_FILES, Premise.PARTITION_NAME),
     lifecycle=ClassLifecycle(lifetime=Lifetime.FILES, corrected_in=3),
 )
 UNCLEAN_ELECTION = FindingClass(
@@ -64,6 +70,7 @@ UNCLEAN_ELECTION = FindingClass(
     (MAJOR,),
     CONSISTENT_WITH,
     "A leader was elected while it was outside the ISR, so records may be lost.",
+    rests_on=(Premise.PARTITION_NAME,),
 )
 UNCOMMITTED_TAIL = FindingClass(
     CODE,
@@ -71,6 +78,7 @@ UNCOMMITTED_TAIL = FindingClass(
     (INFO,),
     PROVEN,
     "The replicas differ, but nothing shows that those records were acknowledged.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(lifetime=Lifetime.RUN),
 )
 OTHER_INCARNATION = FindingClass(
@@ -79,6 +87,7 @@ OTHER_INCARNATION = FindingClass(
     (INFO,),
     CONSISTENT_WITH,
     "The replicas have no topic ids, and one may be left over from a deleted topic of the same name.",
+    rests_on=(Premise.PARTITION_NAME,),
     lifecycle=ClassLifecycle(lifetime=Lifetime.RUN),
 )
 CLASSES = (

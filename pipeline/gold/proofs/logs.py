@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import cache, cached_property
 
-from pipeline.coverage.certainty_limits import max_certainty_by_copy
+from pipeline.coverage.certainty_limits import find_unreliable_copies
 from pipeline.coverage.copied_log import CopiedLog, find_copy_times
 from pipeline.coverage.fetches.fetched_copies import find_partition_counts, list_notes
 from pipeline.coverage.fetches.visits import find_visits
@@ -40,7 +40,7 @@ class PresentLogs:
             self.by_topic.setdefault(log.topic, {})[log.partition] = log
         self.replicas = facts.replicas_by_partition
         self._folders = {folder.replica_id: folder for folder in facts.plan.replicas}
-        self._ceilings = max_certainty_by_copy(facts.plan)
+        self._unreliable_copies = find_unreliable_copies(facts.plan)
         # Thousands of findings may ask the same.
         self.is_deleted = cache(self._is_deleted)
         self.list_doubted = cache(self._list_doubted)
@@ -48,7 +48,7 @@ class PresentLogs:
     def get_input_kind(self, log: ReplicaFacts) -> InputKind:
         folder = self._folders[log.replica_id]
         if folder.source != LOG:
-            return InputKind.TEXT if log.copy in self._ceilings else InputKind.DUMP
+            return InputKind.TEXT if log.copy in self._unreliable_copies else InputKind.DUMP
         if self.facts.plan.log_dir_by_path[log.log_dir].fetch:
             return InputKind.FETCHED
         return InputKind.FILES if folder.has_payloads else InputKind.COLLECTED

@@ -7,23 +7,16 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, NamedTuple
 
+from pipeline.certainty import decision
 from pipeline.detect.common.detector import AnyLifetime
 from pipeline.model.affected_range import AffectedRange
-from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, SUSPICION, Finding
+from pipeline.model.finding import CRITICAL, MAJOR, Finding
 from pipeline.registry.detectors import get_class, get_detector
 from pipeline.replay.markers.outcome import Basis
 from schemas import gold
 
 RULE_VERSION = 5
 """Raise it when a release corrects a rule that gave false findings, and set `corrected_in` of their classes."""
-
-
-def is_established(finding: Finding) -> bool:
-    """Whether no later copy can refute it: it is proven, or would be but for assumptions that no log settles."""
-    if not finding.assumes:
-        return finding.certainty == PROVEN
-    can_be_proven = get_class(finding).certainty == PROVEN and finding.certainty != SUSPICION
-    return can_be_proven and not any(item.value.is_temporary for item in finding.assumes)
 
 
 class InputKind(StrEnum):
@@ -99,7 +92,10 @@ class Proof:
     @property
     def is_lasting(self) -> bool:
         """Whether it stays open like a proof when its evidence is gone."""
-        return is_established(self.finding) if self.finding.assumes else self.is_proven
+        finding = self.finding
+        return (
+            decision.is_lasting(finding, get_class(finding)) if finding.assumes else self.is_proven
+        )
 
     @property
     def is_serious(self) -> bool:

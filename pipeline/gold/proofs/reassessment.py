@@ -20,13 +20,15 @@ from pipeline.applications.detectors import delivery
 from pipeline.applications.detectors.declared_application import MISSING_OUTPUT
 from pipeline.applications.detectors.spark_checkpoint import BEYOND_END
 from pipeline.applications.detectors.streams_state import CHANGELOG_TRIMMED
+from pipeline.certainty.decision import decide_stored
+from pipeline.certainty.signs import Sign
 from pipeline.detect.common.declarations import assume_position
 from pipeline.detect.markers.classes import TORN
 from pipeline.gold.proofs.proof import WITHOUT_FILES, InputKind, Proof
 from pipeline.model import earlier_formats
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import PROVEN, PROVEN_IF_COMPLETE, Finding
+from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import sanitise
 from pipeline.registry.detectors import get_detector
 from pipeline.replay.markers.outcome import Basis
@@ -81,9 +83,8 @@ def _weaken_outcome(proof: Proof) -> Proof:
 
 def _set_assumptions(proof: Proof, assumes: Sequence[Assumption]) -> Proof:
     # A finding from an edited text does not last, so it never gets here.
-    highest = PROVEN_IF_COMPLETE if proof.input_kind == InputKind.TEXT else PROVEN
-    finding = replace(proof.finding, assumes=assumes, refuted_by="")
-    finding = finding.apply_assumptions(highest, get_detector(finding.code).refuted_by)
+    signs = [Sign.EXPORT] if proof.input_kind == InputKind.TEXT else []
+    finding = decide_stored(proof.finding, get_detector(proof.finding.code), assumes, signs)
     return replace(proof, finding=finding, is_proven=finding.certainty == PROVEN)
 
 

@@ -6,12 +6,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import Enum, auto
 
+from pipeline.certainty.decision import is_lasting
 from pipeline.coverage.nights.night import MAX_AGE_MS
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect.common.detector import Ending, Lifetime
 from pipeline.gold.proofs.batches import FirstBatch, ProducerRange, read_first_batches, sum_batches
 from pipeline.gold.proofs.logs import PresentLogs
-from pipeline.gold.proofs.proof import LogRange, Proof, is_established
+from pipeline.gold.proofs.proof import LogRange, Proof
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import MAJOR, Finding
@@ -52,7 +53,7 @@ def locate_records(
         for topic in outputs or [finding.topic or ""]
         for log in _list_logs(logs, topic, finding.partition)
     ]
-    is_lasting_major = finding.severity == MAJOR and is_established(finding)
+    is_lasting_major = finding.severity == MAJOR and is_lasting(finding, get_class(finding))
     is_damage = detector.is_about_applications and is_lasting_major
     if is_damage or get_class(finding).has_coordinator_offset:
         return _cover_whole(own)

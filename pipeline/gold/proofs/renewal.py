@@ -9,6 +9,7 @@ from operator import attrgetter
 
 from pipeline.applications.classes import OVERTAKEN
 from pipeline.applications.inferred.overtaken_input import format_overtaken
+from pipeline.certainty.decision import is_outweighed
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect import mixed_epochs
 from pipeline.detect.common.detector import DoubtRule, Lifetime, Repair
@@ -132,8 +133,9 @@ def knows_less(new: Proof, earlier: Proof) -> bool:
     ):
         # Here the milder finding has more evidence, which retention can take away.
         return mixed_epochs.is_excused(earlier.finding)
-    assumes_more = not new.is_proven and set(new.finding.assumes) > set(earlier.finding.assumes)
-    return assumes_more or not new.is_lasting or is_less_severe
+    return is_less_severe or is_outweighed(
+        new.finding, earlier.finding, get_class(new.finding), is_proven=new.is_proven
+    )
 
 
 def renew(new: Proof, earlier: Proof) -> Proof:

@@ -2,21 +2,22 @@
 
 from dataclasses import replace
 
+from pipeline.certainty.signs import CONFIRM
 from pipeline.detect.hanging_transaction import CODE
+from pipeline.gold.findings import weigh_findings
 from pipeline.model.assumptions import Assumption
-from pipeline.registry.assumed_hangs import CONFIRM, share_assumption
 from tests.detect.hang_cases import FINDING, cases, make_facts
 
 ASSUMED = (Assumption.COPY_FOLLOWED_MARKER,)
 PROVEN_MISSING = replace(FINDING, code="marker_audit", label="missing")
-ASSUMED_MISSING = replace(PROVEN_MISSING, assumes=ASSUMED)
+ASSUMED_MISSING = replace(PROVEN_MISSING, assumes=ASSUMED, certainty="consistent_with")
 PIN = replace(FINDING, code="lso_pinned", label="pinned")
 
 
 def is_weakened(finding, others, histories=()):
     facts = make_facts()
     facts.plan.histories.update(dict.fromkeys(histories))
-    result = share_assumption(facts, [finding, *others])[0]
+    result = weigh_findings(facts, [finding, *others])[0]
     if result == finding:
         return False
     assert (result.assumes, result.certainty) == (ASSUMED, "consistent_with")
@@ -57,9 +58,21 @@ def test_the_metadata_log_does_not_show_that_the_clocks_had_reached_the_time_of_
         "the hang has no last offset": ({"last_offset": None}, {}, False),
         "another partition": ({}, {"partition": 1}, False),
         "another topic": ({}, {"topic": "refunds"}, False),
-        "a fault that nothing else explains": ({}, {"code": "duplicate_batch"}, False),
-        "a fault that only another detector explains": ({}, {"code": "delivery"}, False),
-        "it already has the assumption": ({}, {"assumes": ASSUMED}, False),
+        "a fault that nothing else explains": (
+            {},
+            {"code": "duplicate_batch", "label": "exact"},
+            False,
+        ),
+        "a fault that only another detector explains": (
+            {},
+            {"code": "delivery", "label": "lost"},
+            False,
+        ),
+        "it already has the assumption": (
+            {},
+            {"assumes": ASSUMED, "certainty": "consistent_with"},
+            False,
+        ),
     },
 )
 def test_which_findings_share_the_assumption(hang, changes, expected):

@@ -4,10 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from pipeline.gold.findings import weigh_findings
 from pipeline.inputs.inventory import LOG, TEXT, Replica
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import MAJOR, PROVEN, PROVEN_IF_COMPLETE, Finding
-from pipeline.registry.text_assumptions import add_text_assumptions
+from pipeline.replay.log_coverage import Coverage, Tolerances
 
 END_MS = 100_000
 AT_END = (Assumption.TEXT_REACHES_END,)
@@ -33,15 +34,22 @@ def list_open(*findings, source=TEXT, is_name_guessed=False, leader_epoch=0):
     )
     application = SimpleNamespace(group="billing", outputs=("orders",))
     facts = SimpleNamespace(
-        plan=SimpleNamespace(replicas=[replica]),
-        config=SimpleNamespace(counted_applications=[application], clock_skew_ms=1_000),
+        plan=SimpleNamespace(replicas=[replica], unread=()),
+        coverage=Coverage({}, {}, {}, Tolerances()),
+        config=SimpleNamespace(
+            counted_applications=[application], applications=[], clock_skew_ms=1_000
+        ),
         replayed_logs={
             (0, "orders", 0): SimpleNamespace(
-                topic="orders", partition=0, read_until_ms=END_MS, max_leader_epoch=leader_epoch
+                is_one_instant=True,
+                topic="orders",
+                partition=0,
+                read_until_ms=END_MS,
+                max_leader_epoch=leader_epoch,
             )
         },
     )
-    first = add_text_assumptions(facts, findings)[0]
+    first = weigh_findings(facts, findings)[0]
     assert first.certainty == (PROVEN_IF_COMPLETE if first.assumes else PROVEN)
     return first.assumes
 
