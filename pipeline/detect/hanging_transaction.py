@@ -95,6 +95,7 @@ from pipeline.detect.hangs.open_transactions import (
     HANGING,
     UNDECIDED,
     Outlook,
+    ProvenHangs,
     choose_deciding_step,
     hangs_in_given_release,
     is_at_risk,
@@ -242,7 +243,6 @@ _WITHOUT_OWNER = (
     TxnJudgement.EPOCH_MISMATCH,
     TxnJudgement.OWNER_NOT_COPIED,
 )
-_get_start = attrgetter("topic", "partition", "producer_id", "first_offset")
 _get_writer = attrgetter("copy", "topic", "partition", "producer_id")
 
 
@@ -332,17 +332,13 @@ def _list_undecided(facts: Facts) -> Iterator[Doubt]:
     replayed = [replica for replica in facts.replicas if replica.is_replayed]
     replayed.sort(key=lambda replica: (newest_ms[replica.copy], replica.copy))
     newest = {(replica.topic, replica.partition): replica for replica in replayed}
-    proven_earlier = {
-        _get_start(finding)
-        for finding in facts.earlier_findings
-        if finding.code == CODE and finding.certainty == PROVEN
-    }
+    proven = ProvenHangs(facts)
     by_step = defaultdict(set)
     for txn in facts.select(UNUSUAL_TXNS):
         if txn.judgement not in UNDECIDED or hangs_in_given_release(facts, txn):
             continue
-        if txn.reason_code == Reason.TIME_OF_COPY and _get_start(txn) in proven_earlier:
-            continue  # That proof does not need the time of this copy.
+        if proven.includes(txn):
+            continue
         log = newest[txn.topic, txn.partition]
         is_in_newer_copy = log.copy != txn.copy and txn.open_offset < log.log_end_offset
         if not is_in_newer_copy:

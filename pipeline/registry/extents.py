@@ -15,6 +15,7 @@ from pipeline.model.finding import Finding
 from pipeline.registry.detectors import BY_CODE, DETECTORS
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.gold import CURRENT
 
 
 def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
@@ -54,10 +55,12 @@ def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
 def list_doubts(facts: Facts, findings: Iterable[Finding] = ()) -> list[Doubt]:
     """Returns the reasons why the verdict cannot be `passed`, even if nothing is found.
 
-    `findings` are those of the run, with their statuses. A hang from an earlier run can settle a doubt of this one.
+    `findings` are those of the run, with their statuses. A hang that an earlier run or another copy has proven settles
+    the doubt whether it may hang.
     """
+    statuses = (*CURRENT, "suppressed")
     hangs = [
-        row for row in findings if (row.code, row.status) == (hanging_transaction.CODE, "open")
+        row for row in findings if row.code == hanging_transaction.CODE and row.status in statuses
     ]
     facts = replace(facts, earlier_findings=hangs)
     in_order = (BY_CODE[code] for code in sorted(BY_CODE))

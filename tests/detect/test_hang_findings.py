@@ -1,18 +1,23 @@
 """Which open transactions become findings or doubts, and what the detector passes on to their advice."""
 
+from dataclasses import replace
+
 import pytest
 
 from pipeline.cluster.login.sasl import MSK_IAM
+from pipeline.coverage.doubts import DoubtKind
 from pipeline.detect import hanging_transaction as detector
 from pipeline.detect import replica_divergence, zombie_write
 from pipeline.detect.common.rows import UNUSUAL_COMMITS, UNUSUAL_TXNS
 from pipeline.model.assumptions import Assumption
 from pipeline.model.row_limit import RowCount
+from pipeline.registry import extents
 from pipeline.replay.markers.outcome import Basis
 from tests.detect.hang_cases import (
     ACTIVE,
     COMMIT,
     COMMITTED,
+    FINDING,
     NO_OUTCOME,
     OFFSETS,
     PAST_DEADLINE,
@@ -233,6 +238,40 @@ def test_the_doubt_about_a_transaction_in_the_logs(changes, facts, sentence):
     doubts = list_doubts([TXN._replace(**changes)], **facts)
     assert len(doubts) == (1 if sentence else 0)
     assert all(says(doubt, sentence) for doubt in doubts)
+
+
+@pytest.mark.parametrize(
+    "facts",
+    [
+        {"txns": [TXN._replace(**UNACCOUNTED)]},
+        {"txns": [TXN._replace(**UNACCOUNTED, reason_code="two_clocks")]},
+        {"txns": [TXN._replace(**NOT_COPIED)]},
+        {"txns": [TXN._replace(**STUCK)]},
+        {"seen": [SEEN_IN_DOUBT]},
+    ],
+    ids=["unexplained", "two clocks", "no coordinator", "last epoch", "only visited"],
+)
+@cases(
+    "changes, may_hang",
+    {
+        "an earlier run has proven it": ({"status": "open"}, False),
+        "another copy has proven it": ({"status": "new"}, False),
+        "its proof was accepted": ({"status": "suppressed"}, False),
+        "retention has moved its start": ({"status": "open", "first_offset": 40}, False),
+        "its proof could not be checked": ({"status": "not_seen"}, True),
+        "it is not proven": ({"status": "open", "certainty": "consistent_with"}, True),
+        "another producer hangs": ({"status": "open", "producer_id": 8}, True),
+        "an earlier transaction hung": (
+            {"status": "open", "first_offset": 40, "last_offset": 49},
+            True,
+        ),
+    },
+)
+def test_a_proven_hang_is_not_also_a_doubt(monkeypatch, facts, changes, may_hang):
+    monkeypatch.setattr(extents, "BY_CODE", {detector.CODE: detector.DETECTOR})
+    monkeypatch.setattr(extents.report, "list_doubts", lambda _, of_detectors: of_detectors)
+    doubts = extents.list_doubts(make_facts(**facts), [replace(FINDING, **changes)])
+    assert any(doubt.kind is DoubtKind.MAY_HANG for doubt in doubts) == may_hang
 
 
 def test_a_doubt_says_if_its_count_is_incomplete():

@@ -19,7 +19,8 @@ from pipeline.detect.common.detector import CausedBy, Ending
 from pipeline.detect.common.rows import ONGOING_TRANSACTIONS, PartitionTxnRow
 from pipeline.model.advice import Advice, Role, Step
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import CRITICAL, INFO, MAJOR, Finding
+from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding
+from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_span
 from pipeline.replay.application import Framework, IdentifiedApplication, identify_application
 from pipeline.replay.known_defects import get_defect
@@ -98,6 +99,9 @@ RESTORE = (
 )
 
 
+_get_producer = attrgetter("topic", "partition", "producer_id")
+
+
 class Timing(NamedTuple):
     """When a transaction began by its coordinator's clock, and its timeout."""
 
@@ -147,6 +151,28 @@ class Outlook(NamedTuple):
         return Advice(
             f"Do not abort yet. The transaction may hang, but it may also {harmless}.",
             Step(f"To find out, {self.step}."),
+        )
+
+
+class ProvenHangs:
+    """The hangs that are proven although the rows of a copy may not show it: by another copy, or by an earlier run."""
+
+    def __init__(self, facts: Facts) -> None:
+        hangs = (
+            finding
+            for finding in facts.earlier_findings
+            if finding.code == "hanging_transaction" and finding.certainty == PROVEN
+        )
+        self._by_producer = group_rows(hangs, _get_producer)
+
+    def includes(self, txn: PartitionTxnRow) -> bool:
+        """Retention may have removed the first batches of a hang, so that it now seems to begin later."""
+        return any(
+            hang.first_offset is not None
+            and hang.first_offset
+            <= txn.open_offset
+            <= max(hang.first_offset, hang.last_offset or 0)
+            for hang in self._by_producer[_get_producer(txn)]
         )
 
 

@@ -20,6 +20,7 @@ from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS, PartitionTxnRow
 from pipeline.detect.hangs.open_transactions import (
     FETCH_AGAIN,
     Outlook,
+    ProvenHangs,
     advise_on_listed,
     advise_rescue,
     explain_deadline,
@@ -131,7 +132,10 @@ def list_visit_doubts(facts: Facts) -> Iterator[Doubt]:
     for visit in find_visits(facts.plan).values():
         yield from list_unanswered(visit)
     by_ending = defaultdict(set)
+    proven = ProvenHangs(facts)
     for txn, *_ in list_unreplayed(facts):
+        if proven.includes(txn):
+            continue
         if txn.judgement == TxnJudgement.UNACCOUNTED and not hangs_in_given_release(facts, txn):
             ending = f". To find out, {FETCH_AGAIN}: {txn.reason}"
             if step := advise_on_listed(txn, facts.config.kafka_version):
