@@ -1,15 +1,109 @@
-"""Fits the advice of a finding to its certainty, after `decision.py` has decided that."""
+"""Fits the advice of a finding to its certainty, after `decision.py` has decided that.
+
+A detector writes its advice for a proven finding, and marks each step that cannot be undone (`Step.is_irreversible`).
+These are an abort, a commit by hand, moving offsets, and deleting records or files.
+
+| The finding | Before the step that cannot be undone                              | That step and the later ones |
+|-------------|--------------------------------------------------------------------|------------------------------|
+| is proven   |                                                                    | stay                         |
+| is unproven | a check on the running cluster settles all that is open            | stay                         |
+| is unproven | there is no check (`Step.settles`), or it leaves a question open   | give way to what settles it  |
+
+For example, a hang at the last producer epoch keeps its abort, because `describe` shows whether it is still stuck. A
+hang that a wrong clock has made unproven loses it. Notes and the earlier steps, such as saving records, always stay.
+
+Tests: `tests/certainty/test_fitted_advice.py`. `tests/support/safe_advice.py` checks each finding of the harness.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
-from pipeline.model.advice import Advice
-from pipeline.model.finding import Finding
+from pipeline.detect.common.detector import FindingClass
+from pipeline.model.advice import Advice, Role, Step
+from pipeline.model.assumptions import Assumption, derive_certainty
+from pipeline.model.finding import PROVEN, Finding
+
+AUDIT_LOG_FILES = "Audit the log files or the running cluster."
+LEFT_OUT = (
+    "The remaining steps cannot be undone, so they are left out while this finding is not proven."
+)
+_IRREVERSIBLE_WORDS = frozenset(
+    ("abort", "forceTerminateTransaction", "--reset-offsets", "--delete-offsets")
+)
+_CHECKING_WORDS = frozenset(("describe", "--describe"))
 
 
-def fit_advice(finding: Finding) -> Finding:
-    """Returns the finding with its warning before its advice."""
-    if not finding.warning:
+def fit_advice(finding: Finding, finding_class: FindingClass) -> Finding:
+    """Takes a finding whose certainty is decided, and returns it with its warning and the steps that it may show."""
+    steps = fit_steps(finding.advice.paragraphs, finding, finding_class)
+    if not finding.warning and steps == finding.advice.paragraphs:
         return finding
-    return replace(finding, advice=Advice(finding.warning, finding.advice), warning="")
+    return replace(finding, advice=Advice(finding.warning, *map(Advice, steps)), warning="")
+
+
+def fit_steps(
+    steps: Sequence[Step], finding: Finding, finding_class: FindingClass
+) -> tuple[Step, ...]:
+    """Takes the notes and steps for a finding, and returns those that its certainty allows."""
+    start = None if finding.certainty == PROVEN else _find_unsafe(steps, finding, finding_class)
+    if start is None:
+        return tuple(steps)
+    settling = Step(f"{LEFT_OUT} {advise_settling(finding)}.", stage=steps[start].stage)
+    notes = (step for step in steps[start:] if step.role is Role.NOTE and not step.command)
+    return (*steps[:start], settling, *notes)
+
+
+def _find_unsafe(
+    steps: Sequence[Step], finding: Finding, finding_class: FindingClass
+) -> int | None:
+    """Returns the index from which an unproven finding may show no step, or None if it may show all.
+
+    The check before a step that is left out would lead nowhere, so that index is the one of the check.
+    """
+    unsettled = set(_list_open(finding))
+    # No check makes up for an input that caps every certainty, such as an edited text.
+    is_capped = finding.certainty != derive_certainty(
+        finding.assumes, finding_class.certainty or PROVEN
+    )
+    check = None
+    for index, step in enumerate(steps):
+        if step.settles is not None:
+            check = index
+            unsettled -= set(step.settles)
+        if step.is_irreversible and check is None:
+            return index
+        if step.is_irreversible and (unsettled or is_capped):
+            return check
+    return None
+
+
+def _list_open(finding: Finding) -> list[Assumption]:
+    """Returns the assumptions that keep a finding from being proven."""
+    return [item for item in finding.assumes if item.value.certainty != PROVEN]
+
+
+def advise_settling(finding: Finding) -> str:
+    """Says what would prove or refute a finding. Like a doubt, the text has no full stop at its end."""
+    steps = dict.fromkeys(assumption.value.how_to_settle for assumption in _list_open(finding))
+    return f"To settle it: {' '.join(steps) or AUDIT_LOG_FILES}".removesuffix(".")
+
+
+def fit_stored_advice(finding: Finding, finding_class: FindingClass) -> Finding:
+    """Does what `fit_advice` does, for a finding of an earlier run, which may have been proven then.
+
+    An output stores the words and commands of the steps, but not their marks. So the commands have to tell.
+    """
+    if finding.certainty == PROVEN:
+        return finding
+    marked = tuple(map(_mark_by_command, finding.advice.paragraphs))
+    steps = fit_steps(marked, finding, finding_class)
+    return finding if steps == marked else replace(finding, advice=Advice(*map(Advice, steps)))
+
+
+def _mark_by_command(step: Step) -> Step:
+    words = (step.command or "").split()
+    if not _IRREVERSIBLE_WORDS.isdisjoint(words):
+        return step._replace(is_irreversible=True)
+    return step if _CHECKING_WORDS.isdisjoint(words) else step._replace(settles=())

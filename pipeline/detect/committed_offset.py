@@ -308,7 +308,9 @@ def _describe_no_group(commit: CommittedOffset) -> Finding:
         "after a restart. The older group coordinator gives the same answer until it reads its log again.",
         advice=Advice(
             "A consumer of this group may find no offset, and start where auto.offset.reset says.",
-            Step("Check whether the group has committed again since the logs were read:"),
+            Step(
+                "Check whether the group has committed again since the logs were read:", settles=()
+            ),
             tool.describe_offsets(),
             Case(
                 f"It has an offset for {commit.name}: stop. The next step would make it process records twice."
@@ -460,7 +462,8 @@ def _describe_beyond_end(history: _GroupPartition) -> Finding:
                 "offsets, for an unclean leader election, and for a topic that was created again."
             ),
             Step(
-                "Before the group reads again, reset it to the offset of the first record that it has not processed."
+                "Before the group reads again, reset it to the offset of the first record that it has not processed.",
+                is_irreversible=True,
             ),
         ),
         refuted_by="a replica with a later end that is not in the copy",

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from pipeline.certainty.advice import advise_settling
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.replica_divergence import is_about_outcomes
@@ -20,7 +21,7 @@ from pipeline.gate.policy import can_fail, is_failing
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, PROVEN, PROVEN_IF_COMPLETE, Finding
 from pipeline.registry.detectors import get_class
-from pipeline.registry.doubt_rules import advise_settling, apply_doubt_rules, make_finding_doubt
+from pipeline.registry.doubt_rules import apply_doubt_rules, make_finding_doubt
 from pipeline.settings.sections import Gate
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import CURRENT

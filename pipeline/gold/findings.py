@@ -62,7 +62,8 @@ def weigh_findings(facts: Facts | None, findings: list[Finding]) -> list[Finding
     `facts` is None if the findings are not made of an audit's tables.
     """
     signs = CopySigns(facts, findings) if facts else None
-    return [fit_advice(finding) for finding in decide_findings(findings, DECLARED, signs)]
+    decided = decide_findings(findings, DECLARED, signs)
+    return [fit_advice(finding, get_class(finding)) for finding in decided]
 
 
 def complete_findings(

@@ -9,6 +9,7 @@ from enum import Enum, auto
 from itertools import count
 from typing import NamedTuple
 
+from pipeline.model.assumptions import Assumption
 from pipeline.model.escaping import quote_words
 
 ANY_CLUSTER = "--bootstrap-server <host:port>"
@@ -58,6 +59,9 @@ class Step(NamedTuple):
         kind: Tells the steps of an answer apart, so that no code has to read their text.
         question: In an answer, a question for `show` about the same run. It is printed as a command.
         write_text: See `for_release`.
+        is_irreversible: It cannot be undone. `pipeline.certainty.advice` decides whether an unproven finding shows it.
+        settles: It is the check before such a step, and its result settles these assumptions. For a class that is
+            never proven and has no assumption, an empty tuple says that it answers the question of the class.
     """
 
     text: str
@@ -69,6 +73,8 @@ class Step(NamedTuple):
     kind: str = ""
     question: str | None = None
     write_text: ReleaseText | None = None
+    is_irreversible: bool = False
+    settles: tuple[Assumption, ...] | None = None
 
     @classmethod
     def for_release(cls, write_text: ReleaseText, role: Role = Role.STEP, stage: int = 0) -> Step:
@@ -102,10 +108,20 @@ class Advice:
                 case Step(role=Role.CASE | Role.RUNNING_TEXT):
                     paragraphs.append(part)
                 case Step("", command, role=Role.STEP) if paragraphs and not paragraphs[-1].command:
-                    paragraphs[-1] = paragraphs[-1]._replace(command=command)
+                    is_irreversible = part.is_irreversible or paragraphs[-1].is_irreversible
+                    paragraphs[-1] = paragraphs[-1]._replace(
+                        command=command, is_irreversible=is_irreversible
+                    )
                 case Step(text, command):
                     paragraphs.append(
-                        Step(text.strip(), command, role=part.role, write_text=part.write_text)
+                        Step(
+                            text.strip(),
+                            command,
+                            role=part.role,
+                            write_text=part.write_text,
+                            is_irreversible=part.is_irreversible,
+                            settles=part.settles,
+                        )
                     )
                 case Case(text):
                     paragraphs.append(Step(text, role=Role.CASE))

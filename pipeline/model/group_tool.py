@@ -32,11 +32,12 @@ class GroupTool(NamedTuple):
     def restore_offset(self, topic: str, partition: int, offset: int) -> Step:
         """Commits for a group that was deleted. The tool for streams groups cannot do that."""
         action = f"--reset-offsets {format_option('--topic', topic)}:{partition} --to-offset {offset} --execute"
-        return self._replace(group_protocol=None)._call(action)
+        return self._replace(group_protocol=None)._call(action)._replace(is_irreversible=True)
 
     def delete_offsets(self, topic: str) -> Step:
         option = "--input-topic" if self._is_streams else "--topic"
-        return self._call(f"--delete-offsets {format_option(option, topic)}")
+        step = self._call(f"--delete-offsets {format_option(option, topic)}")
+        return step._replace(is_irreversible=True)
 
     def _call(self, action: str) -> Step:
         return make_command(self.name, action, format_option("--group", self.group_id))

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from pipeline.applications.classes import SKIPPED_DELETED_INPUT
+from pipeline.certainty.advice import advise_settling
 from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.detect.common.detector import DoubtRule
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, MAJOR, PROVEN, Finding
@@ -22,7 +23,6 @@ from pipeline.registry.detectors import get_class
 from pipeline.settings.applications import DeclaredApplication, read_stored_application
 from schemas import gold
 
-AUDIT_LOG_FILES = "Audit the log files or the running cluster."
 _DOUBTS = {
     DoubtRule.OTHER_COUNT: (
         DoubtKind.UNPROVEN_COUNT,
@@ -82,16 +82,6 @@ def _describe(rule: DoubtRule, finding: Finding) -> Doubt:
     if rule is DoubtRule.UNHEALTHY_LOG:
         message += f". {advise_settling(finding)}"
     return make_finding_doubt(kind, message, finding)
-
-
-def advise_settling(finding: Finding) -> str:
-    """Says what would prove or refute a finding. Like a doubt, the text has no full stop at its end."""
-    steps = dict.fromkeys(
-        assumption.value.how_to_settle
-        for assumption in finding.assumes
-        if assumption.value.certainty != PROVEN
-    )
-    return f"To settle it: {' '.join(steps) or AUDIT_LOG_FILES}".removesuffix(".")
 
 
 def make_finding_doubt(kind: DoubtKind, message: str, finding: Finding) -> Doubt:

@@ -2,12 +2,12 @@
 
 import pytest
 
+from pipeline.certainty.advice import AUDIT_LOG_FILES
 from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt, select_input_doubts
 from pipeline.gate.policy import is_accepted_by, is_failing
 from pipeline.gate.unproven import drop_excused, list_unproven_doubts
 from pipeline.model.assumptions import Assumption
 from pipeline.registry.detectors import DETECTORS
-from pipeline.registry.doubt_rules import AUDIT_LOG_FILES
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.settings.sections import Gate
 from pipeline.settings.suppressions import Suppression

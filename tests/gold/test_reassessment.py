@@ -7,7 +7,9 @@ import pytest
 
 from pipeline.gold.findings import run_detector
 from pipeline.gold.lifecycle import Memory
+from pipeline.model.advice import Advice, Step
 from pipeline.model.assumptions import Assumption
+from pipeline.model.group_tool import GroupTool
 from pipeline.registry.detectors import get_class, get_detector
 from pipeline.settings.config import Config
 from tests.gold import test_proofs
@@ -65,6 +67,20 @@ def test_an_old_proof_with_an_assumption_stays_open_until_a_run_proves_it(night,
     memory = store_as_earlier_release(night(1, fault))
     ratings = list_ratings(night(2), night(3), night(4, fault), night(5), memory=memory)
     assert ratings == [("open", "consistent_with", assumption)] * 2 + [("open", "proven")] * 2
+
+
+def test_a_stored_skip_loses_its_reset_when_a_run_makes_it_unproven(night):
+    reset = GroupTool("g", None).restore_offset("orders", 0, 5)
+    advice = Advice(Step("Stop the consumers."), Step("Move the group back:"), reset)
+    skip = make_group_fault("consumer_history/skipped", advice=advice)
+    results = follow(
+        declare(night(1, skip), "g"), declare(night(2), "g"), declare(night(3), "other")
+    )
+    _, (proven,), (unproven,) = (result.findings for result in results)
+    assert (proven.certainty, proven.advice.commands) == ("proven", [reset.command])
+    assert (unproven.certainty, unproven.advice.commands) == ("consistent_with", [])
+    assert unproven.advice.paragraphs[0] == advice.paragraphs[0]
+    assert Assumption.COMMITS_ARE_POSITION.value.how_to_settle in str(unproven.advice)
 
 
 def add_retry_topic(facts):

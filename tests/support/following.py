@@ -6,12 +6,17 @@ from pipeline.gold.proofs.proof import Proof
 from pipeline.registry.detectors import BY_CODE
 from pipeline.registry.extents import find_unmet_needs
 from schemas import gold
+from tests.support.harness import Audit
+from tests.support.safe_advice import check_advice
 
 
 def follow_findings(facts, unmet_needs, memory, run_id):
     """Runs the detectors and compares their findings with the memory, as the stage `findings` does."""
     comparison = Comparison(facts, unmet_needs, memory, run_id)
-    return comparison.follow(finding_rows.detect(comparison.recall_facts(), unmet_needs))
+    followed = comparison.follow(finding_rows.detect(comparison.recall_facts(), unmet_needs))
+    if isinstance(facts, Audit):  # Other tests make up their findings, with any advice.
+        check_advice(followed.findings)
+    return followed
 
 
 def follow(*audits, memory=None, codes=None):

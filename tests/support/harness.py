@@ -18,6 +18,7 @@ from pipeline.stages.coverage import measure_coverage
 from pipeline.stages.ingest import ingest_logs
 from schemas import bronze, silver
 from tests.support.harness_tables import Tables
+from tests.support.safe_advice import check_advice
 from tests.support.shared_frames import share_jobs
 from tests.support.shared_spark import cached_answer, get_spark, map_together
 
@@ -40,7 +41,7 @@ def find_with(code, root, config=None):
     audit = read(root, config)
     others = {detector.code: "left out" for detector in DETECTORS if detector.code != code}
     detected = findings.detect(audit, find_unmet_needs(audit) | others)
-    return [finding.to_row() for finding in fit_to_brokers(audit, detected)]
+    return [finding.to_row() for finding in check_advice(fit_to_brokers(audit, detected))]
 
 
 def detect_together(*audits):
@@ -102,7 +103,7 @@ class Audit(Facts):
     def detect(self):
         """Returns the findings as objects, which have their ranges."""
         detected = findings.detect(self, find_unmet_needs(self), self.tables.map_detectors)
-        return fit_to_brokers(self, detected)
+        return check_advice(fit_to_brokers(self, detected))
 
     def read_rows(self, table, columns=(), **only):
         """Returns the rows with some values, in the order in which they were made."""

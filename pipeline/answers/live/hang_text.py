@@ -9,11 +9,15 @@ from typing import NamedTuple
 
 from rich.console import Console
 
+from pipeline.certainty.advice import fit_steps
+from pipeline.detect import hanging_transaction
 from pipeline.detect.hangs.advice import Hang
 from pipeline.detect.hangs.early_end import EarlyEnd
+from pipeline.gold.findings import complete_finding
 from pipeline.model.advice import Step, are_plain, fill_command, number_steps
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count, sanitise
+from pipeline.registry.detectors import get_class
 from pipeline.replay.markers.outcome import RecordOutcome
 from pipeline.report.screen import COLOURS, print_line, print_step, print_whole
 from pipeline.report.words import join_some
@@ -129,6 +133,12 @@ def _classify(hang: Hang) -> tuple[int, bool, bool, bool, bool]:
     )
 
 
+def _list_steps(hang: Hang) -> tuple[Step, ...]:
+    """Returns the steps that the finding about a hang has too. These still have their stages and cases."""
+    finding = complete_finding(hanging_transaction.CODE, hanging_transaction.describe_hanging(hang))
+    return fit_steps(hang.list_steps(), finding, get_class(finding))
+
+
 def _print_steps(
     target: Console, hangs: Sequence[Hang], address: tuple[str, str | None] | None
 ) -> None:
@@ -136,7 +146,7 @@ def _print_steps(
     places: dict[Step, list[str]] = defaultdict(list)
     for hang in hangs:
         txn = hang.outlook.txn
-        for step in replace(hang, is_one_of_many=len(hangs) > 1).list_steps():
+        for step in _list_steps(replace(hang, is_one_of_many=len(hangs) > 1)):
             words = step._replace(command=None, write_text=None)
             places[words].append(_name_place(hang))
             if command := step.command:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from functools import partial
 
 from pipeline.applications.declared.missing_records import ASSUMPTIONS
@@ -92,12 +92,18 @@ def advise(
             "The declaration allows this. Readers of the output must tolerate duplicates."
         )
 
-    steps = _list_steps(entry, label, causes, has_new_checkpoint=has_new_checkpoint)
+    steps = list(_list_steps(entry, label, causes, has_new_checkpoint=has_new_checkpoint))
     if has_added_partition and entry.group:
         steps.insert(1, _READ_ADDED_PARTITIONS)
     if _lacks_rows(entry, label) and has_merged_updates and not entry.upserts:
         steps.insert(0, DECLARE_UPSERTS)
-    return Advice(warnings, *map(Step, steps), *_list_notes(entry, label, has_history=has_history))
+    return Advice(
+        warnings, *map(_make_step, steps), *_list_notes(entry, label, has_history=has_history)
+    )
+
+
+def _make_step(text: str | Step) -> Step:
+    return Step(text) if isinstance(text, str) else text
 
 
 def _lacks_rows(entry: DeclaredApplication, label: str) -> bool:
@@ -119,20 +125,21 @@ def _list_steps(
     causes: Collection[MissingCause],
     *,
     has_new_checkpoint: bool,
-) -> list[str]:
+) -> Sequence[str | Step]:
     checkpoint_step = (
         "Find out why the job's checkpoint was replaced, and keep the present one."
         if has_new_checkpoint
         else "Check whether the job has lost its checkpoint."
     )
-    return {
+    steps: dict[str, Sequence[str | Step]] = {
         "lost": _repair_loss(entry, checkpoint_step, causes),
         "removed": _repair_removal(entry, causes),
         "repeated": _repair_repeats(entry, checkpoint_step),
         "aborted": _repair_aborted(entry),
         "unexpected": _explain_unexpected(),
         "stalled": _end_stall(),
-    }[label]
+    }
+    return steps[label]
 
 
 def _list_notes(entry: DeclaredApplication, label: str, *, has_history: bool) -> list[str | Step]:
@@ -303,14 +310,14 @@ def _repair_removal(entry: DeclaredApplication, causes: Collection[MissingCause]
     ]
 
 
-def _repair_repeats(entry: DeclaredApplication, checkpoint_step: str) -> list[str]:
+def _repair_repeats(entry: DeclaredApplication, checkpoint_step: str) -> list[str | Step]:
     if entry.upserts:
         return [
             "If the table keeps several versions of a key on purpose, declare a `query` that selects the current "
             "ones, and skip the other steps.",
             "Check that the pipeline reduces each batch to one record for each key. A MERGE inserts all records "
             "of a new key.",
-            "Of the rows of each of these keys, keep the newest one.",
+            Step("Of the rows of each of these keys, keep the newest one.", is_irreversible=True),
         ]
     return [
         "If duplicates are acceptable, set `delivery: at_least_once`. If one input gives several outputs on purpose, "
@@ -320,7 +327,10 @@ def _repair_repeats(entry: DeclaredApplication, checkpoint_step: str) -> list[st
         if entry.checkpoint
         else "Check that the application commits the offset of its last record plus one, and that it stores its output "
         "and its offsets in one transaction. Also check whether someone has moved the group's offsets back.",
-        "Compare the rows of each repeated record. If they are the same event, remove only the surplus ones."
+        Step(
+            "Compare the rows of each repeated record. If they are the same event, remove only the surplus ones.",
+            is_irreversible=True,
+        )
         if entry.tables
         else "Tell the readers of the output. The exact ranges of this finding are surplus copies.",
     ]

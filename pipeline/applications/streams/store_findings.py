@@ -203,7 +203,12 @@ def _advise_after_crash(row: StoreRow, can_delete: bool) -> Advice:
     if can_delete:
         return Advice(
             warning,
-            Step(DELETE_TASK.format(folder=folder)),
+            # The condition in this step is the check.
+            Step(
+                DELETE_TASK.format(folder=folder),
+                is_irreversible=True,
+                settles=(Assumption.STORE_COPY_IS_CURRENT,),
+            ),
             Step("Start the instance. Kafka Streams restores the task."),
             UPGRADE,
         )

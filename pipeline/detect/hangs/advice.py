@@ -16,6 +16,9 @@ The audit and `blocked` both call `Hang.list_steps`. The first row that fits giv
 Every abort comes after its cost, and after a check on the running cluster (`_check_and_abort`). In rows 5 and 6 it may
 hide committed records. But no commit can end them any more, and Kafka's tool writes only ABORT markers.
 
+This is the advice for a proven hang. If the hang turns out to be unproven, `pipeline/certainty/advice.py` takes out the
+abort and the choice of row 8. Only a hang at the last producer epoch keeps its abort, because its check settles it.
+
 The two questions are the columns `outcome_basis` and `can_commit` of `silver.partition_txn`:
 
 * `replay/markers/txn_judgement.py` decides which records get an outcome at all, and `visit_judgement.py` does that for
@@ -49,6 +52,7 @@ from pipeline.model.advice import (
     format_option,
     make_command,
 )
+from pipeline.model.assumptions import Assumption
 from pipeline.model.installation import LAUNCHER
 from pipeline.model.text import format_value, sanitise
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
@@ -325,7 +329,7 @@ class Hang:
             return
         # Row 8
         yield Step(self._fill(texts.COMMIT_OR_ABORT, costs=costs), stage=Stage.COST)
-        yield self._finish_commit(texts.COMMIT_IF_CHOSEN)
+        yield self._finish_commit(texts.COMMIT_IF_CHOSEN)._replace(is_irreversible=True)
         yield Step(STOP_BEFORE_ABORT.format(records=records), stage=Stage.STOP_FOR_ABORT)
         yield from self._check_and_abort(texts.ABORT_IF_CHOSEN)
 
@@ -411,7 +415,11 @@ class Hang:
         )
 
     def _finish_commit(self, opening: str) -> Step:
-        """Takes the first sentence, and returns the step that ends the records with their owner's next commit."""
+        """Takes the first sentence, and returns the step that ends the records with their owner's next commit.
+
+        After a lost commit, it only completes what the producer was promised, and any ABORT would lose the records. So
+        in rows 4 and 7 it does not count as irreversible, and stays even if the hang is not proven.
+        """
         content = texts.WITH_OFFSETS if self.is_offsets else texts.WITH_RECORD
         by_hand = (
             "the saved offsets with sendOffsetsToTransaction"
@@ -444,7 +452,9 @@ class Hang:
         txn = self._txn
         yield self._check()
         abort = self._make_abort(f"--start-offset {txn.first_offset}")
-        yield Step(f"{opening}{self._name_permission()}:", abort, stage=Stage.ABORT)
+        yield Step(
+            f"{opening}{self._name_permission()}:", abort, stage=Stage.ABORT, is_irreversible=True
+        )
         if self.has_new_brokers or self.is_stuck:
             return
         epoch = txn.coordinator_epoch_before
@@ -458,6 +468,7 @@ class Hang:
             ),
             () if is_known else (FIND_COORDINATOR_EPOCH,),
             stage=Stage.OLD_ABORT,
+            is_irreversible=True,
         )
 
     def _make_abort(self, transaction: str) -> str | None:
@@ -495,6 +506,7 @@ class Hang:
                     texts.STOP_IF_NOT_STUCK.format(stop=DO_NOT_ABORT),
                 ),
                 stage=Stage.CHECK,
+                settles=(Assumption.TRANSACTION_HANGS,),
             )
         opening = "Check whether the transaction is still active:"
         producer = "the hanging producer's id" if self.is_one_of_many else txn.producer_id
@@ -533,7 +545,8 @@ class Hang:
                 f"Brokers older than 3.0 do not support this check. With such brokers, {wait} instead. Go to the "
                 "next step only if the last stable offset has not moved."
             )
-        return Step(opening, command, tuple(cases), stage=Stage.CHECK)
+        # It guards against a transaction that has begun since. It does not show that the records hang.
+        return Step(opening, command, tuple(cases), stage=Stage.CHECK, settles=())
 
 
 def _describe_restart(commit: CommittedOffset) -> str:

@@ -17,6 +17,7 @@ from typing import NamedTuple
 from pipeline.detect.common.rows import ONGOING_TRANSACTIONS, PartitionTxnRow
 from pipeline.detect.hangs.open_transactions import Timing, find_visited, get_timing
 from pipeline.model.advice import Step, make_command
+from pipeline.model.assumptions import Assumption
 from pipeline.model.escaping import quote_words
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_span
@@ -32,6 +33,8 @@ LONG_WAIT_MS = 60_000
 _MAX_BATCH_AGE_MS = 5_000
 """A producer stamps its first record before the transaction begins. A much older timestamp is the time of an event."""
 _TOOL = "kafka-transactions.sh"
+STILL_ONGOING = (Assumption.TEXT_REACHES_END,)
+"""What the check before fencing settles."""
 HOW_TO_FENCE = (
     "That needs the permission Write on the transactional id. "
     "Call initTransactions with this id in any producer, or use the tools of Kafka 4.1 or later:"
@@ -76,8 +79,13 @@ class EarlyEnd(NamedTuple):
             Step(
                 f"Check that the transaction is still Ongoing with start time {self.start_ms}. If it is not, stop:",
                 format_describe(name),
+                settles=STILL_ONGOING,
             ),
-            Step(f"Only if both checks allow it, end it. {HOW_TO_FENCE}", format_terminate(name)),
+            Step(
+                f"Only if both checks allow it, end it. {HOW_TO_FENCE}",
+                format_terminate(name),
+                is_irreversible=True,
+            ),
             confirm_fencing(name),
             Step(_AFTERWARDS),
         ]

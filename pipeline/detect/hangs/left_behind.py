@@ -25,6 +25,7 @@ from pipeline.detect.common.rows import (
 from pipeline.detect.hangs.advice_texts import DUMP_IS_NO_REASON
 from pipeline.detect.hangs.early_end import (
     HOW_TO_FENCE,
+    STILL_ONGOING,
     confirm_fencing,
     format_describe,
     format_terminate,
@@ -63,10 +64,12 @@ class LeftBehind(NamedTuple):
                 "deadline would, so they are lost unless the job wrote them again. First make sure that the id "
                 f"belongs to a Flink job, and that the transaction is still Ongoing with start time {self.start_ms}:",
                 format_describe(self.transactional_id),
+                settles=STILL_ONGOING,
             ),
             Step(
                 f"Only if both are true, fence the id. {HOW_TO_FENCE}",
                 format_terminate(self.transactional_id),
+                is_irreversible=True,
             ),
             confirm_fencing(self.transactional_id),
         ]

@@ -82,12 +82,13 @@ def _advise_rebuild(wrong: Collection[ReplicaFacts], sources: Collection[Replica
     return Advice(
         _SAVE,
         _keep_from_leading(wrong),
-        Step(f"Check that {leaders} leads partition {replica.partition}:"),
+        Step(f"Check that {leaders} leads partition {replica.partition}:", settles=()),
         make_command("kafka-topics.sh", "--describe", format_option("--topic", replica.topic)),
         Case("If it does not, stop. A new replica copies the log of the leader."),
         Step(
             f"Rebuild the replica on {name_brokers(wrong)}: reassign the partition without it, wait until that has "
-            "finished, and add it again. Keep the same leader, and at least min.insync.replicas replicas."
+            "finished, and add it again. Keep the same leader, and at least min.insync.replicas replicas.",
+            is_irreversible=True,
         ),
         Step(
             f"Check the consumers, state stores and groups that have read the partition from {name_brokers(wrong)}."

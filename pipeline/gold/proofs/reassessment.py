@@ -20,6 +20,7 @@ from pipeline.applications.detectors import delivery
 from pipeline.applications.detectors.declared_application import MISSING_OUTPUT
 from pipeline.applications.detectors.spark_checkpoint import BEYOND_END
 from pipeline.applications.detectors.streams_state import CHANGELOG_TRIMMED
+from pipeline.certainty.advice import fit_stored_advice
 from pipeline.certainty.decision import decide_stored
 from pipeline.certainty.signs import Sign
 from pipeline.detect.common.declarations import assume_position
@@ -30,7 +31,7 @@ from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import sanitise
-from pipeline.registry.detectors import get_detector
+from pipeline.registry.detectors import get_class, get_detector
 from pipeline.replay.markers.outcome import Basis
 from pipeline.silver.facts import Facts
 from pipeline.silver.topic_graph import Detour
@@ -51,7 +52,12 @@ _CHECK_FIRST = (
 
 
 def reassess(facts: Facts, proof: Proof) -> Proof:
-    """Returns a stored proof with the assumptions that are open under the rules and declarations of this run."""
+    """Returns a stored proof with the assumptions that are open in this run, and with advice that fits them."""
+    proof = _update_assumptions(facts, proof)
+    return replace(proof, finding=fit_stored_advice(proof.finding, get_class(proof.finding)))
+
+
+def _update_assumptions(facts: Facts, proof: Proof) -> Proof:
     if proof.input_kind in WITHOUT_FILES:
         proof = _weaken_outcome(proof)
     if proof.finding.is_of(SKIPPED_AFTER_ABORT) and proof.finding.is_lower_bound is None:
