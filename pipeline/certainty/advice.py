@@ -27,7 +27,7 @@ from pipeline.model.finding import PROVEN, Finding
 
 AUDIT_LOG_FILES = "Audit the log files or the running cluster."
 LEFT_OUT = (
-    "The remaining steps cannot be undone, so they are left out while this finding is not proven."
+    "The remaining steps cannot be undone, so they are left out while the fault is not proven."
 )
 _IRREVERSIBLE_WORDS = frozenset(
     ("abort", "forceTerminateTransaction", "--reset-offsets", "--delete-offsets")
