@@ -1,9 +1,12 @@
 """An unproven finding shows a step that cannot be undone only after a check that settles its question."""
 
 from dataclasses import replace
+from io import StringIO
 
 import pytest
+from rich.console import Console
 
+from pipeline.answers.live.hang_text import print_remedies
 from pipeline.certainty.advice import LEFT_OUT, fit_advice, fit_stored_advice
 from pipeline.detect import committed_offset, hanging_transaction
 from pipeline.detect.hangs.early_end import EarlyEnd
@@ -103,6 +106,21 @@ def test_a_hang_that_is_doubted_after_its_detector_says_what_settles_it():
     doubted, _ = weigh_findings(make_facts(), [found, ASSUMED_MISSING])
     assert list_steps(doubted) == ["settle"]
     assert Assumption.COPY_FOLLOWED_MARKER.value.how_to_settle in str(doubted.advice)
+
+
+@cases(
+    "changes, has_abort",
+    {
+        "the hang is proven": ({}, True),
+        "its check settles the last epoch": (STUCK, True),
+        "its owner may still be active": (LOST_COMMIT | EXPIRED, False),
+    },
+)
+def test_the_screen_of_blocked_has_the_steps_of_the_finding(changes, has_abort):
+    screen = Console(file=StringIO(), width=200)
+    print_remedies(screen, [make_hang(**changes)], None)
+    assert (" abort --topic" in screen.file.getvalue()) == has_abort
+    assert ("abort" in list_steps(describe_hang(changes))) == has_abort
 
 
 def test_notes_stay():
