@@ -159,7 +159,7 @@ def decide_findings(
         detector = detectors[finding.code]
         finding_class = detector.get_class(finding.label)
         signs = copy.read(finding, finding_class) if copy else None
-        if finding.finding_id:  # A detector repeats it, with the assumptions of an earlier run.
+        if finding.finding_id:  # It rests on an earlier run, which has checked its premises.
             decided[index] = replace(
                 finding, certainty=_apply_ceilings(finding.certainty, signs or ())
             )

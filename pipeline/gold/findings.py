@@ -69,7 +69,7 @@ def weigh_findings(facts: Facts | None, findings: list[Finding]) -> list[Finding
 def complete_findings(
     facts: Facts, findings: list[Finding], previous: Iterable[Finding] = ()
 ) -> list[Finding]:
-    """Takes weighed findings. Returns them with ids, evidence and known causes, and each fault only once.
+    """Takes what detectors have found. Returns it with ids, evidence and known causes, and each fault only once.
 
     A fault is found several times if the input has several copies of a cluster. An incremental audit does not read
     old batches again, so it takes their evidence from the `previous` findings.

@@ -174,8 +174,9 @@ class Comparison:
             if reason := reasons.get(proof.finding_id) or self._find_end(proof, repaired_ids):
                 self._end(proof, reason)
         if torn:
-            torn = finding_rows.weigh_findings(self._facts, torn)
-            self._add(finding_rows.complete_findings(self._facts, torn))
+            # They get their ids first, because they rest on the earlier proof of their hang.
+            torn = finding_rows.complete_findings(self._facts, torn)
+            self._add(finding_rows.weigh_findings(self._facts, torn))
 
     def _end_missing_markers(self) -> None:
         """A lost marker never arrives, so each full read finds it again. It still ends with the hang that it caused."""
