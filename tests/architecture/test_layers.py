@@ -160,6 +160,13 @@ def test_a_detector_of_the_core_loads_no_other(code: str) -> None:
     assert detectors & set(loaded.split()) == {f"pipeline.detect.{code}"}
 
 
+def test_certainty_is_decided_without_naming_a_detector() -> None:
+    imported = {name for file in _modules("pipeline/certainty") for name in _imports(file)}
+    assert (
+        imported & {"pipeline.detect", *(module.__name__ for module in MODULES.values())} == set()
+    )
+
+
 def test_the_map_names_every_package() -> None:
     text = (ROOT / "pipeline/README.md").read_text(encoding="utf-8")
     packages = {file.parent.name for file in (ROOT / "pipeline").glob("*/__init__.py")}
