@@ -89,6 +89,11 @@ def list_steps(finding):
             ["other", "check", "abort"],
             ["other", "settle"],
         ),
+        "the class lost_commit, without an owner": (
+            LOST_COMMIT | EXPIRED,
+            ["save", "check", "abort", "other"],
+            ["save", "settle"],
+        ),
         "the class lost_commit": (LOST_COMMIT, ["save", "commit"], ["save", "commit"]),
     },
 )
@@ -113,7 +118,8 @@ def test_a_hang_that_is_doubted_after_its_detector_says_what_settles_it():
     {
         "the hang is proven": ({}, True),
         "its check settles the last epoch": (STUCK, True),
-        "its owner may still be active": (LOST_COMMIT | EXPIRED, False),
+        "its check shows that a lost commit has no owner": (LOST_COMMIT | EXPIRED, True),
+        "its owner may still end it": (LOST_COMMIT | UNKNOWN, False),
     },
 )
 def test_the_screen_of_blocked_has_the_steps_of_the_finding(changes, has_abort):

@@ -14,9 +14,13 @@ _HARMLESS = re.compile(
     r"|kafka-[a-z-]+\.sh .* (--)?describe |.* (blocked|show|explain) "
 )
 """These read, or change a setting that can be changed back. Any other command counts as irreversible."""
-_CHECK = re.compile(r"kafka-[a-z-]+\.sh .* (--)?describe ")
+_CHECK = re.compile(r"kafka-[a-z-]+\.sh .* (--)?describe |.* blocked ")
 _SETTLED_BY_CHECK = {
     "hanging_transaction/last_epoch": {
+        Assumption.TRANSACTION_HANGS,
+        Assumption.OUTCOME_AS_ELSEWHERE,
+    },
+    "hanging_transaction/lost_commit": {
         Assumption.TRANSACTION_HANGS,
         Assumption.OUTCOME_AS_ELSEWHERE,
     },

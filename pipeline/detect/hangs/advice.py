@@ -17,7 +17,8 @@ Every abort comes after its cost, and after a check on the running cluster (`_ch
 hide committed records. But no commit can end them any more, and Kafka's tool writes only ABORT markers.
 
 This is the advice for a proven hang. If the hang turns out to be unproven, `pipeline/certainty/advice.py` takes out the
-abort and the choice of row 8. Only a hang at the last producer epoch keeps its abort, because its check settles it.
+abort and the choice of row 8. The abort stays only if the check settles the doubt: at the last producer epoch, and
+for a lost commit whose producer id has no owner any more.
 
 The two questions are the columns `outcome_basis` and `can_commit` of `silver.partition_txn`:
 
@@ -545,8 +546,10 @@ class Hang:
                 f"Brokers older than 3.0 do not support this check. With such brokers, {wait} instead. Go to the "
                 "next step only if the last stable offset has not moved."
             )
-        # It guards against a transaction that has begun since. It does not show that the records hang.
-        return Step(opening, command, tuple(cases), stage=Stage.CHECK, settles=())
+        # No coordinator ends the records of a producer id without an owner. While it has one, the check only guards
+        # against a transaction that has begun since.
+        settles = () if txn.can_commit else (Assumption.TRANSACTION_HANGS,)
+        return Step(opening, command, tuple(cases), stage=Stage.CHECK, settles=settles)
 
 
 def _describe_restart(commit: CommittedOffset) -> str:
