@@ -147,7 +147,7 @@ def test_only_coverage_reads_the_log_start_that_a_checkpoint_lists() -> None:
 
 def test_no_rule_sets_the_certainty_of_a_finding() -> None:
     """It lists its assumptions instead, so that the reader learns why the finding is not proven."""
-    folders = ("detect", "applications", "registry", "answers")
+    folders = ("detect", "applications", "registry", "answers", "gold", "transforms")
     assert _find_users(r'\bcertainty=(?!"")', *(f"pipeline/{name}" for name in folders)) == set()
 
 
@@ -158,6 +158,13 @@ def test_a_detector_of_the_core_loads_no_other(code: str) -> None:
     loaded = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
     detectors = {module.__name__ for module in MODULES.values()}
     assert detectors & set(loaded.split()) == {f"pipeline.detect.{code}"}
+
+
+def test_certainty_is_decided_without_naming_a_detector() -> None:
+    imported = {name for file in _modules("pipeline/certainty") for name in _imports(file)}
+    assert (
+        imported & {"pipeline.detect", *(module.__name__ for module in MODULES.values())} == set()
+    )
 
 
 def test_the_map_names_every_package() -> None:
