@@ -15,6 +15,7 @@ from pipeline.ingest.entry import (
     build_entry_batch,
     build_unreadable_row,
     list_details,
+    to_entry_batch,
 )
 from pipeline.ingest.record_rows import build_matching_rows
 from pipeline.ingest.segment_stats import SegmentStats
@@ -56,12 +57,12 @@ def read_export_rows(task: Task) -> Iterator[Entries]:
         yield list_details(task, "unreadable", rows)
 
 
-def decode_records(topic: str, records: pa.Table) -> tuple[list[Entries], list[Damage]]:
+def decode_records(topic: str, records: pa.Table) -> tuple[list[pa.RecordBatch], list[Damage]]:
     """Decodes rows with `key`, `value`, `offset` and `timestamp`, in any order. A `position` is the number of a row."""
     task = Task("", topic, "log", base_offset=0, replica_id=0, segment_id=0, topic=topic, size=0)
     damages: list[Damage] = []
-    rows = list(_build_rows(task, _convert_payloads(records), SegmentStats(topic, 0), damages))
-    return rows, damages
+    entries = _build_rows(task, _convert_payloads(records), SegmentStats(topic, 0), damages)
+    return list(map(to_entry_batch, entries)), damages
 
 
 def _build_rows(

@@ -6,7 +6,6 @@ that reports a missing record uses the tuples of this module.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import NamedTuple
 
 import numpy as np
@@ -233,7 +232,7 @@ class Coverage(NamedTuple):
         everything: copy -> all coordinator partitions together.
     """
 
-    partitions: Mapping[tuple[int, str, int], PartitionCoverage]
+    partitions: dict[tuple[int, str, int], PartitionCoverage]
     coordinators: dict[tuple[int, int], CoordinatorCoverage]
     everything: dict[int, CoordinatorCoverage]
     tolerances: Tolerances

@@ -9,7 +9,7 @@ Its batches, the owners of its producer ids and the transactions that list it me
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import pyarrow as pa
 from pyspark.sql import DataFrame
@@ -17,7 +17,7 @@ from pyspark.sql import functions as F
 
 from pipeline.replay.columns import Mask
 from pipeline.replay.combined import find_rows
-from pipeline.replay.log_coverage import NOT_COPIED, Coverage
+from pipeline.replay.log_coverage import NOT_COPIED, Coverage, PartitionCoverage
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import INPUT, PartitionTransactionBuilder
 from pipeline.silver.array_rows import (
@@ -78,7 +78,9 @@ class Partitions(NamedTuple):
         """Returns the same for the closure of a replay, whose tasks each need only a few partitions."""
         replica_ids = {key: replica_id for replica_id, key in self.keys.items()}
         logs = pack_by_replica(self.coverage.partitions, lambda key: replica_ids.get(key, 0))
-        return Partitions(pack_by_replica(self.keys, int), self.coverage._replace(partitions=logs))
+        # Only the driver changes the coverage, and it has done that by now.
+        coverage = self.coverage._replace(partitions=cast(dict[Key, PartitionCoverage], logs))
+        return Partitions(pack_by_replica(self.keys, int), coverage)
 
     def list_restored_producers(self) -> list[tuple[int, int]]:
         """Returns as `PRODUCERS` those that have an open transaction in a snapshot, and perhaps no batch."""
