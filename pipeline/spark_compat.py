@@ -6,6 +6,7 @@ anything is installed, so PySpark is imported only inside the functions.
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -17,7 +18,7 @@ from pipeline.model.errors import UnsupportedEnvironment
 if TYPE_CHECKING:
     import pyarrow as pa
     from pyspark.sql import DataFrame, SparkSession
-    from pyspark.sql.types import DataType
+    from pyspark.sql.types import DataType, StructType
 
 Result = TypeVar("Result")
 Release = tuple[int, ...]
@@ -177,3 +178,12 @@ def prepare_for_joins(rows: DataFrame) -> DataFrame:
     if read_release() < (4, 0):
         rows = rows.toDF(*rows.columns).coalesce(_MAX_CHECKPOINT_PARTITIONS)
     return rows
+
+
+def convert_schema(schema: StructType) -> pa.Schema:
+    """Returns the Arrow schema of some columns, with timestamps in UTC. Only newer releases ask for the zone."""
+    from pyspark.sql.pandas.types import to_arrow_schema
+
+    if "timezone" in inspect.signature(to_arrow_schema).parameters:
+        return to_arrow_schema(schema, timezone="UTC")
+    return to_arrow_schema(schema)

@@ -370,15 +370,22 @@ def split_groups(
     The slices of a key are gone once the next key is taken. Null is a value like any other.
     """
 
-    def cut(batch: pa.RecordBatch) -> Iterator[tuple[tuple[Any, ...], pa.RecordBatch]]:
-        is_new = reduce(pc.or_, (_flag_changes(batch[name]) for name in key))
-        starts = [0, *(pc.indices_nonzero(is_new).to_numpy() + 1).tolist()]
-        keys = zip(*batch.select(key).take(starts).to_pydict().values())
-        for values, (start, end) in zip(keys, pairwise([*starts, len(batch)])):
-            yield values, batch.slice(start, end - start)
+    def cut() -> Iterator[tuple[tuple[int, tuple[Any, ...]], pa.RecordBatch]]:
+        # Arrow decides where a group ends. Python takes two times for equal if the clocks were put back between them.
+        group_number, last_key = 0, None
+        for batch in filter(len, batches):
+            columns = batch.select(key)
+            if last_key is not None and last_key.equals(columns.slice(0, 1)):
+                group_number -= 1
+            last_key = columns.slice(len(batch) - 1)
+            is_new = reduce(pc.or_, map(_flag_changes, columns.columns))
+            starts = [0, *(pc.indices_nonzero(is_new).to_numpy() + 1).tolist()]
+            keys = zip(*columns.take(starts).to_pydict().values())
+            for values, (start, end) in zip(keys, pairwise([*starts, len(batch)])):
+                group_number += 1
+                yield (group_number, values), batch.slice(start, end - start)
 
-    slices = (part for batch in batches if len(batch) for part in cut(batch))
-    for values, parts in groupby(slices, itemgetter(0)):
+    for (_, values), parts in groupby(cut(), itemgetter(0)):
         yield values, map(itemgetter(1), parts)
 
 

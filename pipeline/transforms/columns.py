@@ -227,7 +227,7 @@ OFFSET_COMMITS = Layout(
         Field(
             "commit_time",
             "timestamp",
-            "When the coordinator received the request.",
+            "When the coordinator received the request. With version 1 of OffsetCommit, the client can set this time.",
             "commit_timestamp_ms",
             TIME,
         ),

@@ -13,7 +13,7 @@ from pipeline.replay.coordinator.transaction_state import COMPLETE, IN_PROGRESS
 from pipeline.replay.log_coverage import CoordinatorLog
 from pipeline.silver.coordinators.coordinator_rows import CoordinatorReplay
 from pipeline.transforms.columns import TRANSACTION_STATE
-from pipeline.transforms.groups import Pieces, keep_table, map_groups_with_state, run_replay
+from pipeline.transforms.groups import Pieces, keep_table, replay_groups, run_replay
 from pipeline.transforms.log_order import add_unbroken_from, keep_one_replica
 from pipeline.transforms.result_columns import COORDINATOR_HISTORY, TRANSACTIONS
 from schemas import silver
@@ -82,4 +82,5 @@ def replay_coordinators(transaction_state: DataFrame, table: Table) -> DataFrame
         return keep_table(run_replay(CoordinatorReplay(log), chain([first], pieces)), table)
 
     key = ["copy", "coordinator_partition"]
-    return map_groups_with_state(records, key, "base_offset", replay, table.ddl())
+    # The window above needs the same distribution, so this causes no further shuffle.
+    return replay_groups(records.repartition(*key), key, "base_offset", replay, table.ddl())

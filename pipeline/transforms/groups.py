@@ -6,13 +6,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 import pyarrow as pa
+from pyspark.errors import PySparkTypeError
 from pyspark.sql import Column, DataFrame
-from pyspark.sql.pandas.types import to_arrow_schema
-from pyspark.sql.types import AtomicType, FractionalType, StructType
+from pyspark.sql import functions as F
+from pyspark.sql.types import DayTimeIntervalType, IntegralType, StructType
 
 from pipeline.model.errors import UsageError
 from pipeline.silver.array_rows import build_batches
 from pipeline.silver.stateful import LogReplay, replay_steps, split_groups
+from pipeline.spark_compat import convert_schema
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.parquet import TableRows
 from pipeline.transforms.layout import check_frame
@@ -20,6 +22,18 @@ from schemas.table import Table
 
 Pieces = Iterator[pa.RecordBatch]
 Replay = Callable[[tuple[Any, ...], Pieces], Iterable[pa.RecordBatch | pa.Table]]
+_OTHER_KEY_TYPES = (
+    "string",
+    "binary",
+    "boolean",
+    "date",
+    "time",
+    "timestamp",
+    "timestamp_ntz",
+    "char",
+    "varchar",
+)
+_BYTEWISE = "UTF8_BINARY"
 
 
 def map_groups_with_state(
@@ -34,6 +48,9 @@ def map_groups_with_state(
     This is `flatMapGroupsWithState` for a batch job, which PySpark has only for streams. A group arrives in pieces, so
     it need not fit into memory. The state is whatever `replay` keeps between two pieces.
 
+    Timestamps arrive in the session's time zone, or in UTC if Python does not know its name, such as GMT+2. If `replay`
+    yields a time without a zone for a column of the type timestamp, it counts as UTC.
+
     Args:
         rows: Any DataFrame.
         key: The columns that identify a group. Null is a value like any other.
@@ -43,22 +60,67 @@ def map_groups_with_state(
         schema: The columns of the result, as DDL or as a `StructType`.
 
     Raises:
-        UsageError: A column of the key is missing, or has a type that cannot be a key.
+        UsageError: A column of the key is missing, or has a type that cannot be a key. Or Arrow cannot carry a type
+            of `schema`.
     """
     check_frame(rows, "rows")
     names = [key] if isinstance(key, str) else list(key)
     _check_key(rows, names)
-    result = to_arrow_schema(rows.mapInArrow(_pass_on, schema).schema)
+    # After a join on the key, Spark drops a repartition by that key as needless. If the join then becomes a broadcast,
+    # a group stays in several tasks. No earlier step has distributed the rows by this hash.
+    place = F.xxhash64(F.lit("map_groups_with_state"), *map(_quote, names))
+    return replay_groups(rows.repartition(place), names, order, replay, schema)
 
-    def replay_groups(batches: Pieces) -> Pieces:
-        for values, pieces in split_groups(batches, names):
+
+def replay_groups(
+    rows: DataFrame,
+    key: Sequence[str],
+    order: str | Column | Sequence[str | Column],
+    replay: Replay,
+    schema: str | StructType,
+) -> DataFrame:
+    """Does what `map_groups_with_state` does, for rows whose groups are each in one task, as after a window."""
+    try:
+        result = convert_schema(rows.mapInArrow(_pass_on, schema).schema)
+    except (NotImplementedError, PySparkTypeError) as error:
+        raise UsageError(f"schema has a type that a replay cannot return: {error}") from None
+
+    def replay_each(batches: Pieces) -> Pieces:
+        for values, pieces in split_groups(map(_use_known_zones, batches), key):
             yield from conform_outputs(replay(values, pieces), result)
 
-    keys = [f"`{name.replace('`', '``')}`" for name in names]
     # mypy does not know that the only sequences which callers pass are lists and tuples.
     order = order if isinstance(order, list | tuple) else [order]  # type: ignore[list-item]
-    in_order = rows.repartition(*keys).sortWithinPartitions(*keys, *order)
-    return in_order.mapInArrow(replay_groups, schema)
+    return rows.sortWithinPartitions(*map(_quote, key), *order).mapInArrow(replay_each, schema)
+
+
+def _quote(name: str) -> str:
+    return f"`{name.replace('`', '``')}`"
+
+
+def _use_known_zones(batch: pa.RecordBatch) -> pa.RecordBatch:
+    """Returns the same rows, with UTC instead of a time zone that only Java knows."""
+    schema = pa.schema(map(_replace_unknown_zone, batch.schema))
+    if schema == batch.schema:
+        return batch
+    columns = [column.cast(field.type) for column, field in zip(batch.columns, schema)]
+    return pa.RecordBatch.from_arrays(columns, schema=schema)
+
+
+def _replace_unknown_zone(field: pa.Field) -> pa.Field:
+    kind = field.type
+    if pa.types.is_struct(kind):
+        kind = pa.struct(map(_replace_unknown_zone, kind))
+    elif pa.types.is_map(kind):
+        kind = pa.map_(*map(_replace_unknown_zone, (kind.key_field, kind.item_field)))
+    elif pa.types.is_list(kind):
+        kind = pa.list_(_replace_unknown_zone(kind.value_field))
+    elif pa.types.is_timestamp(kind):
+        try:
+            pa.scalar(0, kind).as_py()
+        except (KeyError, ValueError):
+            kind = pa.timestamp(kind.unit, "UTC")
+    return field.with_type(kind)
 
 
 def _check_key(rows: DataFrame, names: Sequence[str]) -> None:
@@ -68,7 +130,14 @@ def _check_key(rows: DataFrame, names: Sequence[str]) -> None:
         if name not in rows.columns:
             raise UsageError(f"the DataFrame has no column {name!r}, which is part of the key.")
         kind = rows.schema[name].dataType
-        if not isinstance(kind, AtomicType) or isinstance(kind, FractionalType):
+        # Spark sorts by the collation, but Arrow would compare the bytes.
+        if (collation := getattr(kind, "collation", _BYTEWISE)) != _BYTEWISE:
+            raise UsageError(
+                f"the column {name!r} has the collation {collation}, so it cannot be part of the key. "
+                f"Give it the collation {_BYTEWISE}. To ignore the case, apply lower() first."
+            )
+        is_whole_number = isinstance(kind, IntegralType | DayTimeIntervalType)
+        if not is_whole_number and kind.typeName() not in _OTHER_KEY_TYPES:
             raise UsageError(
                 f"the column {name!r} is {kind.simpleString()}, which cannot be part of the key. "
                 "Use strings, whole numbers, booleans, dates or timestamps."
