@@ -24,6 +24,7 @@ from jobs import run as audit_job
 from jobs import self_check
 from jobs import show as show_job
 from jobs import sql as sql_job
+from kafka_transaction_audit.audited_logs import AuditedLogs
 from kafka_transaction_audit.frames import name_frames
 from kafka_transaction_audit.results import (
     Answer,
@@ -85,7 +86,7 @@ _ADDRESSES = re.compile(r"(\w+://)?[^/]+:\d+(,.*)?")
 _HOLDS_CANDIDATES = "holds candidates, most of which may not be affected"
 
 
-class Run:
+class Run(AuditedLogs):
     """A completed audit. Its findings, its answers and its small tables need no Spark.
 
     Attributes:
@@ -258,20 +259,22 @@ class Run:
                 a picture. Without one, the result shows the coordinators, or else the busiest partition.
 
         Raises:
-            UsageError: The finding names no producer, transactional id, partition or group that the logs have.
+            UsageError: The finding names no offset of a partition, and no producer, transactional id, partition or
+                group that the logs have.
         """
         from kafka_transaction_audit import pictures
         from kafka_transaction_audit.pictures.drawer import draw_first
         from kafka_transaction_audit.pictures.style import require_plotly
 
         require_plotly()
-        findings = self._add_group_ranges(self._read_all_findings())
+        findings = self._read_drawn_findings()
         if finding_id is None:
             problems = find_problems(self.summary, self._stored.read_findings())
             wanted = [problem.first for problem in problems[:_MAX_TRIED_PROBLEMS]]
         else:
             wanted = [self._get_finding(finding_id)]
-        if (figure := draw_first(self.logs, findings, self._add_group_ranges(wanted))) is not None:
+        wanted = load_ranges(self._stored.tables, wanted) if wanted else []
+        if (figure := draw_first(self.logs, findings, wanted)) is not None:
             return figure
         if finding_id is not None:
             raise UsageError(
@@ -300,8 +303,9 @@ class Run:
         self._check_is_stored()
         return self._stored.read_results()[1]
 
-    def _add_group_ranges(self, findings: list[Finding]) -> list[Finding]:
-        """Returns the same findings. Those about a group get their ranges, which its picture shows."""
+    def _read_drawn_findings(self) -> list[Finding]:
+        """See `AuditedLogs`."""
+        findings = self._read_all_findings()
         of_groups = [finding for finding in findings if finding.group_id is not None]
         loaded = load_ranges(self._stored.tables, of_groups) if of_groups else []
         by_id = {finding.finding_id: finding for finding in loaded}

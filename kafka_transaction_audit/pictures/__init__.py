@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
+from kafka_transaction_audit.audited_logs import AuditedLogs
 from kafka_transaction_audit.pictures import style
 from kafka_transaction_audit.pictures.drawer import Drawer
 from kafka_transaction_audit.pictures.marks import mark_findings
 from kafka_transaction_audit.pictures.rows import Mark
-from kafka_transaction_audit.runs import Run
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise
 from pipeline.transforms.logs import Logs
@@ -41,7 +41,7 @@ def __dir__() -> list[str]:
 
 
 def draw_producer(
-    source: Run | Logs,
+    source: AuditedLogs | Logs,
     producer_id: int | None,
     *,
     topic: str | None = None,
@@ -59,7 +59,7 @@ def draw_producer(
 
 
 def draw_transactional_id(
-    source: Run | Logs,
+    source: AuditedLogs | Logs,
     transactional_id: str | None,
     *,
     at: datetime | str | None = None,
@@ -78,7 +78,7 @@ def draw_transactional_id(
 
 
 def draw_coordinator(
-    source: Run | Logs, transactional_id: str | None = None, *, copy: int | None = None
+    source: AuditedLogs | Logs, transactional_id: str | None = None, *, copy: int | None = None
 ) -> Figure:
     """Draws the coordinator's states and transitions with their counts and times, for all ids or for one."""
     name = None if transactional_id is None else str(transactional_id)
@@ -86,7 +86,7 @@ def draw_coordinator(
 
 
 def draw_partition(
-    source: Run | Logs,
+    source: AuditedLogs | Logs,
     topic: str | None,
     partition: int | None,
     *,
@@ -110,7 +110,11 @@ def draw_partition(
 
 
 def draw_group(
-    source: Run | Logs, group_id: str | None, *, offset: int | None = None, copy: int | None = None
+    source: AuditedLogs | Logs,
+    group_id: str | None,
+    *,
+    offset: int | None = None,
+    copy: int | None = None,
 ) -> Figure:
     """Draws a group's committed and pending offsets, its rebalances, and the windows of KAFKA-17507.
 
@@ -127,11 +131,10 @@ def draw_group(
     return _open(source, copy, focus).draw_group(str(group_id))
 
 
-def _open(source: Run | Logs, copy: int | None, focus: Mark | None = None) -> Drawer:
+def _open(source: AuditedLogs | Logs, copy: int | None, focus: Mark | None = None) -> Drawer:
     style.require_plotly()
-    if isinstance(source, Run):
-        findings = source._add_group_ranges(source._read_all_findings())
-        return Drawer(source.logs, mark_findings(findings), focus, copy)
+    if isinstance(source, AuditedLogs):
+        return Drawer(source.logs, mark_findings(source._read_drawn_findings()), focus, copy)
     if isinstance(source, Logs):
         return Drawer(source, None, focus, copy)
     raise UsageError(

@@ -7,7 +7,8 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from kafka_transaction_audit.pictures import style
-from kafka_transaction_audit.pictures.rows import CoordinatorRows, Row
+from kafka_transaction_audit.pictures.label_places import place_labels
+from kafka_transaction_audit.pictures.rows import CoordinatorRows, Mark, Row
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count
 
@@ -72,7 +73,8 @@ def draw(rows: CoordinatorRows) -> Figure:
     right = max(_PLACES[name][0] for name in counts)
     figure.update_xaxes(visible=False, range=[-1, right + 1.2])
     figure.update_yaxes(visible=False, range=[-3.3, 3.3])
-    return figure.update_layout(margin={"l": 10, "b": 10}, height=figure.layout.height - 94)
+    figure.update_layout(margin={"l": 10, "b": 10}, height=figure.layout.height - 94)
+    return place_labels(figure)
 
 
 def _name_state(state: str | None, if_none: str) -> str:
@@ -133,12 +135,13 @@ def _draw_arrow(figure: Figure, points: list[Point], rows: list[Row]) -> None:
             "line_width": 0,
         },
     )
+    # The middle of an illegal arrow can be where a legal one in the other direction has its words.
+    x, y = points[len(points) // (5 if is_illegal else 2)]
     label = f"{count:,} × {_format_duration(rows[0]['median_ms'])}"
     if is_illegal:
-        label = f"{count:,} illegal: {', '.join(row['violation'] for row in rows)}".replace(
-            "_", " "
-        )
-    x, y = points[len(points) // 2]
+        violations = ", ".join(row["violation"].replace("_", " ") for row in rows)
+        style.add_ring(figure, x, y, [Mark(f"{count:,} illegal: {violations}")])
+        label = ""
     slope = (points[-1][1] - points[0][1]) / (points[-1][0] - points[0][0] or 1)
     side = "bottom" if y < 0 else "top"
     if abs(slope) > 0.4:  # The words go beside a steep arrow.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -21,7 +20,12 @@ from kafka_transaction_audit.pictures import (
     transactional_id,
 )
 from kafka_transaction_audit.pictures.copies import OneCopy, keep_copy
-from kafka_transaction_audit.pictures.marks import find_marks, mark_finding, mark_findings
+from kafka_transaction_audit.pictures.marks import (
+    find_marks,
+    mark_finding,
+    mark_findings,
+    mark_records,
+)
 from kafka_transaction_audit.pictures.rows import Mark, NothingToDraw
 from kafka_transaction_audit.pictures.thinning import MAX_MARKS, compute_once, match_partition
 from pipeline.detect import duplicate_batch, hanging_transaction, lso_pinned, sequence_gap
@@ -124,7 +128,10 @@ class Drawer(NamedTuple):
         """Returns the first marks of a subject, beginning with the focus, and the notes of its picture so far."""
         marks = [self.focus] if self.focus else []
         if self.known_marks is not None:
-            marks += filter(is_own, self.known_marks)
+            drawn = {mark.finding_id for mark in marks} - {None}
+            marks += [
+                mark for mark in self.known_marks if is_own(mark) and mark.finding_id not in drawn
+            ]
         elif history is not None:
             marks += find_marks(logs, history)
         marks = list(dict.fromkeys(marks))
@@ -138,12 +145,24 @@ def _compute_history(batches: DataFrame) -> DataFrame:
 
 
 def draw_first(logs: Logs, findings: Sequence[Finding], wanted: Sequence[Finding]) -> Figure | None:
-    """Takes all findings of a run, and draws the first wanted one whose subject the logs have."""
+    """Takes all findings of a run, and draws the first wanted one whose subject the logs have.
+
+    The result is the first of its pictures that marks it. If none does, it is the first that can be drawn.
+    """
     marks = mark_findings(findings)
     for finding in wanted:
+        unmarked = []
         for draw in _list_pictures(Drawer(logs, marks, mark_finding(finding)), finding):
-            with suppress(NothingToDraw):
-                return draw()
+            try:
+                figure = draw()
+            except NothingToDraw:
+                continue
+            has_place = finding.first_offset is not None or mark_records(finding) is not None
+            if not has_place or style.is_marked(figure, finding.finding_id):
+                return figure
+            unmarked.append(figure)
+        if unmarked:
+            return unmarked[0]
     return None
 
 
@@ -160,5 +179,8 @@ def _list_pictures(drawer: Drawer, finding: Finding) -> Iterator[Callable[[], Fi
         yield partial(drawer.draw_transactional_id, finding.transactional_id)
     if producer_id is not None and has_partition and finding.code != hanging_transaction.CODE:
         yield partial(drawer.draw_producer, producer_id)
-    if topic is not None and number is not None and has_partition:
+    if (mark := mark_records(finding)) and mark.topic is not None and mark.partition is not None:
+        yield partial(drawer._replace(focus=mark).draw_partition, mark.topic, mark.partition)
+        yield partial(partition.draw_place, mark)
+    elif topic is not None and number is not None and has_partition:
         yield partial(drawer.draw_partition, topic, number)

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kafka_transaction_audit.pictures import style
+from kafka_transaction_audit.pictures.label_places import hide_crowded_captions, place_labels
 from kafka_transaction_audit.pictures.rows import GroupRows, Mark, Row
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count
@@ -55,12 +56,11 @@ def draw(rows: GroupRows) -> Figure:
         figure.update_xaxes(range=x_range, row=panel)
     for commit, marks in rings:
         panel = names.index(style.name_partition(commit)) + 1
-        style.add_ring(
-            figure, commit["offset"], commit["committed_offset"], marks, panel, rise=48, shift=-70
-        )
+        style.add_ring(figure, commit["offset"], commit["committed_offset"], marks, panel)
     x_title = f"offset in {OFFSETS_TOPIC}-{commits[0]['offsets_partition']}"
     style.set_whole_ticks(figure.get_subplot(len(names), 1).xaxis, x_range, x_title)
-    return figure
+    hide_crowded_captions(figure)
+    return place_labels(figure)
 
 
 def _get_effect_offset(row: Row) -> int:
@@ -203,6 +203,7 @@ def _draw_ranges(figure: Figure, panel: int, partition_name: str, marks: Sequenc
             annotation={
                 "text": f"{effect}: {'' if span.is_exact else 'within '}{offsets}",
                 "font_color": style.FAULT,
+                "name": mark.finding_id,
             },
             annotation_position="top left",
         )

@@ -9,13 +9,14 @@ from pyspark.sql import functions as F
 
 from kafka_transaction_audit import transforms
 from kafka_transaction_audit.pictures.copies import OneCopy
+from kafka_transaction_audit.pictures.label_texts import format_label
 from kafka_transaction_audit.pictures.rows import Mark
+from kafka_transaction_audit.pictures.style import format_span
 from kafka_transaction_audit.pictures.thinning import MAX_MARKS, PARTITION, compute_once
 from pipeline.detect import (
     duplicate_batch,
     hanging_transaction,
     lso_pinned,
-    served_offset,
     zombie_write,
 )
 from pipeline.model.finding import INFO, PROVEN, Finding
@@ -23,12 +24,6 @@ from pipeline.registry.detectors import get_offset_topic
 from pipeline.report.examples import sort_findings
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import CURRENT
-
-_LABELS = {
-    (served_offset.CODE, served_offset.AHEAD.name): "the broker serves more than this offset",
-    (served_offset.CODE, served_offset.BEHIND.name): "the broker serves less than this offset",
-}
-"""These findings point at the correct commit. With the name of their class, it would look like the wrong one."""
 
 
 def mark_finding(finding: Finding) -> Mark:
@@ -38,7 +33,7 @@ def mark_finding(finding: Finding) -> Mark:
         commits = (place for place in finding.evidence if f"{OFFSETS_TOPIC}-" in (place.file or ""))
         offset_topic, offset = OFFSETS_TOPIC, next((place.offset for place in commits), None)
     return Mark(
-        label=_format_label(finding.code, finding.label, finding.certainty == PROVEN),
+        label=format_label(finding.code, finding.label, finding.certainty == PROVEN),
         offset_topic=offset_topic,
         offset=offset,
         topic=finding.topic,
@@ -52,6 +47,29 @@ def mark_finding(finding: Finding) -> Mark:
         title=finding.title,
         is_proven=finding.certainty == PROVEN,
         ranges=tuple(span for span in finding.ranges[:MAX_MARKS] if span.kind is None),
+        is_only_in_snapshot=finding.is_of(hanging_transaction.SNAPSHOT_ONLY),
+        finding_id=finding.finding_id,
+    )
+
+
+def mark_records(finding: Finding) -> Mark | None:
+    """Returns a mark at the first place of a finding in a partition, or None if it names none.
+
+    That is its own offset, or else the start of its first range.
+    """
+    mark = mark_finding(finding)
+    if mark.is_in_partition and mark.partition is not None:
+        return mark
+    if not finding.ranges:
+        return None
+    span = finding.ranges[0]
+    offsets = format_span(span.first_offset, span.last_offset)
+    return mark._replace(
+        label=f"{mark.label}: {'' if span.is_exact else 'within '}{offsets}",
+        offset_topic=span.topic,
+        offset=span.first_offset,
+        topic=span.topic,
+        partition=span.partition,
     )
 
 
@@ -88,7 +106,7 @@ def find_marks(logs: OneCopy, history: DataFrame) -> list[Mark]:
         faults[duplicate_batch.CODE] = transforms.duplicates(batches)
     return [
         Mark(
-            label=_format_label(code, row["kind"], row["is_proven"]),
+            label=format_label(code, row["kind"], row["is_proven"]),
             offset_topic=row["topic"],
             offset=row["offset"],
             topic=row["topic"],
@@ -100,8 +118,3 @@ def find_marks(logs: OneCopy, history: DataFrame) -> list[Mark]:
         .orderBy(*PARTITION, "offset")
         .take(MAX_MARKS + 1)
     ]
-
-
-def _format_label(code: str, kind: str, is_proven: bool) -> str:
-    name = code if code.endswith(kind) else f"{code}: {kind}"
-    return _LABELS.get((code, kind), name.replace("_", " ")) + ("" if is_proven else " (unproven)")

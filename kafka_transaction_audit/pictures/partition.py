@@ -8,9 +8,9 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from kafka_transaction_audit.pictures import style
-from kafka_transaction_audit.pictures.rows import PartitionRows, Row
+from kafka_transaction_audit.pictures.label_places import place_labels
+from kafka_transaction_audit.pictures.rows import Mark, PartitionRows, Row
 from pipeline.model.grouping import group_rows
-from pipeline.model.text import format_count
 
 if TYPE_CHECKING:
     from plotly.graph_objects import Figure
@@ -25,13 +25,18 @@ _NOTE = (
 def draw(rows: PartitionRows) -> Figure:
     """Returns the picture. It opens around the first mark, and up to the end if that still blocks consumers."""
     batches = rows.batches
+    log = rows.topic, rows.partition
+    marks = [
+        mark for mark in rows.marks if mark.is_in_partition and (mark.topic, mark.partition) == log
+    ]
     title = f"Partition {rows.topic}-{rows.partition}"
     known_ms = [row["placed_ms"] for row in batches if row["placed_ms"] is not None]
     if not known_ms:
         return style.draw_nothing(f"{title} has no batch with a time")
-    figure = style.make_figure(title, [*rows.notes, _NOTE], 360)
+    notes = [*rows.notes, *_describe_absence(batches, marks), *_describe_lag(batches[-1]), _NOTE]
+    figure = style.make_figure(title, notes, 360)
     times_ms = [row["placed_ms"] or known_ms[0] for row in batches]
-    first, last = _choose_opening(rows)
+    first, last = _choose_opening(batches, marks)
     margin_ms = max((times_ms[last] - times_ms[first]) * 0.12, 2)
     times = [_to_time(time_ms) for time_ms in (*times_ms, times_ms[-1] + margin_ms)]
     _draw_holders(figure, rows, times)
@@ -43,17 +48,27 @@ def draw(rows: PartitionRows) -> Figure:
         line = {"shape": "hv", "color": colour, "width": width}
         style.add_trace(figure, name, x=times, y=offsets, mode="lines", line=line)
     _draw_batches(figure, batches, times)
-    for time, batch in zip(times, batches):
-        if own := [mark for mark in rows.marks if mark.is_at_batch(batch)]:
-            style.add_ring(figure, time, batch["last_offset"] + 1, own, rise=-56, shift=70)
-    _label_lag(figure, batches[-1], times[-1])
+    for offset, own in group_rows(marks, _get_offset).items():
+        style.add_ring(figure, times[_find_position(batches, offset)], offset, own)
     shown = [_to_time(times_ms[first] - margin_ms), _to_time(times_ms[last] + margin_ms)]
     figure.update_xaxes(range=shown, title_text="time (UTC)", type="date")
     offsets = [batches[first]["last_stable_offset"], batches[last]["last_offset"] + 1]
+    offsets += [batches[first]["offset"], *map(_get_offset, marks[:1])]
     style.set_whole_ticks(
-        figure.layout.yaxis, style.choose_range(offsets, below=0.15, above=0.1), "offset"
+        figure.layout.yaxis, style.choose_range(offsets, below=0.15, above=0.15), "offset"
     )
-    return figure
+    return place_labels(figure)
+
+
+def draw_place(mark: Mark) -> Figure:
+    """Takes a mark in a partition that has no batch to draw, as after retention, and shows only its offset."""
+    notes = [mark.title, "The logs have no batch of this partition that can be drawn."]
+    figure = style.make_figure(f"Partition {mark.topic}-{mark.partition}", notes, 160)
+    style.add_ring(figure, 0, _get_offset(mark), [mark])
+    figure.update_xaxes(visible=False, range=[-1, 1])
+    shown = style.choose_range([_get_offset(mark)], below=0.3, above=0.3)
+    style.set_whole_ticks(figure.layout.yaxis, shown, "offset")
+    return place_labels(figure)
 
 
 def _to_time(time_ms: float) -> datetime:
@@ -61,16 +76,33 @@ def _to_time(time_ms: float) -> datetime:
     return datetime(1970, 1, 1) + timedelta(milliseconds=time_ms)
 
 
-def _choose_opening(rows: PartitionRows) -> tuple[int, int]:
+def _get_offset(mark: Mark) -> int:
+    return mark.offset or 0
+
+
+def _find_position(batches: Sequence[Row], offset: int) -> int:
+    """Returns the position of the batch with an offset. If there is none, it is the next batch, or else the last."""
+    later = (number for number, batch in enumerate(batches) if batch["last_offset"] >= offset)
+    return next(later, len(batches) - 1)
+
+
+def _describe_absence(batches: Sequence[Row], marks: Sequence[Mark]) -> list[str]:
+    """Returns a note if the picture opens at an offset that is deleted, unreadable or not written yet."""
+    return [
+        f"The picture has no batch with offset {mark.offset:,}. Its ring stands at the time of a neighbouring batch."
+        for mark in marks[:1]
+        if not any(map(mark.is_at_batch, batches))
+    ]
+
+
+def _choose_opening(batches: Sequence[Row], marks: Sequence[Mark]) -> tuple[int, int]:
     """Returns the positions of the first and the last batch that are shown at first."""
-    last = len(rows.batches) - 1
-    for mark in rows.marks:
-        for position, batch in enumerate(rows.batches):
-            if mark.is_at_batch(batch):
-                is_held = rows.batches[-1]["last_stable_offset"] <= batch["offset"]
-                end = last if is_held else min(position + _NEIGHBOURS, last)
-                return max(position - _NEIGHBOURS, 0), end
-    return 0, last
+    last = len(batches) - 1
+    if not marks:
+        return 0, last
+    position = _find_position(batches, _get_offset(marks[0]))
+    is_held = batches[-1]["last_stable_offset"] <= batches[position]["offset"]
+    return max(position - _NEIGHBOURS, 0), last if is_held else min(position + _NEIGHBOURS, last)
 
 
 def _draw_holders(figure: Figure, rows: PartitionRows, times: Sequence[datetime]) -> None:
@@ -107,7 +139,7 @@ def _draw_batches(figure: Figure, batches: Sequence[Row], times: Sequence[dateti
             figure,
             f"{kind} marker" if kind else "batch",
             x=[time for time, _ in items],
-            y=[row["last_offset"] + 1 for _, row in items],
+            y=[row["offset"] for _, row in items],
             mode="markers",
             marker={
                 "symbol": style.MARKER_SYMBOLS.get(kind, "circle"),
@@ -125,17 +157,9 @@ def _draw_batches(figure: Figure, batches: Sequence[Row], times: Sequence[dateti
         )
 
 
-def _label_lag(figure: Figure, last: Row, end: datetime) -> None:
+def _describe_lag(last: Row) -> list[str]:
+    """Takes the last batch, and returns a note if a transaction still holds back the last stable offset."""
     if last["holder"] is None:
-        return
-    lag = last["last_offset"] + 1 - last["last_stable_offset"]
-    figure.add_annotation(
-        x=end,
-        y=last["last_stable_offset"],
-        text=f"still at {last['last_stable_offset']:,}, {format_count(lag, 'offset')} behind the end",
-        showarrow=False,
-        xanchor="right",
-        yanchor="top",
-        yshift=-3,
-        font_color=style.REMARK,
-    )
+        return []
+    stable_offset, end_offset = last["last_stable_offset"], last["last_offset"] + 1
+    return [f"The last stable offset stays at {stable_offset:,}. The log ends at {end_offset:,}."]

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kafka_transaction_audit.pictures import style
+from kafka_transaction_audit.pictures.label_places import hide_crowded_captions, place_labels
 from kafka_transaction_audit.pictures.rows import Mark, ProducerRows, Row
 from pipeline.model.grouping import group_rows
 
@@ -41,7 +42,8 @@ def draw(rows: ProducerRows) -> Figure:
         x_title = "offset" if panel == len(names) else ""
         style.set_whole_ticks(axes.xaxis, style.choose_range(offsets, 0.1, 0.14), x_title)
         style.set_whole_ticks(axes.yaxis, y_range, "sequence")
-    return figure
+    hide_crowded_captions(figure)
+    return place_labels(figure)
 
 
 def _is_data(batch: Row) -> bool:
@@ -161,7 +163,6 @@ def _draw_faults(figure: Figure, panel: int, batches: Sequence[Row], marks: Sequ
     """An irregular batch without a mark is only a remark, because compaction and retention cause such steps too."""
     heights = _find_heights(batches)
     remarks = [row for row in batches if row["is_irregular"]][:_MAX_REMARKS]
-    ring_count = 0
     for batch in batches:
         own = [mark for mark in marks if mark.is_at_batch(batch)]
         if not own and batch in remarks:
@@ -169,8 +170,7 @@ def _draw_faults(figure: Figure, panel: int, batches: Sequence[Row], marks: Sequ
         if not own:
             continue
         x, y = batch["offset"], heights[batch["offset"]]
-        style.add_ring(figure, x, y, own, panel, rise=(-32, 38)[ring_count % 2])
-        ring_count += 1
+        style.add_ring(figure, x, y, own, panel)
         if (original := batch["original_offset"]) in heights:
             # A batch that overlaps its original repeats it from the middle on.
             skipped = y - heights[original] if batch["step"] == "overlap" else 0

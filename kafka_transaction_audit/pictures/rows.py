@@ -26,7 +26,8 @@ class Mark(NamedTuple):
         title: The sentence of its finding.
         is_fault: Otherwise it is only a remark.
         is_consequence: It only says that another fault holds back the last stable offset.
-        ranges: The first ranges of records that a finding about a group affects.
+        ranges: The first ranges of records that its finding affects.
+        is_only_in_snapshot: It is an open transaction whose batches are all deleted.
     """
 
     label: str
@@ -43,6 +44,8 @@ class Mark(NamedTuple):
     title: str = ""
     is_proven: bool = True
     ranges: tuple[AffectedRange, ...] = ()
+    is_only_in_snapshot: bool = False
+    finding_id: str | None = None
 
     @property
     def is_in_partition(self) -> bool:

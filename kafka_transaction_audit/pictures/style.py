@@ -47,8 +47,9 @@ def require_plotly() -> None:
 
 
 def escape(name: object) -> str:
-    """Returns a text that Plotly shows as it is. It would read some HTML, and TeX between dollar signs."""
-    return html.escape(sanitise(str(name)), quote=False).replace("$", "&#36;")
+    """Returns a text that Plotly shows as it is. It would read some HTML, TeX between dollar signs, and `%{name}`."""
+    text = html.escape(sanitise(str(name)), quote=False)
+    return text.replace("$", "&#36;").replace("%", "&#37;")
 
 
 def format_name(name: str, length: int = 40) -> str:
@@ -186,17 +187,8 @@ def join_segments(segments: Iterable[Sequence[tuple[Any, Any]]]) -> dict[str, li
     return {"x": [x for x, _ in points], "y": [y for _, y in points]}
 
 
-def add_ring(
-    figure: Figure,
-    x: Any,
-    y: float,
-    marks: Sequence[Mark],
-    panel: int = 1,
-    *,
-    rise: int = 38,
-    shift: int = 0,
-) -> None:
-    """Draws a ring around a point, with the labels of its marks `rise` pixels above it and `shift` to its right."""
+def add_ring(figure: Figure, x: Any, y: float, marks: Sequence[Mark], panel: int = 1) -> None:
+    """Draws a ring around a point, with the labels of its marks. `place_labels` later finds room for these."""
     colour = FAULT if any(mark.is_fault for mark in marks) else REMARK
     ring = {"symbol": "circle-open", "size": 24, "color": colour, "line_width": 2.5}
     add_trace(figure, None, panel, x=[x], y=[y], mode="markers", marker=ring, cliponaxis=True)
@@ -213,11 +205,17 @@ def add_ring(
         arrowhead=0,
         arrowwidth=1.5,
         standoff=12,
-        ax=shift,
-        ay=-rise,
+        ax=0,
+        ay=-38,
+        name=marks[0].finding_id,
         row=panel,
         col=1,
     )
+
+
+def is_marked(figure: Figure, finding_id: str) -> bool:
+    """Whether a picture shows the finding at which it was opened."""
+    return any(note.name == finding_id for note in figure.layout.annotations)
 
 
 def choose_range(values: Iterable[float], below: float = 0.06, above: float = 0.06) -> list[float]:

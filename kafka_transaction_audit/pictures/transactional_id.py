@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from kafka_transaction_audit.pictures import style
 from kafka_transaction_audit.pictures.event_order import OrderedEvent, order_events
+from kafka_transaction_audit.pictures.label_places import place_labels
 from kafka_transaction_audit.pictures.rows import Mark, Row, TransactionalIdRows
 from pipeline.model.grouping import group_rows
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -32,10 +33,12 @@ def draw(rows: TransactionalIdRows) -> Figure:
     lanes: dict[str | None, Placed] = {None: []}
     lanes |= {style.name_partition(row): [] for row in sorted(rows.batches, key=_rank_lane)}
     lanes |= {name: [] for name, _ in _list_missing(rows.marks) if name not in lanes}
+    deleted = [mark for mark in rows.marks if mark.is_only_in_snapshot]
+    lanes |= {_name_partition(mark): [] for mark in deleted if _name_partition(mark) not in lanes}
     for x, event in enumerate(events):
         lanes[event.lane].append((x, event.row))
     title = f"Transactional id {rows.transactional_id}"
-    figure = style.make_figure(title, [*rows.notes, _NOTE], _LANE_HEIGHT * len(lanes) + 50)
+    figure = style.make_figure(title, [*rows.notes, _NOTE], _LANE_HEIGHT * len(lanes) + 90)
     _draw_transactions(figure, rows.transactions, lanes[None], len(events))
     _draw_fences(figure, rows.transactions, lanes[None])
     _draw_steps(figure, lanes[None])
@@ -44,14 +47,16 @@ def draw(rows: TransactionalIdRows) -> Figure:
             _draw_runs(figure, y, placed, len(events), rows.marks)
             _draw_batches(figure, y, placed)
     places = _draw_marks(figure, events, list(lanes), rows.marks)
+    for mark in deleted:
+        places[mark] = _draw_deleted(figure, events, list(lanes).index(_name_partition(mark)), mark)
     figure.update_yaxes(
-        range=[len(lanes) - 0.35, -0.9],
+        range=[len(lanes) + 0.1, -0.9],
         tickvals=list(range(len(lanes))),
         ticktext=[_name_lane(name, placed) for name, placed in lanes.items()],
         fixedrange=True,
     )
-    _set_steps(figure, events, _choose_focus(events, places, rows))
-    return figure
+    _set_steps(figure, events, _choose_focus(events, places, rows), has_deleted=bool(deleted))
+    return place_labels(figure)
 
 
 def _rank_lane(batch: Row) -> tuple[bool, str, int]:
@@ -65,10 +70,14 @@ def _name_lane(name: str | None, placed: Placed) -> str:
     return "coordinator" if name is None else style.format_name(name, 26)
 
 
+def _name_partition(mark: Mark) -> str:
+    return f"{mark.topic}-{mark.partition}"
+
+
 def _list_missing(marks: Sequence[Mark]) -> list[tuple[str, Mark]]:
     """Returns the marks that name a partition, but point at the decision, because the partition has no marker."""
     return [
-        (f"{mark.topic}-{mark.partition}", mark)
+        (_name_partition(mark), mark)
         for mark in marks
         if mark.offset_topic == TXN_TOPIC and mark.topic not in (None, TXN_TOPIC)
     ]
@@ -168,7 +177,7 @@ def _describe_step(step: Row) -> str:
     )
 
 
-def _add_captions(figure: Figure, y: int, captions: Sequence[tuple[int, str]]) -> None:
+def _add_captions(figure: Figure, y: int, captions: Sequence[tuple[float, str]]) -> None:
     style.add_trace(
         figure,
         None,
@@ -196,20 +205,33 @@ def _draw_runs(figure: Figure, y: int, placed: Placed, end: int, marks: Sequence
             is_fault = any(
                 mark.is_fault and mark.is_at_batch(row) for mark in marks for _, row in run
             )
-            colour = style.FAULT if is_fault else style.INK
-            style.add_trace(
-                figure,
-                None,
-                x=[first, end + 0.4],
-                y=[y, y],
-                mode="lines+text",
-                line={"color": colour, "width": 2, "dash": "dash"},
-                text=["", " no marker"],
-                textposition="middle right",
-                textfont_color=colour,
-            )
+            _add_open_line(figure, y, first, end, style.FAULT if is_fault else style.INK)
     for outcome, of_outcome in spans.items():
         _add_bars(figure, outcome, y, of_outcome)
+
+
+def _add_open_line(figure: Figure, y: int, first: float, end: int, colour: str) -> None:
+    style.add_trace(
+        figure,
+        None,
+        x=[first, end + 0.4],
+        y=[y, y],
+        mode="lines+text",
+        line={"color": colour, "width": 2, "dash": "dash"},
+        text=["", " no marker"],
+        textposition="middle right",
+        textfont_color=colour,
+    )
+
+
+def _draw_deleted(figure: Figure, events: Sequence[OrderedEvent], y: int, mark: Mark) -> float:
+    """Draws an open transaction that has no batch left, and returns its x. Without a time, that is the end."""
+    x = sum(mark.time_ms is None or event.placed_ms <= mark.time_ms for event in events) - 0.5
+    _add_open_line(figure, y, x, len(events), style.FAULT if mark.is_fault else style.INK)
+    remark = "deleted, time unknown" if mark.time_ms is None else "deleted"
+    _add_captions(figure, y, [(x, f"@{mark.offset} ({remark})")])
+    style.add_ring(figure, x, y, [mark])
+    return x
 
 
 def _draw_batches(figure: Figure, y: int, placed: Placed) -> None:
@@ -286,7 +308,7 @@ def _draw_marks(
         marker={"symbol": "x", "size": 11, "color": style.FAULT},
     )
     for (at, y), own in group_rows(places, places.__getitem__).items():
-        style.add_ring(figure, at, y, own, rise=-44 if y == 0 else 34)
+        style.add_ring(figure, at, y, own)
     return {mark: at for mark, (at, _) in places.items()}
 
 
@@ -300,16 +322,19 @@ def _choose_focus(
     return next(iter(places.values()), len(events))
 
 
-def _set_steps(figure: Figure, events: Sequence[OrderedEvent], focus: float) -> None:
+def _set_steps(
+    figure: Figure, events: Sequence[OrderedEvent], focus: float, *, has_deleted: bool
+) -> None:
     """The ticks show brokers' times. The opening range leaves room for the words at the end of an open transaction."""
     ticks: dict[int, str] = {}
     for x, event in enumerate(events):
         is_by_broker = event.lane is None or not style.has_client_time(event.row)
         if is_by_broker and event.row["time_ms"] and x - max(ticks, default=-99) >= _TICK_STEPS:
             ticks[x] = style.format_time(event.row["time_ms"])[11:23]
-    is_open = any(event.row.get("outcome") == "OPEN" for event in events)
+    is_open = has_deleted or any(event.row.get("outcome") == "OPEN" for event in events)
     end = len(events) + 2.5 * is_open
-    last = min(max(focus + _OPENING_STEPS / 2, _OPENING_STEPS - 1), end)
+    # An edge lies between two events, so that it cuts none of them.
+    last = min(max(int(focus + _OPENING_STEPS / 2), _OPENING_STEPS - 1), int(end)) + 0.5
     first = max(last - _OPENING_STEPS, -1)
     day = style.format_time(events[min(int(focus), len(events) - 1)].row["time_ms"])[:10]
     is_cut = first > -1 or last < len(events)

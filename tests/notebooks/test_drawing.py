@@ -11,16 +11,24 @@ from kafka_transaction_audit.pictures import (
     producer,
     transactional_id,
 )
+from kafka_transaction_audit.pictures.drawer import Drawer, draw_first
 from kafka_transaction_audit.pictures.event_order import order_events
+from kafka_transaction_audit.pictures.label_texts import BY_CLASS, BY_CODE
+from kafka_transaction_audit.pictures.marks import mark_finding
 from kafka_transaction_audit.pictures.rows import (
     CoordinatorRows,
     GroupRows,
     Mark,
+    NothingToDraw,
     PartitionRows,
     ProducerRows,
     TransactionalIdRows,
 )
+from pipeline.model.affected_range import AffectedRange
+from pipeline.model.finding import Finding
+from pipeline.registry.detectors import DETECTORS
 from schemas.codes import TXN_TOPIC
+from schemas.gold import Effect
 
 HOSTILE = "<a href=x>$a$\x1b"
 
@@ -159,3 +167,57 @@ def test_names_stay_text_in_every_picture():
         del content["layout"]["meta"]  # Nothing draws it.
         assert "&lt;a href=x&gt;" in repr(content)
         assert not re.search(r"<a|\$|(?<!\\)\\x1b", repr(content))
+
+
+def test_a_hang_whose_batches_are_deleted_gets_a_lane_a_ring_and_an_open_line():
+    hang = make_finding(
+        "hanging_transaction", "snapshot_only", topic="refunds", partition=3, first_offset=6
+    )
+    mark = mark_finding(hang)
+    figure = transactional_id.draw(make_id_rows([batch(0), commit_marker(1, 1_020)], [mark]))
+    (label,) = [note for note in figure.layout.annotations if note.name == hang.finding_id]
+    first, last = figure.layout.xaxis.range
+    assert first < label.x < last
+    assert figure.layout.yaxis.ticktext[label.y] == "refunds-3"
+    assert {"@6 (deleted, time unknown)", " no marker"} <= set(list_texts(figure))
+
+
+@pytest.mark.parametrize(("offset", "is_absent"), [(3, True), (6, False), (9, True)])
+def test_a_ring_stands_at_its_offset_even_if_no_batch_has_that(offset, is_absent):
+    batches = [batch(5, last_offset=7, last_stable_offset=5)]
+    figure = partition.draw(
+        PartitionRows("orders", 0, batches, {}, [Mark("x", "orders", offset, "orders", 0)])
+    )
+    (label,) = [note for note in figure.layout.annotations if note.arrowcolor]
+    lowest, highest = figure.layout.yaxis.range
+    assert lowest < label.y == offset < highest
+    assert (f"offset {offset}" in figure.layout.title.text) == is_absent
+
+
+def make_finding(code, kind, **values):
+    return Finding(
+        code=code, label=kind, title="title", explanation="", finding_id="abcdef", **values
+    )
+
+
+def test_a_finding_with_a_range_is_marked_even_if_only_its_partition_is_known(monkeypatch):
+    def refuse(*_):
+        raise NothingToDraw("no rows")
+
+    for name in ("draw_group", "draw_producer", "draw_partition", "draw_transactional_id"):
+        monkeypatch.setattr(Drawer, name, refuse)
+    lost = AffectedRange.from_offsets("wear", 0, 11, 17, Effect.LOST)
+    for detector in DETECTORS:
+        assert detector.code in BY_CODE
+        finding = make_finding(
+            detector.code, detector.classes[0].name, topic="wear", group_id="job", ranges=[lost]
+        )
+        (label,) = [
+            note for note in draw_first(None, [], [finding]).layout.annotations if note.arrowcolor
+        ]
+        assert (label.name, label.y) == (finding.finding_id, 11)
+
+
+def test_each_label_belongs_to_a_class():
+    classes = {(detector.code, entry.name) for detector in DETECTORS for entry in detector.classes}
+    assert BY_CLASS.keys() - classes == {("hanging_transaction", "cannot_be_judged")}

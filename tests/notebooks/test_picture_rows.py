@@ -7,8 +7,9 @@ import pytest
 
 import kafka_transaction_audit as kta
 from kafka_transaction_audit import pictures, transforms
-from kafka_transaction_audit.pictures import partition, producer, selection
+from kafka_transaction_audit.pictures import partition, producer, selection, style
 from kafka_transaction_audit.pictures.drawer import Drawer
+from kafka_transaction_audit.pictures.label_texts import format_label
 from tests.support.recordings import recording
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -80,8 +81,10 @@ def test_a_subject_that_the_logs_lack_is_refused(spark, output):
 def test_logs_without_an_audit_have_their_faults_marked(spark):
     logs = kta.read_logs(kta.SAMPLES["shop"], spark=spark)
     figure = pictures.draw_transactional_id(logs, "stock-service-1")
-    assert "zombie write: after fence" in list_labels(figure)
-    assert "duplicate batch: exact" in list_labels(pictures.draw_producer(logs, 4))
+    assert format_label("zombie_write", "after_fence", True) in list_labels(figure)
+    assert format_label("duplicate_batch", "exact", True) in list_labels(
+        pictures.draw_producer(logs, 4)
+    )
 
 
 @pytest.mark.full
@@ -90,7 +93,7 @@ def test_a_redacted_run_draws_each_problem_without_its_names(spark):
     assert len(run.problems) == 4
     for problem in run.problems.itertuples():
         figure = run.draw(problem.finding_id)
-        assert any(problem.code.replace("_", " ") in label for label in list_labels(figure))
+        assert style.is_marked(figure, problem.finding_id)
         assert "torn-id" not in figure.to_json()
 
 
