@@ -8,7 +8,7 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.ingest.entry import get_row_kind, to_logical_schema
+from pipeline.ingest.entry import get_row_kind, to_entry_batch, to_logical_schema
 from pipeline.ingest.read_export import decode_records
 from pipeline.model.errors import UsageError
 from pipeline.transforms.columns import OFFSET_COMMITS, TRANSACTION_STATE
@@ -30,6 +30,7 @@ KAFKA_ROWS = Layout(
         Field("offset", "bigint", "The offset."),
         Field("timestamp", "timestamp", "The timestamp."),
     ),
+    allows_stream=True,
 )
 
 
@@ -38,9 +39,12 @@ def decode_transaction_state(records: DataFrame) -> DataFrame:
 
     A record that cannot be decoded fails the job, unless brokers skip it too.
 
+    Spark's Kafka source silently leaves out the internal topics, unless the session has
+    `spark.sql.streaming.kafka.useDeprecatedOffsetFetching` set to true.
+
     Args:
         records: Rows with `key`, `value`, `partition`, `offset` and `timestamp`. If they have a `topic`, those of
-            other topics are left out.
+            other topics are left out. They can be a stream.
     """
     rows = _decode(records, TXN_TOPIC, bronze.TXN_STATE)
     return TRANSACTION_STATE.show(
@@ -53,6 +57,8 @@ def decode_consumer_offsets(records: DataFrame) -> DataFrame:
 
     The Kafka source has no batch headers and no markers. So `leader_epoch`, `is_transactional` and the producer are
     null. Read with `kafka.isolation.level` set to read_committed, or aborted commits look like any other.
+
+    The session needs `spark.sql.streaming.kafka.useDeprecatedOffsetFetching` set to true, or the source returns no row.
 
     Args:
         records: As for `decode_transaction_state`.
@@ -80,7 +86,7 @@ def _decode_batches(topic: str, table: Table, batches: Pieces) -> Pieces:
             if damage.reason != PASSED_OVER:
                 partition = records["partition"][damage.position]
                 raise UsageError(f"{topic}-{partition} cannot be decoded: {damage.detail}")
-        for rows in entries:
+        for rows in map(to_entry_batch, entries):
             if get_row_kind(rows) == table.name:
                 partitions = records["partition"].take(rows["position"])
                 yield to_logical_schema(rows, table).append_column("log_partition", partitions)

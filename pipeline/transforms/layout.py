@@ -5,11 +5,12 @@ People get timestamps, names and nulls. The rules work on what Kafka writes: mil
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame
-from pyspark.sql.types import DataType, IntegralType, NullType
+from pyspark.sql.types import ArrayType, DataType, IntegralType, NullType, StructType
 
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise
@@ -42,14 +43,14 @@ def code_names(names: Mapping[int, str]) -> Coding:
     )
 
 
-def check_frame(rows: DataFrame, name: str) -> None:
+def check_frame(rows: DataFrame, name: str, *, allows_stream: bool = False) -> None:
     """Takes an argument and its name, and raises `UsageError` unless it is a DataFrame of Spark."""
     if not hasattr(rows, "sparkSession"):
         kind = type(rows)
         raise UsageError(
             f"{name} must be a Spark DataFrame, but its type is {kind.__module__}.{kind.__name__}."
         )
-    if rows.isStreaming:
+    if rows.isStreaming and not allows_stream:
         raise UsageError(f"{name} is a stream. The functions sort whole logs, so use spark.read.")
 
 
@@ -76,7 +77,38 @@ class Field(NamedTuple):
         """Whether a cast keeps the meaning. For example, Spark would take a number for a time in seconds."""
         if isinstance(given, IntegralType):
             return self.type in ("int", "bigint")
+        if self._members and (struct := _get_struct(given)) is not None:
+            members = self._match_members(struct)
+            return len(members) == len(self._members) and all(
+                wanted.accepts(struct[name].dataType)
+                for wanted, name in zip(self._members, members)
+            )
         return isinstance(given, NullType) or given.typeName() == self.type.partition("<")[0]
+
+    def select(self, given: DataType) -> str:
+        """Returns the SQL for a caller's column, with the fields of its structs in the order that a cast needs."""
+        struct = _get_struct(given)
+        if struct is None or self._match_members(struct) == struct.names:
+            return f"`{self.name}`"
+        members = ", ".join(f"item.`{member.name}`" for member in self._members)
+        return f"transform(`{self.name}`, item -> struct({members}))"
+
+    @property
+    def _members(self) -> list[Field]:
+        """The fields of the structs, if it is an array of structs."""
+        return [Field(name, kind, "") for name, kind in re.findall(r"(\w+):(\w+)", self.type)]
+
+    def _match_members(self, given: StructType) -> list[str]:
+        """Returns the caller's name for each member. Structs with other names, such as tuples, count by position."""
+        names = [member.name for member in self._members]
+        return names if set(names) <= set(given.names) else given.names
+
+
+def _get_struct(kind: DataType) -> StructType | None:
+    """Returns the type of the elements, if it is an array of structs."""
+    if isinstance(kind, ArrayType) and isinstance(kind.elementType, StructType):
+        return kind.elementType
+    return None
 
 
 class Layout(NamedTuple):
@@ -85,12 +117,14 @@ class Layout(NamedTuple):
     Attributes:
         doc: What a row is.
         never_null: The columns in which a null fails the job. SQL would drop such a row, and its fault with it.
+        allows_stream: Its functions work row by row.
     """
 
     name: str
     doc: str
     fields: tuple[Field, ...]
     never_null: tuple[str, ...] = ()
+    allows_stream: bool = False
 
     def pick(self, *names: str) -> tuple[Field, ...]:
         """Returns some fields, for another layout that has them too."""
@@ -113,10 +147,10 @@ class Layout(NamedTuple):
             UsageError: A required column is missing, or a column has another type.
         """
         self._check(public)
-        given = set(public.columns)
+        given = {column.name: column.dataType for column in public.schema}
 
         def convert(field: Field) -> str:
-            value = f"`{field.name}`" if field.name in given else field.default
+            value = field.select(given[field.name]) if field.name in given else field.default
             value = f"CAST({value} AS {field.type})"
             if field.name in self.never_null:
                 message = f"the column {field.name} of {self.name} must not be null"
@@ -126,7 +160,7 @@ class Layout(NamedTuple):
         return public.selectExpr(*map(convert, self.fields))
 
     def _check(self, rows: DataFrame) -> None:
-        check_frame(rows, self.name)
+        check_frame(rows, self.name, allows_stream=self.allows_stream)
         types = {column.name: column.dataType for column in rows.schema}
         problems = []
         for field in self.fields:

@@ -212,6 +212,37 @@ def test_commits_from_the_rows_of_the_kafka_source(spark):
     ]
 
 
+def test_the_decoders_take_a_stream(spark, tmp_path):
+    key, value = builders.offset_key("billing", "orders", 3), builders.offset_value(42)
+    folder = str(tmp_path / "records")
+    spark.createDataFrame([(key, value, OFFSETS_TOPIC, 9, 0, at(0))], KAFKA).write.parquet(folder)
+    records = spark.readStream.schema(KAFKA).parquet(folder)
+    commits = transforms.decode_consumer_offsets(records).writeStream.format("memory")
+    commits = commits.queryName("decoded_commits").trigger(availableNow=True)
+    commits.start(checkpointLocation=str(tmp_path / "checkpoint")).awaitTermination()
+    assert [row.committed_offset for row in spark.table("decoded_commits").collect()] == [42]
+    with pytest.raises(kta.UsageError, match="stream"):
+        transforms.transactions(transforms.decode_transaction_state(records))
+
+
+def test_the_fields_of_partitions_are_taken_by_name(spark):
+    """Spark's JSON reader sorts them by name."""
+
+    def list_partitions(item):
+        state = spark.sql(
+            f"""SELECT 0 AS coordinator_partition, 0 AS `offset`, now() AS timestamp, 'shop' AS transactional_id,
+            'Ongoing' AS state, 7 AS producer_id, 0 AS producer_epoch, array({item}) AS partitions,
+            60000 AS timeout_ms, now() AS start_time, 0 AS value_version"""
+        )
+        (row,) = transforms.transactions(state).collect()
+        return [listed[:2] for listed in row.partitions]
+
+    assert list_partitions("struct(3L AS partition, 'orders' AS topic)") == [("orders", 3)]
+    assert list_partitions("struct('orders', 3)") == [("orders", 3)]
+    with pytest.raises(kta.UsageError, match="partitions"):
+        list_partitions("struct(3, 'orders')")
+
+
 def test_a_record_that_cannot_be_decoded_is_not_left_out(spark):
     rows = spark.createDataFrame(
         [(builders.txn_key("shop"), b"\0\0", TXN_TOPIC, 4, 17, at(0))], KAFKA
