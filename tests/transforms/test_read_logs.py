@@ -83,6 +83,7 @@ def test_spark_does_not_take_many_batches_for_few(spark, tmp_path):
 
 @pytest.mark.full
 def test_the_code_of_the_guide_runs(spark, capsys):
+    """tests/broker/test_kafka_source.py runs the block that needs a broker."""
     guide = (ROOT / "docs/guides/dataframes.md").read_text()
     blocks = re.findall(r"^```python\n(.*?)^```", guide, re.M | re.S)
     exec("\n".join(block for block in blocks if 'format("kafka")' not in block), {})
