@@ -6,8 +6,11 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
     from pipeline.model.finding import Finding
     from pipeline.transforms.logs import Logs
+    from schemas.table import Table
 
 
 class AuditedLogs(ABC):
@@ -21,3 +24,7 @@ class AuditedLogs(ABC):
     @abstractmethod
     def _read_drawn_findings(self) -> list[Finding]:
         """Returns all findings. Those about a group have their ranges, which its picture shows."""
+
+    @abstractmethod
+    def _read_replayed(self, table: Table) -> DataFrame:
+        """Returns a silver table that the audit's replay has stored."""

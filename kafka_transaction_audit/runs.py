@@ -274,7 +274,7 @@ class Run(AuditedLogs):
         else:
             wanted = [self._get_finding(finding_id)]
         wanted = load_ranges(self._stored.tables, wanted) if wanted else []
-        if (figure := draw_first(self.logs, findings, wanted)) is not None:
+        if (figure := draw_first(self.logs, findings, wanted, self._read_replayed)) is not None:
             return figure
         if finding_id is not None:
             raise UsageError(
@@ -310,6 +310,12 @@ class Run(AuditedLogs):
         loaded = load_ranges(self._stored.tables, of_groups) if of_groups else []
         by_id = {finding.finding_id: finding for finding in loaded}
         return [by_id.get(finding.finding_id, finding) for finding in findings]
+
+    def _read_replayed(self, table: Table) -> DataFrame:
+        """See `AuditedLogs`."""
+        from pipeline.silver import views
+
+        return views.view(self._session.start(), table, RunTables(self.output, self.run_id))
 
     def affected_records(
         self,

@@ -134,7 +134,8 @@ def draw_group(
 def _open(source: AuditedLogs | Logs, copy: int | None, focus: Mark | None = None) -> Drawer:
     style.require_plotly()
     if isinstance(source, AuditedLogs):
-        return Drawer(source.logs, mark_findings(source._read_drawn_findings()), focus, copy)
+        marks = mark_findings(source._read_drawn_findings())
+        return Drawer(source.logs, marks, focus, copy, source._read_replayed)
     if isinstance(source, Logs):
         return Drawer(source, None, focus, copy)
     raise UsageError(

@@ -16,6 +16,7 @@ from pipeline.transforms.logs import Logs
 class OneCopy(NamedTuple):
     """The DataFrames of `Logs` for one copy. The notes name the copy if there was a choice, and what is unreadable."""
 
+    number: int
     batches: DataFrame
     transaction_state: DataFrame
     offset_commits: DataFrame
@@ -55,6 +56,7 @@ def keep_copy(logs: Logs, rows: DataFrame, name: str, copy: int | None) -> OneCo
             "is missing here may exist. See logs.unreadable."
         )
     return OneCopy(
+        number=chosen,
         batches=logs.batches.where(is_chosen),
         transaction_state=logs.transaction_state.where(is_chosen),
         offset_commits=logs.offset_commits.where(is_chosen),

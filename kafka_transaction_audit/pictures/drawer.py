@@ -30,8 +30,13 @@ from kafka_transaction_audit.pictures.rows import Mark, NothingToDraw
 from kafka_transaction_audit.pictures.thinning import MAX_MARKS, compute_once, match_partition
 from pipeline.detect import duplicate_batch, hanging_transaction, lso_pinned, sequence_gap
 from pipeline.model.finding import Finding
+from pipeline.silver.views import derive_table
+from pipeline.transforms.extent import LOG
 from pipeline.transforms.logs import Logs
+from pipeline.transforms.partitions import replay_partition_txns
+from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.table import Table
 
 if TYPE_CHECKING:
     from plotly.graph_objects import Figure
@@ -44,12 +49,14 @@ class Drawer(NamedTuple):
         known_marks: The findings of an audit. With None, the DataFrame functions look for faults.
         focus: Where a picture opens. By default that is its first mark.
         copy: The copy of the cluster. By default it is the last one that has the subject.
+        read_stored: Returns a table of an audit's replay. With None, the same replay runs on the logs.
     """
 
     logs: Logs
     known_marks: Sequence[Mark] | None
     focus: Mark | None = None
     copy: int | None = None
+    read_stored: Callable[[Table], DataFrame] | None = None
 
     def draw_producer(self, producer_id: int, topic: str | None = None) -> Figure:
         is_own = F.col("producer_id") == producer_id
@@ -81,6 +88,8 @@ class Drawer(NamedTuple):
                 and (mark.transactional_id == name or mark.producer_id in producer_ids)
             ),
         )
+        txns = self._read_replayed(silver.PARTITION_TXN, logs, history)
+        history = selection.add_transaction(history, txns)
         rows = selection.select_transactional_id(logs, name, history, marks)
         return transactional_id.draw(rows._replace(notes=[*notes, *rows.notes]))
 
@@ -98,13 +107,16 @@ class Drawer(NamedTuple):
         is_own = match_partition(topic, number)
         name = f"batch in partition {topic}-{number}"
         logs = keep_copy(self.logs, self.logs.batches.where(is_own), name, self.copy)
-        history = _compute_history(logs.batches.where(is_own))
+        history = None
+        if self.known_marks is None:
+            history = _compute_history(logs.batches.where(is_own))
         marks, notes = self._list_marks(
             logs,
             history,
             lambda mark: mark.is_in_partition and (mark.topic, mark.partition) == (topic, number),
         )
-        rows = selection.select_partition(logs, topic, number, history, marks)
+        holds = self._read_replayed(silver.LSO, logs, logs.batches.where(is_own)).where(is_own)
+        rows = selection.select_partition(logs, topic, number, holds, marks)
         return partition.draw(rows._replace(notes=[*notes, *rows.notes]))
 
     def draw_group(self, group_id: str) -> Figure:
@@ -117,6 +129,19 @@ class Drawer(NamedTuple):
         )
         rows = selection.select_group(logs, group_id, marks)
         return group.draw(rows._replace(notes=[*notes, *rows.notes]))
+
+    def _read_replayed(self, table: Table, logs: OneCopy, batches: DataFrame) -> DataFrame:
+        """Returns `silver.partition_txn` or `silver.lso` of a copy, at least for the partitions of some batches.
+
+        For `silver.lso`, the batches must be those of one partition.
+        """
+        if self.read_stored is not None:
+            return self.read_stored(table).where(F.col("copy") == logs.number)
+        partitions = batches.select(*LOG).distinct()
+        whole = logs.batches.join(partitions, LOG, "left_semi")
+        txns = replay_partition_txns(whole, logs.transaction_state, logs.extent)
+        txns = compute_once(txns.join(partitions, LOG, "left_semi"))
+        return txns if table is silver.PARTITION_TXN else derive_table(table, txns)
 
     def _keep_copy_of_id(self, name: str) -> OneCopy:
         records = self.logs.transaction_state.where(F.col("transactional_id") == name)
@@ -144,7 +169,12 @@ def _compute_history(batches: DataFrame) -> DataFrame:
     return compute_once(transforms.producer_history(batches))
 
 
-def draw_first(logs: Logs, findings: Sequence[Finding], wanted: Sequence[Finding]) -> Figure | None:
+def draw_first(
+    logs: Logs,
+    findings: Sequence[Finding],
+    wanted: Sequence[Finding],
+    read_stored: Callable[[Table], DataFrame],
+) -> Figure | None:
     """Takes all findings of a run, and draws the first wanted one whose subject the logs have.
 
     The result is the first of its pictures that marks it. If none does, it is the first that can be drawn.
@@ -152,7 +182,8 @@ def draw_first(logs: Logs, findings: Sequence[Finding], wanted: Sequence[Finding
     marks = mark_findings(findings)
     for finding in wanted:
         unmarked = []
-        for draw in _list_pictures(Drawer(logs, marks, mark_finding(finding)), finding):
+        drawer = Drawer(logs, marks, mark_finding(finding), read_stored=read_stored)
+        for draw in _list_pictures(drawer, finding):
             try:
                 figure = draw()
             except NothingToDraw:

@@ -16,9 +16,6 @@ from kafka_transaction_audit.pictures.rows import Row, TransactionalIdRows
 from kafka_transaction_audit.pictures.style import has_client_time, name_partition
 from pipeline.model.grouping import group_rows
 
-_MAX_SKEW_MS = 5_000
-"""A marker that is further from every decision is drawn without a transaction."""
-
 
 class Phase(IntEnum):
     """The order of a transaction's events if their times are equal."""
@@ -79,7 +76,7 @@ def _place_batches(
     """
     for batch in batches:
         ended_ms = batch["time_ms"] if batch["is_control"] else batch["marker_ms"]
-        number, added_ms, decided_ms = _find_transaction(batch, ended_ms, rows.transactions)
+        number, added_ms, decided_ms = _find_transaction(batch, rows.transactions)
         placed_ms = batch["time_ms"] or 0
         if has_client_time(batch):
             if not any(mark.is_fault and mark.is_at_batch(batch) for mark in rows.marks):
@@ -89,27 +86,17 @@ def _place_batches(
         yield OrderedEvent(placed_ms, number, phase, lane, batch)
 
 
-def _find_transaction(
-    batch: Row, ended_ms: int | None, transactions: Sequence[Row]
-) -> tuple[int, float, float]:
-    """Returns the number of the transaction that fits a marker's time, when it added the partition, and its decision.
+def _find_transaction(batch: Row, transactions: Sequence[Row]) -> tuple[int, float, float]:
+    """Returns the number of a batch's transaction, when that added the partition, and when it was decided.
 
-    A batch without a marker can only belong to a transaction that has not ended.
+    The replay has matched the markers. A batch without a marker can only belong to a transaction that has not ended.
     """
-    candidates = []
+    has_marker = batch["is_control"] or batch["marker_offset"] is not None
+    matched = batch["coordinator_partition"], batch["transaction_offset"]
     for number, transaction in enumerate(transactions):
-        decided_ms = transaction["prepare_ms"] or math.inf
-        if ended_ms is not None:
-            completed_ms = transaction["complete_ms"] or math.inf
-            distance = max(decided_ms - ended_ms, ended_ms - completed_ms, 0)
-        elif not transaction["is_ended"]:
-            distance = 0
-        else:
-            continue
-        for listed in transaction["partitions"] or ():
-            if (listed["topic"], listed["partition"]) == (batch["topic"], batch["partition"]):
-                candidates.append((distance, number, listed["added_ms"] or 0, decided_ms))
-    distance, number, added_ms, decided_ms = min(candidates, default=(math.inf, 0, 0, math.inf))
-    if distance > _MAX_SKEW_MS:
-        return len(transactions), 0, math.inf
-    return number, added_ms, decided_ms
+        is_matched = (transaction["coordinator_partition"], transaction["offset"]) == matched
+        if is_matched or not (has_marker or transaction["is_ended"]):
+            for listed in transaction["partitions"] or ():
+                if (listed["topic"], listed["partition"]) == (batch["topic"], batch["partition"]):
+                    return number, listed["added_ms"] or 0, transaction["prepare_ms"] or math.inf
+    return len(transactions), 0, math.inf

@@ -75,7 +75,7 @@ class ProducerRows(NamedTuple):
 class TransactionalIdRows(NamedTuple):
     """Rows of `coordinator_history`, `transactions` and `producer_history`, each in the order of their offsets.
 
-    A batch of `__consumer_offsets` also has `group_id` and `commits`.
+    Each batch also has the columns of `add_transaction`. One of `__consumer_offsets` has `group_id` and `commits`.
     """
 
     transactional_id: str

@@ -64,6 +64,17 @@ def list_producer_ids(logs: OneCopy, transactional_id: str) -> list[int]:
     return sorted(row["producer_id"] for row in rows)
 
 
+def add_transaction(history: DataFrame, partition_txns: DataFrame) -> DataFrame:
+    """Gives each marker and its batches the `coordinator_partition` and `transaction_offset` that the replay found."""
+    marker = [*PARTITION, "producer_id", "ending_offset"]
+    matched = partition_txns.where("marker_offset IS NOT NULL AND transaction_offset IS NOT NULL")
+    matched = matched.withColumnRenamed("marker_offset", "ending_offset").dropDuplicates(marker)
+    ended = history.withColumn("ending_offset", F.expr("if(is_control, offset, marker_offset)"))
+    return ended.join(
+        matched.select(*marker, "coordinator_partition", "transaction_offset"), marker, "left"
+    )
+
+
 def select_transactional_id(
     logs: OneCopy, transactional_id: str, history: DataFrame, marks: Sequence[Mark]
 ) -> TransactionalIdRows:
@@ -202,11 +213,11 @@ def select_coordinator(records: DataFrame, transactional_id: str | None) -> Coor
 
 
 def select_partition(
-    logs: OneCopy, topic: str, partition: int, history: DataFrame, marks: Sequence[Mark]
+    logs: OneCopy, topic: str, partition: int, holds: DataFrame, marks: Sequence[Mark]
 ) -> PartitionRows:
-    """Takes the history of a partition's producers, and selects batches with the last stable offset after each."""
+    """Takes a partition's rows of `silver.lso`, and selects batches with the last stable offset after each."""
     batches = logs.batches.where(match_partition(topic, partition))
-    placed = _add_placed_time(_add_last_stable_offset(batches, history))
+    placed = _add_placed_time(_add_last_stable_offset(batches, holds))
     # The batch at which the present holder began must be among the rows.
     is_holding = F.expr("holder_marker_offset IS NULL AND offset = last_stable_offset")
     rows = _sort(collect_rows(thin(placed, match_marks(marks) | is_holding)))
@@ -231,29 +242,22 @@ def select_partition(
     )
 
 
-def _add_last_stable_offset(batches: DataFrame, history: DataFrame) -> DataFrame:
-    """After a batch, it is the lowest first offset of the transactions that end later, but at most the log's end."""
-    transactions = (
-        history.where("is_transactional AND NOT is_control")
-        .where("marker_offset IS NOT NULL OR outcome = 'OPEN'")
-        .groupBy(*PARTITION, "producer_id", "marker_offset")
-        .agg(F.min("offset").alias("first_offset"))
-        .select(
-            *PARTITION,
-            F.coalesce("marker_offset", F.lit(_NEVER)).alias("offset"),
-            F.struct("first_offset", "producer_id", "marker_offset").alias("transaction"),
-        )
+def _add_last_stable_offset(batches: DataFrame, holds: DataFrame) -> DataFrame:
+    """Gives each batch the row of `silver.lso` that applies once it is written. Without one, nothing is held back."""
+    starts = holds.select(
+        *PARTITION,
+        F.col("pinned_from_offset").alias("last_offset"),
+        F.struct("last_stable_offset", "producer_id", "pinned_to_offset").alias("start"),
     )
-    later = Window.partitionBy(*PARTITION).orderBy(
-        F.desc("offset"), F.asc_nulls_first("transaction")
-    )
-    oldest = F.min("transaction").over(later.rowsBetween(Window.unboundedPreceding, 0))
-    rows = batches.unionByName(transactions, allowMissingColumns=True).withColumn("oldest", oldest)
-    return rows.where("transaction IS NULL").selectExpr(
+    in_order = Window.partitionBy(*PARTITION).orderBy("last_offset", F.col("start").isNull())
+    latest = F.last("start", ignorenulls=True).over(in_order)
+    rows = batches.unionByName(starts, allowMissingColumns=True).withColumn("hold", latest)
+    rows = rows.withColumn("hold", F.expr("if(hold.pinned_to_offset <= offset, NULL, hold)"))
+    return rows.where("start IS NULL").selectExpr(
         *batches.columns,
-        "least(oldest.first_offset, last_offset + 1) AS last_stable_offset",
-        "if(oldest.first_offset <= offset, oldest.producer_id, NULL) AS holder",
-        "oldest.marker_offset AS holder_marker_offset",
+        "coalesce(hold.last_stable_offset, last_offset + 1) AS last_stable_offset",
+        "hold.producer_id AS holder",
+        "hold.pinned_to_offset AS holder_marker_offset",
     )
 
 

@@ -35,7 +35,7 @@ def view(
         # Only output formats 1 and 2 store the source with other kinds of rows.
         is_unstored = any(KIND in file.partition for file in tables.allow_lost().scan(source).files)
         if is_unstored or (is_night and tables.list_earlier_nights(source)):
-            return _derive(table, view(spark, source, tables, span).drop(STORED_BY))
+            return derive_table(table, view(spark, source, tables, span).drop(STORED_BY))
     rows = to_frame(spark, tables.scan(table, span, with_run(get_physical_table(table)).names))
     stored_by = [f"{RUN} AS {STORED_BY}"] if is_night and isinstance(table.history, ByLog) else []
     return rows.selectExpr(*list_expressions(table), *stored_by)
@@ -65,7 +65,7 @@ def view_all_runs(
     return others.unionByName(view(spark, table, chosen).withColumn(RUN, F.lit(chosen.run_id)))
 
 
-def _derive(table: Table, partition_txn: DataFrame) -> DataFrame:
+def derive_table(table: Table, partition_txn: DataFrame) -> DataFrame:
     """Makes a table as the replay would. An earlier output format does not store it, and a night stores a part."""
 
     def derive_each(batches: Iterator[pa.RecordBatch]) -> Iterator[ArrayRows]:

@@ -8,7 +8,7 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.ingest.entry import get_row_kind, to_entry_batch, to_logical_schema
+from pipeline.ingest.entry import get_row_kind, to_logical_schema
 from pipeline.ingest.read_export import decode_records
 from pipeline.model.errors import UsageError
 from pipeline.transforms.columns import OFFSET_COMMITS, TRANSACTION_STATE
@@ -86,7 +86,7 @@ def _decode_batches(topic: str, table: Table, batches: Pieces) -> Pieces:
             if damage.reason != PASSED_OVER:
                 partition = records["partition"][damage.position]
                 raise UsageError(f"{topic}-{partition} cannot be decoded: {damage.detail}")
-        for rows in map(to_entry_batch, entries):
+        for rows in entries:
             if get_row_kind(rows) == table.name:
                 partitions = records["partition"].take(rows["position"])
                 yield to_logical_schema(rows, table).append_column("log_partition", partitions)

@@ -194,10 +194,10 @@ def _list_zombies(row: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
             yield txn.first_offset, txn.last_offset, kind, txn.min_epoch, owner, is_proven
 
 
-def _replay_partitions(
+def replay_partition_txns(
     batches: DataFrame, transaction_state: DataFrame, extent: Extent | None
 ) -> DataFrame:
-    """Returns the unusual rows of `_TXNS`, with the columns of `Extent.check_logs`. Without an extent, those are null.
+    """Returns all rows of `_TXNS`, which has the columns of `silver.partition_txn`.
 
     The replay of a partition first gets the owners of its producers and the transactions that list it. These rows have
     no offset, so they are sorted before its batches.
@@ -224,7 +224,17 @@ def _replay_partitions(
     coverage = extent.partitions.coverage if extent else None
     running = find_running_copies(extent.facts) if extent else set()
     replay = partial(_replay_partition, coverage, running)
-    txns = map_groups_with_state(together, LOG, "base_offset", replay, _TXNS)
+    return map_groups_with_state(together, LOG, "base_offset", replay, _TXNS)
+
+
+def _replay_partitions(
+    batches: DataFrame, transaction_state: DataFrame, extent: Extent | None
+) -> DataFrame:
+    """Returns the unusual rows of `_TXNS`, with the columns of `Extent.check_logs`.
+
+    Without an extent, those are null.
+    """
+    txns = replay_partition_txns(batches, transaction_state, extent)
     unusual = chain_views(
         {"unusual": f"{UNUSUAL_TXNS.sql} OR {_SHOWS_WRONG_CLOCK}"}, partition_txn=txns
     )

@@ -84,7 +84,6 @@ def duplicates(batches: DataFrame) -> DataFrame:
     suspects = _add_outcome(_select_suspects(batches), marker_fields=", unbroken_from")
     suspects = suspects.selectExpr("*", f"struct({_OF_DUPLICATE}) AS batch")
     repeats = find_steps(suspects, ["batch"]).where(f"kind IN {format_list(REPEATS)}")
-    # The rows of a log are together already, so this key needs no further shuffle.
     return DUPLICATES.show(
         map_groups_with_state(repeats, _LOG, ["producer_id", "offset"], _replay_log, _FOUND)
     )

@@ -40,6 +40,7 @@ def batch(offset, time_ms=1_000, **values):
         "last_sequence": offset, "record_count": 1, "is_transactional": True, "is_control": False, "marker": None,
         "step": "next", "is_irregular": False, "original_offset": None, "outcome": "COMMIT", "marker_offset": 1,
         "marker_ms": 1_020, "placed_ms": time_ms, "last_stable_offset": 0, "holder": 7,
+        "coordinator_partition": 0, "transaction_offset": 0,
     } | values  # fmt: skip
 
 
@@ -63,7 +64,7 @@ def make_id_rows(batches, marks=(), name="writer", times_ms=(1_000, 1_010, 1_030
     ]
     transaction = {
         "offset": 0, "prepare_offset": 1, "complete_offset": 2, "prepare_ms": times_ms[1], "complete_ms": times_ms[2],
-        "is_ended": True, "outcome": "COMMIT", "cause": "client_commit",
+        "is_ended": True, "outcome": "COMMIT", "cause": "client_commit", "coordinator_partition": 0,
         "partitions": [{"topic": "orders", "partition": 0, "added_ms": times_ms[0]}],
     }  # fmt: skip
     return TransactionalIdRows(name, steps, [transaction | ending], batches, marks)
@@ -91,8 +92,18 @@ def test_events_of_one_millisecond_have_the_order_of_the_protocol():
     assert list_order(make_id_rows(batches, times_ms=(1_000,) * 3)) == HEALTHY
 
 
+@pytest.mark.parametrize(("transaction_offset", "position"), [(0, 1), (None, 3)])
+def test_the_replay_decides_whose_marker_it_is_however_far_the_clocks_differ(
+    transaction_offset, position
+):
+    write = batch(0, 50_000, marker_ms=61_000, transaction_offset=transaction_offset)
+    assert list_order(make_id_rows([write])).index("data") == position
+
+
 def test_a_late_write_stays_after_the_marker_before_it():
-    late = batch(1, time_ms=5, marker_offset=None, marker_ms=None, outcome="OPEN")
+    late = batch(
+        1, time_ms=5, marker_offset=None, marker_ms=None, outcome="OPEN", transaction_offset=None
+    )
     rows = make_id_rows([commit_marker(0, 1_020), late], [Mark("hang", "orders", 1, "orders", 0)])
     assert list_order(rows)[:4] == ["Ongoing", "PrepareCommit", "COMMIT", "data"]
     assert "hang" in list_texts(transactional_id.draw(rows))
@@ -213,7 +224,9 @@ def test_a_finding_with_a_range_is_marked_even_if_only_its_partition_is_known(mo
             detector.code, detector.classes[0].name, topic="wear", group_id="job", ranges=[lost]
         )
         (label,) = [
-            note for note in draw_first(None, [], [finding]).layout.annotations if note.arrowcolor
+            note
+            for note in draw_first(None, [], [finding], None).layout.annotations
+            if note.arrowcolor
         ]
         assert (label.name, label.y) == (finding.finding_id, 11)
 

@@ -7,7 +7,7 @@ import pytest
 
 import kafka_transaction_audit as kta
 from kafka_transaction_audit import pictures, transforms
-from kafka_transaction_audit.pictures import partition, producer, selection, style
+from kafka_transaction_audit.pictures import partition, producer, selection, style, transactional_id
 from kafka_transaction_audit.pictures.drawer import Drawer
 from kafka_transaction_audit.pictures.label_texts import format_label
 from tests.support.recordings import recording
@@ -57,6 +57,22 @@ def test_the_last_stable_offset_is_that_of_the_audit(spark, output):
     assert rows.batches[-1]["last_stable_offset"] == 6
     assert "h-notlisted" in rows.owners.values()
     assert "logs.unreadable" not in " ".join(rows.notes)
+
+
+def test_logs_without_an_audit_get_the_replay_of_the_audit(spark, output):
+    run = kta.open_run(output, spark=spark)
+    drawers = [Drawer(run.logs, [], read_stored=read) for read in (run._read_replayed, None)]
+    with patch.object(partition, "draw", lambda rows: rows.batches):
+        stored, replayed = (drawer.draw_partition("h-topic", 3) for drawer in drawers)
+    assert stored == replayed
+    with patch.object(transactional_id, "draw", lambda rows: rows.batches):
+        stored, replayed = (drawer.draw_transactional_id("h-late") for drawer in drawers)
+    assert stored == replayed
+    assert [(row["offset"], row["transaction_offset"]) for row in stored] == [
+        (6, 30),
+        (7, 30),
+        (8, None),
+    ]
 
 
 def test_the_offset_race_opens_at_its_commit_with_the_markers_and_the_affected_records(spark):
