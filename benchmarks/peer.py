@@ -15,8 +15,8 @@ from tests.lab import artifacts
 
 VERSION = "4.1.0"
 _DECODERS = {TXN_TOPIC: "--transaction-log-decoder", OFFSETS_TOPIC: "--offsets-decoder"}
-_MAX_FILES_PER_JVM = 500
-"""All names are one argument, whose length Linux limits."""
+_MAX_NAMES_BYTES = 120_000
+"""The names of a JVM's files are one argument, which Linux limits to 128 KiB."""
 
 
 def build_command() -> list[str]:
@@ -45,7 +45,8 @@ def print_together(files: Sequence[Path], *, at_once: int) -> float:
         by_decoder[_get_decoder(file)].append(file)
     shares = []
     for alike in by_decoder.values():
-        jvm_count = min(at_once * math.ceil(len(alike) / at_once / _MAX_FILES_PER_JVM), len(alike))
+        names_bytes = sum(len(bytes(file)) + 1 for file in alike)
+        jvm_count = min(at_once * math.ceil(names_bytes / at_once / _MAX_NAMES_BYTES), len(alike))
         shares += [alike[number::jvm_count] for number in range(jvm_count)]
     return _time_jvms(shares, at_once, headers_only=False)
 
