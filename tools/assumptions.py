@@ -33,8 +33,9 @@ The kind of input can open an assumption too. A detector's name alone stands for
 
 ### Clocks and the time of the copy
 
-`clocks_agree` is opened only for a fault that would be proven otherwise. Some rules also check the
-[clocks of their own two logs](../concepts/clocks.md) before they report anything as proven.
+`clocks_agree` is opened only for a fault that would be proven otherwise. A wrong clock also affects `marker_audit`,
+which is not in this table. Its rules compare the [clocks of a partition and its coordinator](../concepts/clocks.md)
+while they match markers, and leave a marker unchecked if these differ.
 
 {clocks}
 

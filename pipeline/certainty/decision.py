@@ -88,7 +88,7 @@ CEILINGS = {
 def is_asked(rule: Rule, severity: str, certainty: str) -> bool:
     """Takes a rule and what a finding is without it, and says whether the rule has to be checked.
 
-    An open question about clocks keeps a run from passing, so it is asked only about a fault that is still proven.
+    `CLOCKS_AGREE` keeps a run from passing. So a finding gets it only if it is above info, and proven otherwise.
     A finding for information accuses no partition, so it does not need the name of one.
     """
     if rule.opens is Assumption.CLOCKS_AGREE:

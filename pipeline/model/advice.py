@@ -60,8 +60,9 @@ class Step(NamedTuple):
         question: In an answer, a question for `show` about the same run. It is printed as a command.
         write_text: See `for_release`.
         is_irreversible: It cannot be undone. `pipeline.certainty.advice` decides whether an unproven finding shows it.
-        settles: It is the check before such a step, and its result settles these assumptions. For a class that is
-            never proven and has no assumption, an empty tuple says that it answers the question of the class.
+        settles: It is the check before such a step, and its result settles these assumptions. It is None for
+            any other step. Some classes are never proven although they list no assumption, such as
+            `committed_offset/no_group`. Their check has an empty tuple.
     """
 
     text: str

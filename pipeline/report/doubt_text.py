@@ -16,21 +16,35 @@ ONE_CAUSE = (
     DoubtKind.DAMAGE,
     DoubtKind.MISSING_TXN_INDEX,
     DoubtKind.ABSENT_PARTITION,
+    DoubtKind.TOOL_TABLE,
 )
-"""The kinds that have one cause and one remedy, but a doubt for each topic or partition."""
+"""The kinds that have one cause and one remedy, but a doubt for each topic, partition or file."""
 
 
 def summarise_doubts(doubts: Sequence[Doubt]) -> list[str]:
     """Returns one paragraph for each cause. The first of each kind comes before all others, so that a cut keeps it."""
     firsts, others = [], []
     for kind, same in group_rows(doubts, lambda doubt: doubt.kind).items():
-        if kind in ONE_CAUSE and all(doubt.partitions for doubt in same):
+        if kind is DoubtKind.TOOL_TABLE:
+            firsts.append(_join_files(same))
+        elif kind in ONE_CAUSE and all(doubt.partitions for doubt in same):
             firsts.append(_join(same))
         else:
             first, *rest = dict.fromkeys(map(str, same))
             firsts.append(first)
             others += rest
     return [*firsts, *others]
+
+
+def _join_files(doubts: Sequence[Doubt]) -> str:
+    """Takes doubts about the output of other tools, and returns the first message, which counts the others."""
+    first, *others = dict.fromkeys(doubts)
+    if not others:
+        return first.message
+    return (
+        f"{first.message.removesuffix('.')}. The input has {format_count(len(others), 'more such file')}, "
+        "which may list other transactions. --details names each."
+    )
 
 
 def _join(doubts: Sequence[Doubt]) -> str:

@@ -18,7 +18,7 @@ from rich.console import Console
 from pipeline.coverage.doubts import DoubtKind, list_messages, read_doubts
 from pipeline.model.advice import ANY_CLUSTER, Step
 from pipeline.model.escaping import quote_words
-from pipeline.model.finding import CRITICAL, MAJOR, Finding
+from pipeline.model.finding import CRITICAL, INFO, MAJOR, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import Summary
 from pipeline.registry.detectors import get_detector
@@ -332,6 +332,16 @@ def _list_unchecked(reasons: list[str]) -> list[Line]:
     return [Line("Unchecked", text) for text in shorten(reasons, MAX_SHOWN, "summary.json")]
 
 
+def _list_doubted_first(summary: Summary, open_txns: list[Finding]) -> list[Finding]:
+    """Takes the findings about open transactions, and puts those that may hang before the ordinary ones."""
+    doubts = (doubt for doubt in read_doubts(summary) if doubt.kind is DoubtKind.MAY_HANG)
+    doubted = {partition for doubt in doubts for partition in doubt.partitions}
+    return sorted(
+        open_txns,
+        key=lambda row: row.severity == INFO and (row.topic, row.partition) not in doubted,
+    )
+
+
 def _list_steps(content: _Content, problems: list[Problem], brevity: Brevity) -> Iterator[Step]:
     """Yields the commands that tell more about the first rule, finding and application that need attention."""
     result, output, run_id = content.result, content.output, content.run_id
@@ -345,7 +355,7 @@ def _list_steps(content: _Content, problems: list[Problem], brevity: Brevity) ->
     findings = [problem.first for problem in problems]
     purpose = "To see the first problem:"
     if not problems and shows_waiting(summary, brevity):
-        findings = list_open_transactions(result.findings)
+        findings = _list_doubted_first(summary, list_open_transactions(result.findings))
         purpose = "To see the open transaction:"
     elif problems and is_first_step(summary, problems[0]):
         purpose = "Start with the first problem. To see what to do, and the evidence:"

@@ -1,10 +1,12 @@
 """Many doubts with one cause, beside other doubts and a problem."""
 
+from dataclasses import replace
+
 import pytest
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt, store_doubts
+from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt, make_hang_doubt, store_doubts
 from pipeline.report.doubt_text import summarise_doubts
-from tests.report.test_terminal import FAILED, HANGING, render_screen
+from tests.report.test_terminal import FAILED, HANGING, PINNED, render_screen
 
 TOPICS = [f"topic{number:03}" for number in range(300)]
 CLOCKS = [
@@ -31,6 +33,24 @@ def test_one_cause_is_one_paragraph_that_counts_topics_and_markers():
 def test_details_keep_each_topic():
     text = render(CLOCKS[:20], with_details=True)
     assert all(topic in text for topic in TOPICS[:20])
+
+
+def test_the_files_of_other_tools_are_one_paragraph():
+    files = [Doubt(DoubtKind.TOOL_TABLE, f"file{number} is a table") for number in range(8)]
+    text = render(files)
+    assert text.count("Unchecked") == 1
+    assert {"file0", "7"} <= set(text.split())
+    assert "file7" in render(files, with_details=True)
+
+
+def test_the_next_step_shows_the_transaction_that_may_hang():
+    ordinary, doubted = (
+        replace(PINNED, severity="info", topic=topic, partition=0, finding_id=digits * 32)
+        for topic, digits in (("credits", "11"), ("orders", "22"))
+    )
+    doubts = store_doubts([make_hang_doubt([("orders", 0, 102)], " (why)")])
+    text = render_screen(FAILED | doubts | {"verdict": "unknown"}, [ordinary, doubted])
+    assert "show 222222222222" in text
 
 
 def test_no_kind_of_doubt_hides_another():

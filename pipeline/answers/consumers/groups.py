@@ -540,8 +540,8 @@ def _list_doubts(
             unread.append(f"{topic}-{partition}")
     if unread:
         text = (
-            f"Group {group} depends on {join_some(unread)}. The audit did not get a complete replica of that "
-            "which is known to be in sync."
+            f"Group {group} depends on {join_some(unread)}. The audit has no replica of these that is "
+            "complete and known to be in sync."
         )
         yield Fact(Word.UNKNOWN, text, "partly_read")
     if undecided:
