@@ -235,7 +235,7 @@ def test_ingest_reads_a_compressed_archive_in_its_order(tmp_path, monkeypatch):
     archive = pack(tmp_path / "a.tar.gz", recording("06") / "logs")
     (tasks,) = balance_tasks(list_tasks(build_plan([str(archive)])), 4)
     paths = []
-    monkeypatch.setattr(worker, "read_task", lambda task, equal: paths.append(task.path) or ())
+    monkeypatch.setattr(worker, "read_entries", lambda task, equal: paths.append(task.path) or ())
     shares = pa.record_batch({"packed": [pickle_share(([], tasks))]})
     assert not list(worker.decode_shares(iter([shares]), None, {}))
     assert paths == sorted(task.path for task in tasks)
