@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from functools import partial
 
+from pipeline.applications.declared.aborted_advice import repair_aborted
 from pipeline.applications.declared.missing_records import ASSUMPTIONS
 from pipeline.model.advice import Advice, Role, Step
 from pipeline.replay.known_defects import Component, get_defect, read_defects
@@ -135,7 +136,7 @@ def _list_steps(
         "lost": _repair_loss(entry, checkpoint_step, causes),
         "removed": _repair_removal(entry, causes),
         "repeated": _repair_repeats(entry, checkpoint_step),
-        "aborted": _repair_aborted(entry),
+        "aborted": repair_aborted(entry),
         "unexpected": _explain_unexpected(),
         "stalled": _end_stall(),
     }
@@ -333,17 +334,6 @@ def _repair_repeats(entry: DeclaredApplication, checkpoint_step: str) -> list[st
         )
         if entry.tables
         else "Tell the readers of the output. The exact ranges of this finding are surplus copies.",
-    ]
-
-
-def _repair_aborted(entry: DeclaredApplication) -> list[str]:
-    return [
-        "Set the option kafka.isolation.level of the source to read_committed. Keep the checkpoint."
-        if entry.checkpoint
-        else "Set isolation.level=read_committed for the consumer. In a Connect sink, the setting is "
-        "consumer.override.isolation.level.",
-        "Undo what the aborted records have caused in the output. Their producer may have sent the same events again "
-        "in a committed transaction, and those must stay.",
     ]
 
 
