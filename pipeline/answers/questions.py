@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from pipeline.answers.answer import Aside, Fact, Part, SubjectAnswer
+from pipeline.answers.consumers.group_history import find_rewound_groups
 from pipeline.answers.consumers.groups import answer_group
 from pipeline.answers.consumers.spark_jobs import answer_spark_job
 from pipeline.answers.consumers.wrong_offsets import warn_of_wrong_offsets
@@ -257,6 +258,7 @@ def list_questions(copies: Sequence[CopyTables], mentions: Mentions) -> list[str
     subjects += [word for word in mentions.words if word in names]
     subjects += _list_lagging_offsets(mentions)
     subjects = _put_groups_first(copies, subjects, mentions, names)
+    subjects = _list_unnamed_groups(copies, subjects, mentions) + subjects
     return _drop_wider(copies, list(dict.fromkeys(subjects)), mentions)
 
 
@@ -281,6 +283,21 @@ def _list_lagging_offsets(mentions: Mentions) -> list[str]:
         for row in mentions.rows
         if {"topic", "partition", "committed"} <= row.keys() and row.get("lag") != "0"
     ]
+
+
+def _list_unnamed_groups(
+    copies: Sequence[CopyTables], subjects: Sequence[str], mentions: Mentions
+) -> list[str]:
+    """A consumer's log often lacks its group. Returns the groups of which such a text has both offsets of a rewind."""
+    places = {
+        (place.topic, place.partition, place.offset)
+        for place in mentions.places
+        if place.offset is not None
+    }
+    names_group = mentions.groups or any(copy.groups.intersection(subjects) for copy in copies)
+    if names_group or len(places) < 2:
+        return []
+    return [group for copy in copies for group in find_rewound_groups(copy, places)]
 
 
 def _put_groups_first(

@@ -66,6 +66,7 @@ from pipeline.detect.hangs.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.detect.offsets.deleted_offsets import enclose, find_deleted_at_join
+from pipeline.detect.offsets.old_positions import find_old_positions
 from pipeline.detect.offsets.repeated_rewinds import list_repeated_rewinds
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import (
@@ -270,6 +271,7 @@ def _find_unusual_commits(facts: Facts) -> Iterator[Finding]:
     }
     omitted = facts.count_omitted(UNUSUAL_TXNS, NO_MARKER)
     repeated = {commit for commits in list_repeated_rewinds(facts) for commit in commits}
+    rewinds = []
     for commit in facts.select(UNUSUAL_COMMITS):
         if commit.outcome == "pending":
             outlook = outlooks.get((commit.copy, commit.offsets_partition, commit.producer_id))
@@ -278,7 +280,10 @@ def _find_unusual_commits(facts: Facts) -> Iterator[Finding]:
         elif commit.outcome == "no_group":
             yield _describe_no_group(commit)
         elif commit.is_transactional or commit not in repeated:
-            yield _describe_regressed(commit)
+            rewinds.append(commit)
+    old_positions = find_old_positions(facts, rewinds)
+    for commit in rewinds:
+        yield _describe_regressed(commit, old_positions.get(commit))
 
 
 def _find_unstable_offsets(facts: Facts) -> Iterator[Finding]:
@@ -329,8 +334,11 @@ def _describe_no_group(commit: CommittedOffset) -> Finding:
     )
 
 
-def _describe_regressed(commit: CommittedOffset) -> Finding:
-    """It is never major: `offset_race` reports the defect of the broker, and one cause would count twice."""
+def _describe_regressed(commit: CommittedOffset, old_position: int | None) -> Finding:
+    """Takes a lower commit and what `find_old_positions` gives for it, and makes its finding.
+
+    It is never major: `offset_race` reports the defect of the broker, and one cause would count twice.
+    """
     higher = commit.previous_committed_offset
     lower = commit.committed_offset
     if commit.group_member_count:
@@ -342,6 +350,17 @@ def _describe_regressed(commit: CommittedOffset) -> Finding:
         )
     else:
         author = ""
+    records = commit.rewound
+    if old_position is not None:
+        records = records._replace(first_offset=old_position)
+        author += (
+            " It is an old position, and its member gave up the partition before the next commit."
+        )
+    elif lower and records.first_offset < lower:
+        author += (
+            f" A consumer commits after it has read, so it may have gone back to an offset below {lower}. The logs "
+            "do not show to which, and the range of this finding therefore begins at 0."
+        )
     return commit.describe(
         label=REGRESSED.name,
         severity=MINOR if commit.is_transactional else INFO,
@@ -358,7 +377,7 @@ def _describe_regressed(commit: CommittedOffset) -> Finding:
             commit.cite(commit.previous_record_offset, "higher commit"),
             commit.cite(commit.record_offset, "lower commit"),
         ],
-        ranges=[commit.rewound],
+        ranges=[records],
     )
 
 

@@ -219,6 +219,22 @@ def test_a_tool_may_have_set_an_offset_only_without_members(tmp_path, offset, me
     assert not any(cause.startswith("proven") for cause in causes)
 
 
+@pytest.mark.parametrize(
+    ("text", "has_rewind"),
+    [
+        ("committed orders-0@2\ncommitted orders-0@0", True),
+        ("committed orders-0@1\ncommitted orders-0@0", False),
+        ("committed orders-1@2\ncommitted orders-0@0", False),
+        ("groupId=other committed orders-0@2\ncommitted orders-0@0", False),
+    ],
+)
+def test_a_log_without_its_group_gets_the_rewind_that_it_shows(tmp_path, text, has_rewind):
+    rows = build_rows()
+    rows["committed_offset"][0] |= {"previous_committed_offset": 2, "group_member_count": 2}
+    first, *_ = answer_text(_open(tmp_path, rows), read_paste(text))
+    assert (first.facts[0].kind == "rewind") == has_rewind
+
+
 def test_a_pasted_log_gets_the_rewind_and_the_findings_of_its_group(tmp_path):
     rows = build_rows()
     rows["committed_offset"][0] |= {"previous_committed_offset": 2, "group_member_count": 2}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import pyarrow.compute as pc
 
@@ -30,6 +30,8 @@ Key = tuple[str, int]
 """A topic and a partition."""
 REWIND_CLASSES = (REGRESSED, REPEATED_REWIND)
 AUTO_RESET = "auto.offset.reset decides where the group continues."
+_COMMITTED = pc.field("committed_offset")
+_IS_LOWER = (pc.field("previous_committed_offset") > _COMMITTED) & (_COMMITTED >= 0)
 
 
 def read_newest(copy: CopyTables, group: str, outcomes: Sequence[str]) -> dict[Key, Row]:
@@ -72,17 +74,34 @@ def examine_commit(copy: CopyTables, commit: Row) -> Commit:
     )
 
 
+def find_rewound_groups(copy: CopyTables, places: Collection[tuple[str, int, int]]) -> list[str]:
+    """Takes offsets with their topic and partition. Returns the groups that went back from one of them to another."""
+    rewinds = copy.read(
+        silver.COMMITTED_OFFSET,
+        _IS_LOWER,
+        topic={topic for topic, _, _ in places},
+        committed_offset={offset for _, _, offset in places},
+        outcome=["materialised"],
+    )
+    return sorted(
+        {
+            row["group_id"]
+            for row in rewinds
+            if (row["topic"], row["partition"], row["committed_offset"]) in places
+            and (row["topic"], row["partition"], row["previous_committed_offset"]) in places
+        }
+    )
+
+
 def describe_rewinds(copy: CopyTables, group: str, generations: Sequence[Row]) -> Iterator[Part]:
     """Describes the last commit of each partition that was lower than the one before it.
 
     Only a rewind by a client is a WARNING. Without members, it may be a reset that somebody wanted.
     """
-    is_lower = pc.field("committed_offset") < pc.field("previous_committed_offset")
-    is_lower &= pc.field("committed_offset") >= 0
     counts = Counter[Key]()
     latest = dict[Key, Row]()
     for row in copy.read(
-        silver.COMMITTED_OFFSET, is_lower, group_id=[group], outcome=["materialised"]
+        silver.COMMITTED_OFFSET, _IS_LOWER, group_id=[group], outcome=["materialised"]
     ):
         key = row["topic"], row["partition"]
         counts[key] += 1
