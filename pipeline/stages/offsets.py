@@ -9,9 +9,9 @@ from pipeline.silver.offsets.nightly import NightlyOffsetsReplay
 from pipeline.silver.offsets.offset_rows import (
     SOURCES,
     CommittedOffsetReplay,
-    describe_offsets_logs,
 )
 from pipeline.silver.offsets.offset_summary import OFFSETS
+from pipeline.silver.offsets.offsets_logs import describe_offsets_logs
 from pipeline.silver.run import ActiveRun
 from pipeline.silver.stateful import locate_logs, pack_night, replay_logs
 from pipeline.silver.summaries import add_summary

@@ -17,8 +17,8 @@ from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.silver.offsets.offset_rows import (
     SOURCES,
     CommittedOffsetReplay,
-    describe_offsets_logs,
 )
+from pipeline.silver.offsets.offsets_logs import describe_offsets_logs
 from tests.support import harness
 from tests.support.builders import Rec, group_key
 from tests.support.counts import choose_count

@@ -11,7 +11,6 @@ import pyarrow as pa
 from pipeline.coverage.nights.night import MAX_AGE_MS, Night
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.replay.group_history import GroupHistory
-from pipeline.replay.group_past import add_past
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.offsets import CommitOutcome
 from pipeline.replay.ownership import OffsetsLog
@@ -84,7 +83,7 @@ class NightlyOffsetsReplay(CommittedOffsetReplay):
 
     def finish(self) -> Iterator[TableRows]:
         yield from self._write_restored()
-        add_past(self._history.groups, self._earlier_groups)
+        self._history.add_past(self._earlier_groups)
         for table, made in super().finish():
             is_commit = table is silver.COMMITTED_OFFSET
             yield table, _flag(made, is_provisional=True, is_carried=False) if is_commit else made

@@ -1,10 +1,17 @@
-"""Replays one partition of `__consumer_offsets` into `silver.committed_offset` and the history of its groups."""
+"""Replays one partition of `__consumer_offsets` into `silver.committed_offset` and the history of its groups.
+
+Three replays take each record, in this order. None of them changes the one before it.
+
+    OwnerReplay     which member owned the partition of a commit
+    OffsetsReplay   whether a commit took effect, which for a transaction is decided by its marker
+    HistoryRows     when each group had members, and how its offsets moved
+
+The commits of steady groups pass the same three as arrays. `steady_groups.py` explains that.
+"""
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import astuple
 from operator import attrgetter
 from typing import Any
 
@@ -14,27 +21,22 @@ import pyarrow.compute as pc
 from pydantic import TypeAdapter
 
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.inputs.inventory import EXPORT
 from pipeline.model.keys import PartitionKey
 from pipeline.replay.columns import Mask
-from pipeline.replay.group_history import HistoryReplay
 from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay, Saved
 from pipeline.replay.ownership import GroupChange, OffsetsLog, OwnerReplay, PartitionOwner
-from pipeline.silver.facts import Facts
-from pipeline.silver.ledger_logs import describe_logs
+from pipeline.silver.offsets.history_rows import HistoryRows
 from pipeline.silver.offsets.steady_groups import (
     PREVIOUS_COLUMNS,
     SteadyCommits,
     find_steady_commits,
 )
-from pipeline.silver.record_reader import batch_rows
 from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_batch, to_list, to_longs
 from pipeline.storage.parquet import TableRows
 from schemas import bronze, silver
-from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
-from schemas.groups import GROUP_INCIDENT, GROUP_PERIOD
+from schemas.codes import GROUP_RECORDS
 
 _COMMIT = (
     "base_offset",
@@ -72,48 +74,6 @@ SOURCES = [
 """The commits, the markers and the group records, which together fill every offset of a log."""
 
 
-def describe_offsets_logs(facts: Facts) -> dict[int, OffsetsLog]:
-    """Describes the replayed replicas of `__consumer_offsets`, by replica id."""
-    plan = facts.plan
-    bounds: dict[int, dict[tuple[str, int], range]] = defaultdict(dict)
-    until_ms = {}
-    for (copy, topic, partition), log in describe_logs(facts).items():
-        if log.has_true_end:
-            until_ms[log.replica_id] = facts.coverage.partitions[
-                copy, topic, partition
-            ].observed_until_ms
-        bounds[copy][topic, partition] = range(log.start_offset, log.end_offset)
-    topic_ids: dict[int, dict[str, set[str]]] = defaultdict(dict)
-    topics = [(replica.copy, replica.topic, replica.topic_id) for replica in plan.replicas]
-    for copy, history in plan.histories.items():
-        topics += [(copy, topic.topic, topic.topic_id) for topic in history.topics]
-    for copy, topic, topic_id in topics:
-        if topic_id:
-            topic_ids[copy].setdefault(topic, set()).add(topic_id)
-    logs = {replica.replica_id for replica in plan.replicas if replica.source != EXPORT}
-    return {
-        replica.replica_id: OffsetsLog(
-            replica.history_start_offset
-            if replica.replica_id in logs and not _has_lost_records(facts, replica)
-            else 0,
-            replica.replica_id in logs,
-            topic_ids[replica.copy],
-            bounds[replica.copy],
-            replica.history_start_offset,
-            until_ms=until_ms.get(replica.replica_id, 0),
-        )
-        for replica in facts.replicas
-        if replica.is_replayed and replica.topic == OFFSETS_TOPIC
-    }
-
-
-def _has_lost_records(facts: Facts, replica: ReplicaFacts) -> bool:
-    """Whether something other than the cleaner has removed records, which may have been the last of their keys."""
-    is_damaged = replica.is_damaged or replica.has_unread_records
-    is_start_deleted = facts.copied_logs[replica.replica_id].deleted_below > 0
-    return is_damaged or replica.lacks_segment or is_start_deleted
-
-
 class CommittedOffsetReplay:
     """The `LogReplay` of a replica of `__consumer_offsets`."""
 
@@ -125,20 +85,18 @@ class CommittedOffsetReplay:
         self._replica = replica
         self._replay = OffsetsReplay()
         self._owners = OwnerReplay(log)
-        self._history = HistoryReplay(log.bounds, log.whole_offset, log.until_ms)
-        self._loss_count = 0
+        self._history = HistoryRows(log, self._owners)
 
     def restore(self, state: Iterable[Saved]) -> None:
         state = list(state)
         self._replay.restore(state)
         self._owners.restore(saved.owners for saved in state if saved.owners)
-        groups = (saved.history for saved in state if saved.history)
-        self._history.restore(groups, self._owners.next_offset)
+        self._history.restore(state)
 
     def save(self) -> Iterable[Saved]:
         yield from self._replay.save()
         yield from (Saved(owners=owners) for owners in self._owners.save())
-        yield from (Saved(history=group) for group in self._history.groups.values())
+        yield from self._history.save()
 
     def apply(self, rows: pa.Table) -> Iterator[TableRows]:
         for start in range(0, len(rows), _OBJECT_ROWS):
@@ -149,23 +107,7 @@ class CommittedOffsetReplay:
 
     def finish(self) -> Iterator[TableRows]:
         yield silver.COMMITTED_OFFSET, self._build_rows(self._replay.list_unsettled())
-        log = (self._replica.copy, self._replica.partition)
-        self._history.forget_old_removals()
-        groups = self._history.groups
-        is_whole = self._owners.has_last_records
-        periods = (
-            (*log, name, *astuple(period))
-            for name, group in groups.items()
-            if not group.is_deleted
-            for period in group.periods
-        )
-        incidents = (
-            (*log, name, *incident)
-            for name, group in groups.items()
-            for incident in self._history.list_incidents(group, has_last_commits=is_whole)
-        )
-        for table, rows in ((GROUP_PERIOD, periods), (GROUP_INCIDENT, incidents)):
-            yield from ((table, batch) for batch in batch_rows(rows, build_arrow_schema(table)))
+        yield from self._history.finish(self._replica.copy, self._replica.partition)
 
     def _apply_step(self, rows: pa.RecordBatch) -> pa.RecordBatch:
         """Returns the commits that some rows decide, in the order of these decisions."""
@@ -195,20 +137,10 @@ class CommittedOffsetReplay:
         commits = SteadyCommits(rows)
         columns = [to_list(commits.last_rows[name]) for name in _COMMIT]
         last_offsets, group_ids, topics, partitions, *_ = columns
-        keys = list(zip(group_ids, topics, partitions, strict=True))
-        owners = list(map(self._owners.find_owner, last_offsets, group_ids, topics, partitions))
-        outcomes = []
-        for record in map(CommitRecord._make, zip(*columns, owners, strict=True)):
-            outcomes += self._replay.apply_commit(record)
-
-        moves = zip(
-            commits.key_numbers.tolist(),
-            to_list(rows["committed_offset"]),
-            to_list(rows["base_offset"]),
-            _list_times(rows),
-            strict=True,
-        )
-        self._history.commit_plain(keys, owners, moves)
+        owners = map(self._owners.find_owner, last_offsets, group_ids, topics, partitions)
+        records = list(map(CommitRecord._make, zip(*columns, owners, strict=True)))
+        outcomes = [outcome for record in records for outcome in self._replay.apply_commit(record)]
+        self._history.follow_steady(rows, commits, records)
         return commits.expand(self._build_rows(outcomes))
 
     def _apply_each(
@@ -219,8 +151,7 @@ class CommittedOffsetReplay:
         def get_values(name: str) -> list[Any]:
             return to_list(rows[name]) if name in rows.schema.names else [None] * len(rows)
 
-        replay = self._replay
-        outcomes = []
+        outcomes: list[CommitOutcome] = []
         deciding_offsets = []
         columns = list(map(get_values, _COMMIT))
         offsets, group_ids, topics, partitions, *_ = columns
@@ -229,56 +160,37 @@ class CommittedOffsetReplay:
         records = map(CommitRecord._make, zip(*columns, owners, strict=True))
         others = map(get_values, ("is_control", "control_type"))
         for record, is_control, control_type in zip(records, *others, strict=True):
-            if self._loss_count != self._owners.loss_count:
-                self._loss_count = self._owners.loss_count
-                self._history.groups.clear()
-            decided: Sequence[CommitOutcome] = ()
+            change = None if record.group_id is None else changes.get(record.record_offset)
             if is_control:
-                offset = record.record_offset
-                producer_id = record.producer_id
-                decided = replay.apply_marker(
-                    MarkerRecord(
-                        offset, producer_id, control_type, record.append_ms, record.leader_epoch
-                    )
-                )
+                decided = self._apply_marker(record, control_type)
             elif record.topic is not None:
-                decided = replay.apply_commit(record)
-            elif record.group_id is not None:
-                decided = self._apply_change(record, changes[record.record_offset])
-            for commit in decided:
-                outcomes.append(commit)
-                deciding_offsets.append(record.record_offset)
-                self._follow_commit(commit.record, commit.outcome)
+                decided = self._replay.apply_commit(record)
+            else:
+                decided = self._apply_change(change)
+            self._history.follow(record, change, decided)
+            outcomes += decided
+            deciding_offsets += [record.record_offset] * len(decided)
         return outcomes, deciding_offsets
 
-    def _apply_change(self, record: CommitRecord, change: GroupChange) -> list[CommitOutcome]:
-        group = self._history.groups.get(record.group_id)
-        assignments = self._owners.list_assignments(change, group.members if group else ())
-        self._history.assign(record.group_id, assignments, change.base_offset, _get_time(record))
-        if change.record_type not in GROUP_RECORDS:
-            return []
-        if is_tombstone := change.value_version is None:
-            self._history.delete_group(record.group_id)
-        return self._replay.apply_group(record.group_id, is_tombstone=is_tombstone)
+    def _apply_marker(self, record: CommitRecord, control_type: int | None) -> list[CommitOutcome]:
+        marker = MarkerRecord(
+            record.record_offset,
+            record.producer_id,
+            control_type,
+            record.append_ms,
+            record.leader_epoch,
+        )
+        return self._replay.apply_marker(marker)
 
-    def _follow_commit(self, record: CommitRecord, outcome: str) -> None:
-        key = record.group_id, record.topic, record.partition
-        if record.committed_offset is None:
-            self._history.delete_offset(key, record.record_offset, _get_time(record))
-        elif outcome == "materialised":
-            self._history.commit(
-                key,
-                record.committed_offset,
-                record.owner,
-                record_offset=record.record_offset,
-                time_ms=_get_time(record),
-                is_transactional=bool(record.is_transactional),
-            )
+    def _apply_change(self, change: GroupChange | None) -> list[CommitOutcome]:
+        if change is None or change.group_id is None or change.record_type not in GROUP_RECORDS:
+            return []
+        return self._replay.apply_group(change.group_id, is_tombstone=change.value_version is None)
 
     def _find_owners(
         self, rows: Iterable[tuple[Any, ...]], changes: Mapping[int, GroupChange]
     ) -> Iterator[PartitionOwner | None]:
-        """Yields the owner for each commit, and None for each other row."""
+        """Yields the owner for each commit, and None for each other row. It takes a row only when it is asked."""
         owners = self._owners
         for follows_gap, offset, group_id, topic, partition in rows:
             if follows_gap:
@@ -304,18 +216,6 @@ class CommittedOffsetReplay:
         for name in ("producer_id", "producer_epoch"):
             arrays[name] = pc.if_else(arrays["is_transactional"], arrays[name], None)
         return pa.record_batch(list(arrays.values()), schema=_OUTPUT)
-
-
-def _get_time(record: CommitRecord) -> int:
-    """An export has only the time in the value."""
-    return max(record.append_ms or record.commit_timestamp_ms or 0, 0)
-
-
-def _list_times(rows: pa.RecordBatch) -> list[int]:
-    """Does what `_get_time` does, for rows of `bronze.offset_commit`."""
-    append_ms = to_longs(rows["max_timestamp_ms"], 0)
-    commit_ms = to_longs(rows["commit_timestamp_ms"], 0)
-    return list(np.where(append_ms != 0, append_ms, commit_ms).clip(0).tolist())
 
 
 def _transpose(rows: Sequence[Sequence[Any]], names: Sequence[str]) -> dict[str, Sequence[Any]]:
