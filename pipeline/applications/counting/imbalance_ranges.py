@@ -1,4 +1,21 @@
-"""Names the records behind the deviations of a balance. A range that is not exact contains them."""
+"""Names the records behind the deviations of a balance. A range that is not exact contains them.
+
+A count says that a transaction wrote too few or too many records, but seldom which. The examples are of an application
+that writes one record for each input, and of a transaction that consumed the offsets 20 to 29.
+
+    the transaction                                  range                                   exact
+    wrote nothing                                    input 20..29, lost                      yes
+    wrote 6, after an aborted one consumed 20..23    input 20..23, lost                      yes
+    wrote 6, after a plain commit of 24              input 20..23, lost                      yes
+    wrote 6 for another reason                       input 20..29, 4 of them lost            no
+    wrote 6, as the first after a restart            from before 20 up to 29, 4 lost         no
+    wrote output for the aborted input 22..23        input 22..23, aborted                   yes
+    wrote 13                                         its output up to its marker, 3 repeated no
+    consumed nothing, and wrote 10                   its output, repeated                    if nothing lies between
+
+If the fault can also lie in a transaction whose count looks right, the range is all input that the application
+consumed in that time. That is so if a declaration allows 1 to 3 outputs for an input, for example.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +61,7 @@ _ABORTED_INPUT = Query(
 
 
 class ImbalanceRanges:
-    """Looks up what the transactions of some imbalances do not tell, for all of them at once."""
+    """Gives the ranges of some imbalances. It reads the input that they need in one query for all of them."""
 
     def __init__(self, facts: Facts, imbalances: Sequence[Imbalance]) -> None:
         self._declarations = facts.config.counted_applications
@@ -66,7 +83,7 @@ class ImbalanceRanges:
         return Period(*balance.key, since_ms, None)
 
     def list_ranges(self, imbalance: Imbalance) -> list[AffectedRange]:
-        """Takes one of the imbalances, or a part of its transactions."""
+        """Takes one of the imbalances, or a part of its transactions, and returns the ranges of its records."""
         balance = imbalance.balance
         effect = _choose_effect(imbalance)
         if period := self._find_period(imbalance):
@@ -76,6 +93,11 @@ class ImbalanceRanges:
         if effect is Effect.ABORTED:
             commits = (commit for txn in imbalance.transactions for commit in txn.inputs)
             return [part for commit in commits for part in self._list_aborted(balance, commit)]
+        return self._list_surplus(imbalance, effect)
+
+    def _list_surplus(self, imbalance: Imbalance, effect: Effect) -> list[AffectedRange]:
+        """Returns the output of the transactions that wrote too much."""
+        balance = imbalance.balance
         topics = (
             self._declarations[balance.number].outputs
             if balance.is_declared
@@ -94,6 +116,7 @@ class ImbalanceRanges:
         ]
 
     def _list_aborted(self, balance: Balance, commit: PartitionInput) -> list[AffectedRange]:
+        """Returns the aborted records that a commit covers, or its whole input if they cannot all be located."""
         rows = self._aborted[PartitionKey(balance.copy, commit.topic, commit.partition)]
         parts = []
         start = bisect_left(rows, commit.start_offset, key=attrgetter("last_offset"))
@@ -157,7 +180,7 @@ def _cover(
 
 
 def _list_lost(imbalance: Imbalance) -> list[AffectedRange]:
-    """Returns the input of the short transactions, or the part of it that got no output."""
+    """Returns the input of the transactions that wrote too little, or the part of it that got no output."""
     ranges = []
     originals = {txn.record_offset: txn for txn in imbalance.balance.transactions}
     for txn in imbalance.transactions:
@@ -186,6 +209,7 @@ def _list_suspects(imbalance: Imbalance) -> list[DeviatingTxn]:
 
 
 def _cover_whole_input(imbalance: Imbalance, txn: DeviatingTxn) -> Iterator[AffectedRange]:
+    """Yields all input of a transaction that wrote too little, for a loss that cannot be located in it."""
     count = imbalance.balance.count_inputs(txn.deviation)
     parts = [part for part in txn.inputs if part.records]
     for part in parts:
@@ -218,7 +242,7 @@ def _list_unwritten(imbalance: Imbalance, txn: DeviatingTxn) -> list[PartitionIn
 def _list_extra(
     txn: DeviatingTxn, topics: Sequence[str], effect: Effect
 ) -> Iterator[AffectedRange]:
-    """Yields the output of a long transaction.
+    """Yields the output of a transaction that wrote too much.
 
     Another instance may have written its copies while this transaction was open. Then those are the later ones, so the
     range reaches up to the marker.
