@@ -11,7 +11,8 @@ import random
 import pytest
 
 from tests.nights.series_lives import BusyCluster
-from tests.nights.test_series_replays import cut_nights, is_planted, list_alarms, replay
+from tests.nights.series_oracle import is_planted, list_alarms
+from tests.nights.test_series_replays import cut_nights, replay
 from tests.support.counts import choose_count
 from tests.support.shared_fixtures import shared_fixture
 

@@ -12,8 +12,9 @@ import pytest
 
 from pipeline.settings.config import Config
 from schemas.codes import TXN_TOPIC
+from tests.nights.series_oracle import list_alarms
 from tests.nights.series_replays import Replayed
-from tests.nights.test_series_replays import list_alarms, short_overlap
+from tests.nights.test_series_replays import short_overlap
 from tests.support import builders as b
 from tests.support.log_layout import LogDir
 from tests.support.shared_fixtures import shared_fixture
