@@ -1,4 +1,4 @@
-"""`explain NAME` prints the page of a detector, of a known defect, of a client's error or of a symptom."""
+"""`explain NAME` prints a page about a detector, a known defect, a client's error or a symptom, or of the manual."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import format_certainty
 from pipeline.model.installation import LAUNCHER
+from pipeline.model.manual import find_page, list_pages
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.registry.pages import CLASSES, PAGES
 from pipeline.replay.known_defects import read_defects
@@ -49,17 +50,21 @@ TERMS = {
 _MAX_NAME_WORDS = 2
 """A longer text is no mistyped name."""
 LINK = re.compile(r"\[([^\[\]]+)\]\(\S+?\)")
+_PAGE_ADDRESS = re.compile(r"[\w./-]{1,200}\.md(#[\w-]*)?")
 _ITEM = re.compile(r"\n(?=\* |\d\. )")
 
 
 def run(name: str | None) -> int:
     """Prints the page for a name, or without a name the list of detectors.
 
-    The name is a detector, a class, `detector/class`, a key of `TERMS`, a known defect, a symptom, or an exception.
-    An exception may stand alone or in a line of an application's log.
+    The name is a detector, a class, `detector/class`, a key of `TERMS`, a known defect, a symptom, an exception, or the
+    address of a page of the manual. An exception may stand alone or in a line of an application's log.
     """
     if name is None:
         _list_detectors()
+        return 0
+    if _PAGE_ADDRESS.fullmatch(name.strip()):
+        _print_manual_page(name.strip())
         return 0
     word, _, label = name.strip().lower().partition("/")
     if word not in PAGES:
@@ -78,6 +83,18 @@ def run(name: str | None) -> int:
             f"{check.text} {check.command}"
         )
     raise UsageError(f"no detector or class '{quoted}'{_suggest_name(word, label)}")
+
+
+def _print_manual_page(address: str) -> None:
+    """Prints the Markdown as it is, so that its commands can be copied."""
+    page = find_page(address)
+    if page is None:
+        hint = suggest_nearest(address, [f"docs/{name}" for name in list_pages()])
+        raise UsageError(
+            f"the manual has no page '{sanitise(address)}'{hint}. Run explain docs/index.md to see its contents"
+        )
+    print(page.read_text(encoding="utf-8"))
+    print(f"This page is the file {sanitise(str(page))}")
 
 
 def _explain_own_name(name: str, word: str, label: str) -> bool:
@@ -209,6 +226,7 @@ def _list_detectors() -> None:
         "* A client's exception, as in `explain ProducerFencedException`, or a whole line from a log. It then "
         "says what the error means for your records.\n"
         f"* A known defect, or a line that it makes a broker log. The defects are: {', '.join(read_defects())}.\n"
+        "* A page of the manual, as in `explain docs/guides/abort.md`. `explain docs/index.md` lists the pages.\n"
         "* A symptom. It then lists the possible causes, and the commands that narrow them down. The symptoms "
         f"are: {', '.join(symptom.name for symptom in SYMPTOMS)}."
     )

@@ -130,12 +130,13 @@ COMMANDS = {
         "checks, when the same pattern is normal, and what would prove a finding wrong. If NAME is an exception of a "
         "Kafka client, or a log line that contains one, it says what that means for your records. If NAME is a "
         "symptom, such as duplicates, it names the command that finds the cause. If NAME is a known defect of Kafka, "
-        "or a line that it makes a broker log, it gives the effect and the fixed releases. Without NAME, it lists all "
-        "detectors. It needs neither an audit nor Spark.",
+        "or a line that it makes a broker log, it gives the effect and the fixed releases. If NAME is a page of the "
+        "manual, it prints that page. Without NAME, it lists all detectors. It needs neither an audit nor Spark.",
         {
             "Explain a detector": "explain hanging_transaction",
             "Explain an exception": "explain ProducerFencedException",
             "Explain a known defect of Kafka": "explain KAFKA-17507",
+            "Read a page of the manual": "explain docs/guides/abort.md",
         },
     ),
     "mirror": Help(

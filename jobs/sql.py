@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from jobs import self_check
 from pipeline.answers.expired_rows import READ_AGAIN
 from pipeline.model.errors import UsageError
+from pipeline.model.installation import DOCS
+from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
 from pipeline.spark.tuning import override_settings
@@ -29,15 +31,15 @@ from schemas import TABLES
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-PAGE = Path(__file__).with_name("questions.md")
-"""A link to docs/guides/sql.md, so that a wheel carries it."""
+PAGE = DOCS / "guides/sql.md"
+_SAMPLE_ID = "payment-service-2"
 _QUERY = re.compile(r"^## (\d+)\. .*?^```sql\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _TITLE = re.compile(r"^## (\d+)\. (.+)", re.MULTILINE)
 QUESTION_DEFAULTS: dict[int, dict[str, object]] = {
-    10: {"transactional_id": "payment-service-2"},
+    10: {"transactional_id": _SAMPLE_ID},
     13: {"at": "2100-01-01 00:00:00Z"},
     18: {
-        "transactional_id": "payment-service-2",
+        "transactional_id": _SAMPLE_ID,
         "since": "1970-01-01 00:00:00Z",
         "until": "2100-01-01 00:00:00Z",
     },
@@ -72,6 +74,11 @@ def run(
     catalog.register_views(spark, chosen.root, chosen.run_id)
     cells = collect_cells(spark, query, run_id=chosen.run_id, **get_defaults(question))
     print("\n".join(format_to_width(cells, make_console().width)))
+    if not cells[1:] and (warning := warn_of_sample_id(question)):
+        print(
+            f"warning: {warning} Copy the query from {cite_page('guides/sql.md')}, and put your id into it.",
+            file=sys.stderr,
+        )
     return 0
 
 
@@ -115,6 +122,16 @@ def resolve_question(question: str) -> str:
 def get_defaults(question: str) -> dict[str, object]:
     """Returns the default values of a numbered question. A query of the user has none."""
     return QUESTION_DEFAULTS.get(int(question), {}) if question.isdecimal() else {}
+
+
+def warn_of_sample_id(question: str) -> str:
+    """Takes a question that got no id and no rows. Returns a warning if it has asked about the sample's id."""
+    if "transactional_id" not in get_defaults(question):
+        return ""
+    return (
+        f"question {question} is about one transactional id. It has asked about {_SAMPLE_ID}, an id of the sample, "
+        "so the empty result says nothing about your producers."
+    )
 
 
 def list_parameters(query: str) -> list[str]:

@@ -11,7 +11,9 @@ run.tables                  What run.table(NAME) and run.sql(QUERY) can read.
 kta.read_logs(LOGS)         Spark DataFrames for kta.transforms, without an audit.
 kta.mirror(...)             Compares a cluster with its mirror.
 
-For the details of one name, call for example help(kta.audit).
+The results have the classes Run, MirrorRun, Logs, Answer, Application, Rows,
+Plot and Verdict. Errors are an AuditError, and wrong use is a UsageError.
+For the details of one name, call for example help(kta.Run).
 """
 
 from importlib import import_module
@@ -58,7 +60,9 @@ else:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
     def __dir__() -> list[str]:
-        return sorted([*__all__, "__version__"])
+        """Leaves out the classes, because `help` would print all their methods, on more than 1,000 lines."""
+        names = [name for name in __all__ if name.islower() or name.isupper()]
+        return sorted([*names, "__version__"])
 
 
 __version__ = VERSION

@@ -45,6 +45,7 @@ from pipeline.model.address import parse_address
 from pipeline.model.affected_range import RangeKind
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
+from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.verdict import AuditScope, Verdict
 from pipeline.report import screen, terminal
@@ -236,12 +237,16 @@ class Run(AuditedLogs):
                     f"the query has no :{unused[0]}, so that keyword would have no effect. Its keywords are: {taken}."
                 )
             )
+        has_id = "transactional_id" in values
         values = sql_job.get_defaults(str(query)) | values
         self._open_tables(text)
         arguments = {name: _to_plain(value) for name, value in values.items()}
         spark = self._session.open_views()
         with sql_job.open_query(spark, text, {"run_id": self.run_id, **arguments}) as rows:
-            return _collect(rows)
+            answer = _collect(rows)
+        if answer.empty and not has_id and (warning := sql_job.warn_of_sample_id(str(query))):
+            warnings.warn(f'{warning} Add transactional_id="YOUR-ID" to the call.', stacklevel=2)
+        return answer
 
     def show(self, what: str | int = "") -> Answer:
         """Answers as the command `show` does: for `orders-3@1200`, a partition, an id, a group, a finding or a text."""
@@ -603,7 +608,7 @@ def _keep_readable(finding: Finding) -> Finding:
             doubt = f"for {name} {_HOLDS_CANDIDATES}"
         warnings.warn(
             f"the result {doubt}: {join_some(limits, '; ')}. "
-            "Read docs/guides/repair.md before you send any of them again.",
+            f"Read {cite_page('guides/repair.md')} before you send any of them again.",
             stacklevel=3,
         )
     return replace(finding, ranges=kept)

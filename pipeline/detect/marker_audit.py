@@ -113,6 +113,7 @@ from pipeline.model.finding import (
     CRITICAL,
     Finding,
 )
+from pipeline.model.manual import cite_page
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_value
 from pipeline.replay.known_defects import advise_upgrade, get_defect
@@ -149,7 +150,7 @@ _COMPARE = Advice(
 )
 _REPAIR_TORN = Step(
     "If the application's log shows that this partition has the wrong outcome, repair only its records, as "
-    "docs/guides/repair.md describes."
+    f"{cite_page('guides/repair.md')} describes."
 )
 _CHECK_MEMBERSHIP = Step(
     "Check in the application's log that the transaction wrote these records. If it did not, do not send them again."

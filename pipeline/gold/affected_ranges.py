@@ -16,6 +16,7 @@ from pipeline.model.advice import Advice
 from pipeline.model.affected_range import AffectedRange, join_ranges
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
+from pipeline.model.manual import cite_page
 from pipeline.model.query import Query, Span
 from pipeline.model.text import sanitise
 from pipeline.silver.facts import Facts
@@ -30,7 +31,7 @@ MAX_LOOKED_UP = 10_000
 """A range with more records than this is not divided into the batches of its writer."""
 NOT_EXACT = (
     "A range of this finding is not exact, so it can also hold records that are not affected. Sending all of it "
-    "again would create duplicates, and discarding all of it would lose records. See docs/guides/repair.md."
+    f"again would create duplicates, and discarding all of it would lose records. See {cite_page('guides/repair.md')}."
 )
 _WITHDRAWN = (EndReason.RULE_CORRECTED, EndReason.DECLARATION_CHANGED, EndReason.REPLACED)
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pipeline.detect import content_duplicate, hanging_transaction, lso_pinned
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, Finding
+from pipeline.model.manual import cite_page
 from pipeline.registry.detectors import get_detector
 from pipeline.silver.facts import Facts
 
@@ -16,7 +17,9 @@ ON_REDPANDA = Advice(
     Step(
         "Read these offsets with a read_committed consumer, and compare them with what the application committed."
     ),
-    Step("If records are lost or repeated, repair them as docs/guides/repair.md describes."),
+    Step(
+        f"If records are lost or repeated, repair them as {cite_page('guides/repair.md')} describes."
+    ),
     Step("Give this finding to the operator of the cluster."),
 )
 _FOR_ANY_BROKER = (content_duplicate.CODE, hanging_transaction.CODE, lso_pinned.CODE)

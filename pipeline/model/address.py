@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from urllib.parse import unquote
 
+from pipeline.model.manual import cite_page
+
 
 class Store(Enum):
     LOCAL = auto()
@@ -103,7 +105,7 @@ def explain_missing_connector(error: str) -> str | None:
     """Says what to try if an error of Spark means that it has no file system for an address."""
     if match := re.search(r'No FileSystem for scheme:? "?([a-z0-9]+)', error):
         if parse_address(f"{match[1]}://host/").store is Store.S3:
-            return "Apache Spark reaches S3 only as s3a://, with the JARs that docs/guides/cluster.md names"
+            return f"Apache Spark reaches S3 only as s3a://, with the JARs that {cite_page('guides/cluster.md')} names"
         return f"Spark needs a connector for {match[1]}: on its class path"
     # Hadoop's default settings name the classes for some schemes, although Spark comes without them.
     if match := re.search(r"Class ([\w.]+FileSystem)(?:\$\w+)? not found", error):

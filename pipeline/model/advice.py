@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from pipeline.model.assumptions import Assumption
 from pipeline.model.escaping import quote_words
+from pipeline.model.manual import cite_page
 
 ANY_CLUSTER = "--bootstrap-server <host:port>"
 """Commands hold this where the cluster's address is not known."""
@@ -18,8 +19,9 @@ CONSOLE_CONSUMER = "kafka-console-consumer.sh"
 REMOVE_GROUP_ID = "The tool fails if the file in --consumer.config sets group.id. In that case, use a copy without it."
 USE_TOPIC_SCOPE = "To check only your own topics and applications, add --scope topics"
 ACL_WARNING = (
-    "Read docs/reference/permissions.md before you add an ACL: with allow.everyone.if.no.acl.found=true (the default "
-    "on Amazon MSK), the first ACL that matches a resource locks all other users out of it"
+    f"Read {cite_page('reference/permissions.md')} before you add an ACL: "
+    "with allow.everyone.if.no.acl.found=true (the default on Amazon MSK), the first ACL that matches a resource "
+    "locks all other users out of it"
 )
 """Goes with each advice to grant a permission. It has no full stop, so that it can also end a cause."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]*")

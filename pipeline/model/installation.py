@@ -10,14 +10,15 @@ ROOT = Path(__file__).resolve().parents[2]
 """The folder that holds the packages `pipeline`, `jobs` and `schemas`. In a wheel, it is `kafka_transaction_audit`."""
 
 _BUNDLED = ROOT / "pipeline" / "bundled"
-"""Exists only in a wheel: `package_dir` of `setup.cfg` copies settings, samples and notebooks there."""
+"""Exists only in a wheel: `package_dir` of `setup.cfg` copies settings, samples, notebooks and the manual there."""
 
 IS_WHEEL = __name__.startswith("kafka_transaction_audit.")
 _IS_EDITABLE = Path(__file__).parents[2].name == ".editable"
 """After `pip install -e`, Python reaches a clone through the links that `setup.py` has put into that folder."""
-_HAS_COMMAND = IS_WHEEL or _IS_EDITABLE
+HAS_COMMAND = IS_WHEEL or _IS_EDITABLE
 
 CONF = _BUNDLED / "conf" if IS_WHEEL else ROOT / "conf"
+DOCS = (_BUNDLED if IS_WHEEL else ROOT) / "docs"
 NOTEBOOKS = (_BUNDLED if IS_WHEEL else ROOT) / "notebooks"
 IMPORT_ROOT = ROOT.parent if IS_WHEEL else ROOT
 """The folder that another process needs on its module path."""
@@ -51,8 +52,8 @@ The others have KAFKA-17507, hanging transactions, the same after an abort, cons
 or lose records."""
 
 DISTRIBUTION = "kafka-transaction-audit"
-PROGRAM = DISTRIBUTION if _HAS_COMMAND else "spark-submit.sh"
-LAUNCHER = PROGRAM if _HAS_COMMAND else f"./{PROGRAM}"
+PROGRAM = DISTRIBUTION if HAS_COMMAND else "spark-submit.sh"
+LAUNCHER = PROGRAM if HAS_COMMAND else f"./{PROGRAM}"
 """The command for pages and files, which may be read on another machine."""
 
 LAUNCHER_VARIABLE = "AUDIT_LAUNCHER"

@@ -12,6 +12,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.model.errors import AuditError, UnsupportedEnvironment, UsageError
 from pipeline.model.installation import get_launcher
+from pipeline.model.manual import cite_page
 from pipeline.settings.values import quote_name, split_schema_name
 from pipeline.spark import session
 from pipeline.spark_compat import silence_query_log
@@ -77,7 +78,7 @@ def check_session(spark: SparkSession, target: str) -> None:
             raise UnsupportedEnvironment(
                 "publishing needs Delta Lake, which this Spark session lacks. If you start Spark yourself, add "
                 "Delta's JARs, and set spark.sql.extensions and spark.sql.catalog.spark_catalog as "
-                f"docs/guides/publish.md shows. Otherwise download the JARs with: {get_launcher()} set-up"
+                f"{cite_page('guides/publish.md')} shows. Otherwise download the JARs with: {get_launcher()} set-up"
             ) from None
     if "/" not in target and _is_catalog_in_memory(spark):
         _check_is_permanent(spark, target)

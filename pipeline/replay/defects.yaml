@@ -319,7 +319,7 @@
   audit: finds
   audit_note: The wrong offset is only in the broker's memory. An audit of the running cluster proves it until the group
     commits again. After that, the finding about the lost or repeated records names the race as an unproven cause.
-    docs/guides/offset-race.md shows both with a sample.
+    `explain docs/guides/offset-race.md` shows both with a sample.
   reproduced:
     affected: 3.9.0
     fixed: 3.9.1

@@ -9,6 +9,7 @@ from rich.console import Console
 from pipeline.model.advice import Advice
 from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
+from pipeline.model.manual import cite_page
 from pipeline.model.text import format_count, plural
 from pipeline.registry import mirror
 from pipeline.registry.detectors import get_class
@@ -133,7 +134,7 @@ def _print_affected_records(target: Console, finding: Finding, effects: Sequence
     elif finding.ranges and finding.code == mirror.CODE:
         print_line(target, "affected records:", prefix="  ")
     elif finding.ranges:
-        source = "docs/guides/repair.md shows how to get them"
+        source = f"{cite_page('guides/repair.md')} shows how to get them"
         if is_for_python():
             source = f'run.affected_records("{finding.finding_id[:12]}") returns them'
         print_line(target, f"affected records ({source}):", prefix="  ")

@@ -20,6 +20,7 @@ from pipeline.detect.slow_transaction import TIMED_OUT
 from pipeline.model.assumptions import Assumption
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding
+from pipeline.model.manual import cite_page
 from pipeline.model.summary import NightFacts, Summary, WaitingKind, get_scope
 from pipeline.model.text import format_count
 from pipeline.replay.application import Framework, identify_application
@@ -33,7 +34,7 @@ _REQUESTED = (declared_application.DETECTOR.code, delivery.DETECTOR.code, stream
 """The user has asked for these checks, so the screen always says what they left out."""
 _HOW_TO_PROVE = (
     "To prove that an application loses or repeats records, declare it as "
-    "docs/guides/declared-applications.md shows."
+    f"{cite_page('guides/declared-applications.md')} shows."
 )
 
 

@@ -19,6 +19,7 @@ from pipeline.inputs.input_check import resolve_local_path
 from pipeline.model.address import Store, parse_address
 from pipeline.model.credentials import redact
 from pipeline.model.errors import StorageError, UsageError
+from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise
 from pipeline.spark import session
 from pipeline.spark.tasks import SparkTasks
@@ -79,7 +80,7 @@ def ensure_access(
         if problem:
             raise StorageError(
                 f"{sanitise(problem).rstrip('.')}. Executors need the same folders as the driver, "
-                "or their own access to the object store. See docs/guides/cluster.md."
+                f"or their own access to the object store. See {cite_page('guides/cluster.md')}."
             )
         yield
 
@@ -107,7 +108,7 @@ def _send_keys(spark: SparkSession, keys: dict[str, str]) -> Iterator[None]:
         raise StorageError(
             "the executors need the driver's S3 keys, but Spark would write the keys to its logs, "
             f"because the log level is TRACE. Set the logger {_TRAFFIC_LOGGER} to DEBUG, or give "
-            "the executors their own access. See docs/guides/cluster.md."
+            f"the executors their own access. See {cite_page('guides/cluster.md')}."
         )
     # At DEBUG, Py4J logs every value that is passed to the JVM.
     logger = logging.getLogger("py4j")

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from pipeline.model.errors import UsageError
 from pipeline.model.installation import ROOT
+from pipeline.model.manual import cite_page
 
 DEFAULT_MASTER = "local[*]"
 _FLAGS = {
@@ -39,7 +40,7 @@ def check(options: Sequence[str]) -> None:
         raise UsageError(
             "the deploy mode is cluster, but this command runs the Spark driver on this "
             "machine. Add --spark --deploy-mode client, or pass "
-            f"{ROOT / 'jobs' / 'main.py'} to spark-submit yourself. See docs/guides/cluster.md."
+            f"{ROOT / 'jobs' / 'main.py'} to spark-submit yourself. See {cite_page('guides/cluster.md')}."
         )
     for option in options:
         if option in _NOT_A_RUN:

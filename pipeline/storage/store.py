@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pipeline.model.address import Address, Store, parse_address
 from pipeline.model.errors import UsageError
+from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise
 from pipeline.storage import azure, clients, threads
 from pipeline.storage.failures import describe_failure
@@ -90,7 +91,7 @@ def check_address(text: str, option: str = "--output") -> None:
     if address.options or re.search(login, address.authority + address.path):
         raise UsageError(
             f"{option}: the address must not contain credentials or options, because reports print it. Put "
-            "them into the environment variables that docs/guides/storage.md lists"
+            f"them into the environment variables that {cite_page('guides/storage.md')} lists"
         )
     if not _has_valid_authority(address) or not _FOLDERS.fullmatch(address.path):
         form = f"{address.scheme}://{_AUTHORITY_FORMS.get(address.store, 'BUCKET')}/FOLDER"

@@ -1,6 +1,7 @@
 """In a wheel, our modules lie below `kafka_transaction_audit`. The build rewrites imports, but no strings."""
 
 import ast
+import pydoc
 import re
 from importlib import import_module
 
@@ -61,7 +62,13 @@ def test_each_module_name_in_a_string_goes_through_qualify_module():
 
 def test_the_package_has_each_name_that_it_offers():
     assert [name for name in kta.__all__ if not hasattr(kta, name)] == []
-    assert set(kta.__all__) <= set(dir(kta))
+    classes = {name for name in kta.__all__ if isinstance(getattr(kta, name), type)}
+    assert set(kta.__all__) - classes <= set(dir(kta))
+    assert classes <= set(re.findall(r"\w+", kta.__doc__))
+
+
+def test_the_help_of_the_package_fits_on_a_few_screens():
+    assert len(pydoc.render_doc(kta).splitlines()) < 200
 
 
 @pytest.mark.parametrize(

@@ -29,6 +29,7 @@ def copy_checkout(folder: Path) -> Path:
     samples = (logs.parent.relative_to(ROOT) for logs in SAMPLES.values())
     for name in (
         "conf",
+        "docs",
         "jobs",
         "kafka_transaction_audit",
         "notebooks",

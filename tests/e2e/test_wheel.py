@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -16,7 +17,7 @@ import nbformat
 import pytest
 
 from jobs import explain
-from pipeline.model.installation import CONF, NOTEBOOKS, ROOT, SAMPLE, SAMPLES
+from pipeline.model.installation import CONF, DOCS, NOTEBOOKS, ROOT, SAMPLE, SAMPLES
 from pipeline.spark.session import find_delta_jars
 from tests.broker.conftest import VERSIONS
 from tests.e2e import oldest_spark
@@ -98,6 +99,7 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
     folders["pipeline/bundled/shop_after_abort/logs"] = SAMPLES["shop-after-abort"]
     folders["pipeline/bundled/offset_race/logs"] = SAMPLES["offset-race"]
     folders["pipeline/bundled/notebooks"] = NOTEBOOKS
+    folders["pipeline/bundled/docs"] = DOCS
     folders = {f"{PACKAGE}/{name}": folder for name, folder in folders.items()}
     folders[PACKAGE] = ROOT / PACKAGE
     folders["pytest_kafka_audit"] = ROOT / PACKAGE / "pytest_plugin"
@@ -134,6 +136,16 @@ def test_help_explain_and_doctor_name_the_installed_command(command: Path, tmp_p
     assert set(explain.PAGES) <= set(_run(tmp_path, command, "explain").split())
     assert f"{command.name} show" in _run(tmp_path, command, "explain", "ProducerFencedException")
     assert f": {command} set-up" in _run(tmp_path, command, "doctor")
+
+
+def test_a_message_names_a_page_by_the_command_that_prints_it(
+    command: Path, tmp_path: Path
+) -> None:
+    module = f"{PACKAGE}.pipeline.model.advice"
+    message = _run_python(command, tmp_path, f"import {module} as advice", "print(vars(advice))")
+    (words,) = set(re.findall(rf"`{command.name} (explain docs/\S+)`", message))
+    page = (ROOT / words.split()[1]).read_text(encoding="utf-8")
+    assert run_command(command, *words.split(), cwd=tmp_path).stdout.startswith(page)
 
 
 def test_a_start_imports_only_what_it_needs(command: Path, tmp_path: Path) -> None:

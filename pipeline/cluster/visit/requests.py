@@ -17,6 +17,7 @@ from pipeline.cluster.messages import (
     Unreachable,
     UnsupportedRequest,
 )
+from pipeline.model.manual import cite_page
 
 _T = TypeVar("_T")
 ReplicaKey = tuple[int, TopicPartition]
@@ -75,7 +76,7 @@ class Requests:
             except UnsupportedRequest as error:
                 return VisitObstacle(
                     f"{error}. If you run this broker yourself, audit a copy of its log directories. For a service "
-                    "such as Azure Event Hubs, docs/guides/fetch.md says what can be checked",
+                    f"such as Azure Event Hubs, {cite_page('guides/fetch.md')} says what can be checked",
                     may_pass=False,
                 )
             except Unreachable as error:

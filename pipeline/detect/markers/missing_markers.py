@@ -18,6 +18,7 @@ from pipeline.model.finding import (
     MINOR,
     Finding,
 )
+from pipeline.model.manual import cite_page
 from pipeline.model.text import format_utc, format_value
 from pipeline.replay.markers.labels import MissingSign
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -66,7 +67,7 @@ def describe_missing(marker: ExpectedMarkerRow) -> Finding:
             Case("If a later marker has ended them with the same outcome, they need no repair."),
             Case(
                 "If it had the opposite outcome, follow the steps of the torn finding. If there is none, repair the "
-                "records of this transaction as docs/guides/repair.md describes."
+                f"records of this transaction as {cite_page('guides/repair.md')} describes."
             ),
             _CHECK_FOR_LOSS
             if marker.outcome == CONTROL_COMMIT and marker.topic != OFFSETS_TOPIC

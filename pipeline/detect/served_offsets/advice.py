@@ -7,6 +7,7 @@ from pipeline.detect.served_offsets.coordinators import Coordinator
 from pipeline.inputs.served_offsets import NO_OFFSET
 from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.group_tool import GroupTool
+from pipeline.model.manual import cite_page
 from pipeline.replay.known_defects import Defect, advise_upgrade
 
 CHECK_RECORDS = Advice(
@@ -22,7 +23,7 @@ CHECK_RECORDS = Advice(
     ),
     Step(
         "If such a consumer has committed, look for these records in the application's output. Repair those that "
-        "are missing or repeated, as docs/guides/repair.md describes."
+        f"are missing or repeated, as {cite_page('guides/repair.md')} describes."
     ),
 )
 

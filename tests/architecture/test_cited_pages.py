@@ -1,0 +1,64 @@
+"""Each page that a message names exists, and the user of an installed package can open it."""
+
+import ast
+import re
+
+import pytest
+
+from jobs import cli
+from pipeline.model.installation import DOCS, ROOT
+from pipeline.model.manual import find_page
+
+FOLDERS = ("jobs", "pipeline", "kafka_transaction_audit")
+RELEASED_ADDRESSES = """
+    cluster copy-format declared-applications fetch privacy records sql steps streams-state tables
+    concepts/clocks concepts/privacy concepts/proofs
+    guides/abort guides/ci guides/cluster guides/declared-applications guides/extending guides/fetch guides/lake-tables
+    guides/mirror guides/offset-race guides/publish guides/records guides/repair guides/running-pipelines guides/sql
+    guides/steps guides/storage guides/streams-state
+    reference/answers reference/application-checks reference/copy-format reference/dataframes reference/operations
+    reference/permissions reference/pipeline-tables reference/silver-tables
+"""
+
+
+def list_sources(pattern):
+    return [file for folder in FOLDERS for file in sorted((ROOT / folder).rglob(pattern))]
+
+
+def list_texts(file):
+    """Returns the strings of a module that are no docstrings."""
+    nodes = list(ast.walk(ast.parse(file.read_text(encoding="utf-8"))))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    constants = (node for node in nodes if isinstance(node, ast.Constant))
+    return [str(node.value) for node in constants if node not in docstrings]
+
+
+def test_no_message_names_a_page_by_its_path_alone():
+    texts = [(file.name, text) for file in list_sources("*.py") for text in list_texts(file)]
+    texts += [(file.name, " ".join(file.read_text().split())) for file in list_sources("*.yaml")]
+    by_path = re.compile(r"(?<!explain )docs/[\w/-]+\.md")
+    assert [(name, page) for name, text in texts for page in by_path.findall(text)] == []
+
+
+def test_each_cited_page_exists():
+    cited = re.compile(r"(?:cite_page\(.|explain docs/)([\w/-]+\.md)")
+    sources = "\n".join(file.read_text() for file in list_sources("*.py") + list_sources("*.yaml"))
+    addresses = set(cited.findall(sources))
+    assert "guides/repair.md" in addresses
+    assert [address for address in addresses if not (DOCS / address).is_file()] == []
+
+
+def test_the_addresses_that_releases_have_printed_lead_to_a_page():
+    assert [name for name in RELEASED_ADDRESSES.split() if not find_page(f"docs/{name}.md")] == []
+
+
+@pytest.mark.parametrize("address", ["docs/guides/abort.md", "../guides/abort.md#x", "abort.md"])
+def test_explain_prints_a_page(address, capsys):
+    assert cli.run(["explain", address]) == 0
+    assert capsys.readouterr().out.startswith((DOCS / "guides/abort.md").read_text())
+
+
+@pytest.mark.parametrize("address", ["docs/guides/abrt.md", "docs/../CHANGELOG.md", "mirror.md"])
+def test_explain_refuses_what_is_not_one_page_of_the_manual(address, capsys):
+    assert cli.run(["explain", address]) == 2
+    assert "docs/index.md" in capsys.readouterr().err
