@@ -3,7 +3,7 @@
 site_name: Kafka transaction audit
 site_description: Check whether Kafka's exactly-once guarantees held, in a running cluster or a copy of its logs
 docs_dir: docs
-hooks: [tools/nav.py, tools/code_links.py]
+hooks: [tools/nav.py, tools/code_links.py, tools/search_index.py]
 site_dir: build/site
 use_directory_urls: false
 exclude_docs: |
@@ -11,6 +11,10 @@ exclude_docs: |
   !/examples/four-faults/*.py
   !/examples/table-jobs/*.py
   __pycache__/
+# These appendices are published, but are neither in the navigation nor in the search. reference/tables.md links to them.
+not_in_nav: |
+  /reference/silver-tables.md
+  /reference/bronze-tables.md
 theme:
   name: readthedocs
   highlightjs: false
@@ -104,8 +108,6 @@ nav:
       - Stored formats:
           - reference/tables.md
           - reference/gold-tables.md
-          - reference/silver-tables.md
-          - reference/bronze-tables.md
           - reference/copy-format.md
       - This release:
           - reference/upgrading.md

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -16,6 +17,7 @@ from pipeline.model.installation import ROOT
 pytestmark = pytest.mark.slow
 
 LOADED = re.compile(r"<(?:link|script|img|iframe)\b[^>]*?(?:href|src)=[\"']?([^\"' >]+)")
+APPENDICES = ("silver-tables.html", "bronze-tables.html")
 
 
 def _build_site(docs: Path, site: Path) -> Path:
@@ -27,8 +29,12 @@ def _build_site(docs: Path, site: Path) -> Path:
     return site
 
 
-def test_every_page_is_there_and_loads_nothing_from_elsewhere(tmp_path: Path) -> None:
-    site = _build_site(ROOT / "docs", tmp_path)
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return _build_site(ROOT / "docs", tmp_path_factory.mktemp("site"))
+
+
+def test_every_page_is_there_and_loads_nothing_from_elsewhere(site: Path) -> None:
     written = {file.relative_to(site).with_suffix("") for file in site.rglob("*.html")}
     for page in (ROOT / "docs").rglob("*.md"):
         name = page.relative_to(ROOT / "docs").with_suffix("")
@@ -38,6 +44,24 @@ def test_every_page_is_there_and_loads_nothing_from_elsewhere(tmp_path: Path) ->
     for file in site.rglob("*.html"):
         for address in LOADED.findall(file.read_text(encoding="utf-8")):
             assert not address.startswith(("http", "//")), (file, address)
+
+
+def test_only_the_lists_of_columns_are_outside_the_search(site: Path) -> None:
+    index = json.loads((site / "search/search_index.json").read_text(encoding="utf-8"))
+    searched = {entry["location"].partition("#")[0] for entry in index["docs"]}
+    pages = {file.relative_to(site).as_posix() for file in site.rglob("*.html")}
+    assert pages - searched - {"404.html", "search.html"} == {
+        f"reference/{name}" for name in APPENDICES
+    }
+
+
+@pytest.mark.parametrize("name", APPENDICES)
+def test_a_list_of_columns_is_linked_but_not_in_the_navigation(site: Path, name: str) -> None:
+    page = (site / "reference/tables.html").read_text(encoding="utf-8")
+    navigation, _, content = page.partition("</nav>")
+    assert 'href="gold-tables.html"' in navigation
+    assert name not in navigation
+    assert f'href="{name}"' in content
 
 
 @pytest.mark.parametrize("link", ["absent.md", "../guides/copying.md#no-such-heading"])
