@@ -3,7 +3,7 @@
 # make test-fast   the part of `make test` that needs no JVM
 # make test-full   the tests that CI leaves out, in the parts of tests/support/parts.py; PARTS="nights stores" chooses some
 # make fuzz        coverage-guided inputs of every decoder, RUNS each (Linux; installs atheris)
-# make reliability the larger counts of docs/reference/reliability.md, on demand: hours on 2 cores
+# make reliability the larger counts of docs/reference/tested.md, on demand: hours on 2 cores
 # make notebooks   notebooks/*.ipynb from notebooks/*.py
 # make docs        the pages of docs as a site in build/site
 # make lint        format, style, types, layers

@@ -49,7 +49,7 @@ The same holds for a move to `transaction.version` 2. {version_2}
 ## Overview
 
 {count} were reproduced. {results}.
-The rules were adjusted to these recordings, so [unseen cases score lower](reliability.md#scores-on-unseen-cases).
+The rules were adjusted to these recordings, so [unseen cases score lower](tested.md#scores-on-unseen-cases).
 
 * **Reproduced** names the unmodified release on which the defect was made to happen. Its recording is in
   `tests/defects`. For the other defects, "should find it" is only deduced from the audit's rules.

@@ -20,6 +20,7 @@ from pipeline.tables.history import has_progress
 from schemas import gold
 
 _MAX_RUNS_AFTER_NIGHT = 100
+"""The last night that read anything stays in addition to `keep_runs`, until so many other runs have followed it."""
 
 
 def count_kept_runs(config: Config) -> int:

@@ -68,8 +68,9 @@ def test_the_manual_says_when_its_tests_run(occasion, marks):
 
 
 def read_rows(page):
-    """Returns the cells of each table row, without the targets of links."""
-    text = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", page.read_text())
+    """Returns the cells of each table row about platforms, without the targets of links."""
+    platforms = page.read_text().partition("## Are the findings correct?")[0]
+    text = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", platforms)
     return [row.split(" | ") for row in re.findall(r"(?m)^\| (.*) \|$", text)]
 
 

@@ -95,6 +95,6 @@ def test_the_count_of_faults_is_true() -> None:
     from tests.gate.test_never_open import FAULTS
 
     assert len(FAULTS) >= 30
-    assert f"| {len(FAULTS)} faults in the gate" in (DOCS / "reference/reliability.md").read_text(
+    assert f"| {len(FAULTS)} faults in the gate" in (DOCS / "reference/tested.md").read_text(
         encoding="utf-8"
     )

@@ -209,7 +209,11 @@ def _prepare_folder(folder: CopyFolder, plan: _FetchPlan) -> None:
 def _fetch_offsets_topic(
     fetch: Callable[[Sequence[LogTask]], list[LogCopy]], folder: CopyFolder, plan: _FetchPlan
 ) -> tuple[list[LogCopy], _FetchPlan]:
-    """Returns the logs of `__consumer_offsets`, and the plan for the other logs, which may now have later ends."""
+    """Returns the logs of `__consumer_offsets`, and the plan for the other logs, which may now have later ends.
+
+    The cleaner can replace a group's last commit with one beyond the noted end. So this topic is read first, and all
+    ends are noted again if it was compacted and has grown meanwhile.
+    """
     planner = plan.planner
     logs = fetch([task for task in plan.tasks if task.partition.topic == OFFSETS_TOPIC])
     for _ in range(_MAX_NEW_PLANS):

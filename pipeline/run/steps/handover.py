@@ -1,6 +1,11 @@
 """What `ingest` and `replay` leave for the next step in the folder `steps` of the output.
 
-docs/reference/operations.md has the format.
+    steps/RUN_ID/ingest.json, replay.json   the `StepRecord` of a finished step
+    steps/RUN_ID/state.json.gz              the `RunState`; `run_state.py` has its encoding
+    steps/_newest                           the id of the run whose ingest began last
+
+A record also has `format`, the audit's `version`, its `step`, the field names of the rows in the state
+(`state_fields`), and a `checksum` of its other keys. All checksums are SHA-256.
 
 A step removes its record and that of the later step before it changes a table, and writes its record last. So a record
 always describes tables that belong together. None of this needs Spark.
@@ -61,6 +66,7 @@ class StepRecord:
     """The content of `ingest.json` and `replay.json`, beside `step`, `checksum` and the keys of `_describe_format`.
 
     Attributes:
+        input_bytes: The size of the input, by which later steps choose Spark's settings.
         state_checksum: The checksum of the `state.json.gz` that belongs to these tables.
         rows: The number of the run's rows in each table that this step or an earlier one wrote.
         settings: See `step_settings.dump_settings`.
