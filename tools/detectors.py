@@ -8,6 +8,7 @@ from itertools import takewhile
 from jobs import explain
 from pipeline.applications.consumers.classes import MOVED
 from pipeline.detect.common.detector import FindingClass
+from pipeline.detect.fencing_storm import ID_REUSE_RACE
 from pipeline.detect.served_offset import POSSIBLY_USED
 from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, format_certainty
 from pipeline.registry.mirror import MISSING_START
@@ -16,7 +17,8 @@ from pipeline.replay.known_defects import read_defects
 
 PARTS = ("Promise", "Rule", "Normal", "Refuted by")
 # Each major finding of these classes has an assumption that nothing settles.
-_UNPROVEN_WHEN_MAJOR = (MOVED, POSSIBLY_USED, MISSING_START)
+# `tests/architecture/test_failing_classes.py` looks in the source for others.
+_UNPROVEN_WHEN_MAJOR = (ID_REUSE_RACE, MOVED, POSSIBLY_USED, MISSING_START)
 _OVERVIEW = """\
 # Detectors
 
