@@ -4,6 +4,18 @@
 
 `pipeline/stages/findings.py` then stores the findings and the proofs.
 
+That page leaves out these cases:
+
+* If a group does more damage under the same finding, the new ranges are added to its proof.
+* If the cleaner has passed the commits behind a group's finding, and its records were already gone when it was found,
+  it lasts as long as the records that its topic held then. A finding that has ended with its records does not return.
+* A run with `--topics` neither starts nor ends a group's finding about another topic.
+* In an incremental audit, a minor or unproven finding ends as soon as the cleaner has passed its records, and in an
+  internal topic after 30 days at the latest.
+* A finding that came from a late repeat or a wrong clock is `rule_corrected` only if this run's logs show that.
+* `hanging_transaction/lost_commit` ends like a hang whose records were committed.
+* If all runs that name the cluster have expired, a run of another cluster keeps their proofs, and does not use them.
+
 Tests: `tests/gold/test_lifecycle.py`, `tests/gold/test_proofs.py`.
 """
 

@@ -2,6 +2,16 @@
 
 The cleaner keeps a marker for as long as its own replica has a batch of that transaction, and then for
 `delete.retention.ms` (Kafka: `CleanedTransactionMetadata`). It does not wait for other replicas.
+
+A transaction hangs on one replica if no marker follows its batches there, although another replica shows its end: by a
+marker, by a producer snapshot, or by having removed the batches. A batch has the wrong outcome if a hole follows it,
+and the next marker contradicts the real outcome. One of these proves the real outcome:
+
+* Another replica still has the batch and its marker.
+* The coordinator's log shows that all transactions of the batch's epoch ended alike.
+* The batch's timestamp lies within a transaction. A broker must have set it, or no hole may lie between the producer's
+  previous marker and the batch, or the cleaners' checkpoints must show that the replicas differ. A timestamp within
+  `clock_skew_ms` of the decision needs another sign, such as a later leader epoch.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Decides whether a group gets a resume file, and what the report must say beside it."""
+"""Decides whether a group gets a resume file, and what the report must say beside it.
+
+A place in a repartition topic has to be exact. If the source has purged the whole topic, its end is exact, provided
+that the source is current and the application has never run on the target.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,17 @@ holds for one pair of brokers: one leader epoch of the partition, and one epoch 
 may compare the times of a pair only if the whole range that its markers allow is small. One correct clock says nothing
 about another.
 
+`certainty/decision.py` has the findings that a wrong clock leaves unproven. These rules compare times too:
+
+* `marker_audit/missing`, `vanished`, `unexpected` and `torn` need the order of the logs, or a pair that agrees. A fetch
+  shows the order if it saw CompleteCommit before it took the partition's end, and the followers confirm the leader.
+* A hang without a listed transaction needs stopped brokers, a fetch, an earlier copy, a later epoch, or such a pair.
+* `past_deadline` and `slow_transaction` measure within one coordinator epoch, so they use one clock.
+* For `write_outside_transaction/swallowed`, the transaction's own marker bounds the difference.
+* `early_completion`, `reads_uncommitted`, and groups that are stuck or keep rebalancing are never proven.
+* Times that only explain a cause, or say how much a copy covers, prove no fault. A broker whose clock is behind seems
+  to have stopped earlier, so its logs prove less.
+
 Tests: `tests/replay/test_clock_bounds.py`, `tests/replay/test_late_markers.py`, `tests/property/test_network_lives.py`.
 """
 
