@@ -34,8 +34,8 @@ The kind of input can open an assumption too. A detector's name alone stands for
 ### Clocks and the time of the copy
 
 `clocks_agree` is opened only for a fault that would be proven otherwise. A wrong clock also affects `marker_audit`,
-which is not in this table. Its rules compare the [clocks](../concepts/proofs.md#clocks) of a partition and its coordinator
-while they match markers, and leave a marker unchecked if these differ.
+which is not in this table. Its rules compare the [clocks](../concepts/proofs.md#clocks) of a partition and its
+coordinator while they match markers, and leave a marker unchecked if these differ.
 
 {clocks}
 
