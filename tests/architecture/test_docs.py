@@ -152,7 +152,7 @@ def test_the_overview_names_only_classes_that_can_fail_a_run() -> None:
 
 
 def test_the_classes_for_unread_input_are_explained_together() -> None:
-    page = (DOCS / "reference/groups.md").read_text(encoding="utf-8")
+    page = (DOCS / "reference/application-checks.md").read_text(encoding="utf-8")
     section = page.split("# Unread input\n")[1].split("\n#")[0]
     assert set(re.findall(r"^\| `(\w+/\w+)`", section, re.M)) == {
         f"{entry.code}/{entry.name}"

@@ -253,7 +253,10 @@ class LetterMatcher(NamedTuple):
         return _keep_places(letters.where(F.col("has_headers") & (is_own | is_foreign)), is_own)
 
     def _match_ids(self, letters: DataFrame, records: DataFrame) -> DataFrame:
-        """The value stands in for an id that cannot be read, and chooses among records with the same id."""
+        """The value stands in for an id that cannot be read, and chooses among records with the same id.
+
+        With `upserts`, the value must be equal even if only one record has the id.
+        """
         identity = "coalesce(key, content) AS id"
         alike = "count(*) OVER (PARTITION BY id, content)"
         of_letters = letters.selectExpr(*_LETTER, identity, "content").selectExpr(

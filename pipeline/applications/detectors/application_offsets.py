@@ -4,66 +4,61 @@ Promise: Each input record is processed exactly once. Kafka keeps this promise o
 The consumer that owns a partition must commit the offset of the next record to read, in the same transaction as the
 output (KIP-98, KIP-447).
 
-Rule: The audit counts the records that each transaction consumed and the records that it wrote. It takes the
-application's usual ratio from its undisturbed transactions, and looks for deviations that are never made up. What
-happened at their places gives the class. [The reference](../reference/counts.md#applications-without-a-declaration)
-explains these steps, and when a finding is only info.
-* `skipped_after_abort`: Output is missing in the first commit of a partition after an abort.
-* `beside_transaction`: A member's non-transactional commit moves over input of an application that otherwise commits
-  in transactions. This is major if output is missing or extra there, or if the group's members have changed and no
-  transaction has followed. It is minor if the counts show no harm.
+Rule: The audit learns how many records an application usually writes for each input record. Then it looks for
+transactions that wrote more or less, and for an event next to them, such as an abort or a restart. For example, an
+application usually writes one record for each, but after an abort it commits 10 and writes 6. That is
+`skipped_after_abort`. [The reference](../reference/application-checks.md#applications-without-a-declaration) has
+the limits.
+* `skipped_after_abort`: After an abort, the next commit of a partition has too little output.
+* `beside_transaction`: An application that usually commits in transactions also commits input outside them. This is
+  major if output is missing or extra there, or if the group's members have changed and no transaction has followed. It
+  is minor if the counts show no harm.
 * `read_aborted_input`: The extra output matches the aborted records in the input.
 * `short_at_restart`: Output is missing just before or after a restart or a rebalance.
 * `repeated_output`: There is extra output at a restart, a rebalance, an abort or a rewind, and no other class fits.
-  If this is only info, and has ten records or more, the report lists the application for review.
-* `cancelled_out`: Among at least ten transactions, one is short and another has an equal surplus, and no other output
-  is delayed. This is major if the surplus comes later, but not in the very next commit. Without a declaration, it also
-  takes more than one record, and a surplus in a transaction that consumed input.
-* `stale_owner`: A producer that worked for one group member commits a partition that now belongs to another member,
-  which has its own producer. In addition, output was repeated at that time, or a long history shows that the two
-  members do not share producers. The class also covers a member that gets its own partition back in a rebalance, and
-  then repeats exactly the output of its first commit.
-* `outside_transaction`: A group makes only non-transactional commits, and its output seems to be written in
-  transactions without offsets. For example, the group commits after 3, 7 and 2 records, and a topic grows by 3, 7 and
-  2 records at the same times, or by a fixed multiple of them. The counts must match for 60% of the last 300 commits,
-  and too often to be chance. If they never vary, at least 20 commits must alternate with transactions at irregular
-  times. An alarm also needs commits that follow their transactions within 50 ms, or a lasting difference at a restart
-  of the group. Otherwise the finding is info, as it is if the group has no members, or if a second group fits the
-  same topic. The alarm is minor if the counts show no harm. A group is compared with the 20 writers whose rate is
-  closest to its own, and with those whose transactions most often come just before or after its commits. So among
-  many writers with one rate, a group that commits on a timer can be missed.
+  With ten records or more, the report asks you to review the application, even if the finding is only info.
+* `cancelled_out`: One transaction wrote too little, and another wrote too much by the same number. The application has
+  at least ten transactions, and never delays its output otherwise. This is major if the extra output comes later, but
+  not in the very next commit. Without a declaration, it is major only for several records, and only if the later
+  transaction also consumed input.
+* `stale_owner`: A member's producer commits a partition that a rebalance has given to another member. Either output was
+  repeated at that time, or a long history shows that the members do not share producers. The class also covers a member
+  that gets its own partition back, and then repeats exactly the output of its first commit.
+* `outside_transaction`: A group commits only outside transactions, but seems to write its output in transactions. For
+  example, the group commits after 3, 7 and 2 records, and at the same times a topic grows by 3, 7 and 2 records. Such
+  numbers must match too often to be chance. The finding is info unless the commits follow the transactions within
+  50 ms, or a restart leaves a lasting difference. It is also info if the group has no members, or if a second group
+  matches the same topic. Otherwise it is major, or minor if the counts show no harm. If many producers write at the
+  same rate, the audit can miss a group that commits on a timer.
 * `ahead_of_output`: Offsets are committed before their output is written. For example, one transaction consumes 10
-  records and writes 6, and the next consumes none and writes the other 4. Later transactions must make up the
-  difference exactly, and the output must never get ahead of the input. Extra output is allowed just after a restart, or
-  after a transaction that cannot be counted. But if that happens more often than a difference is made up exactly, the
-  match may be chance, and there is no finding. The finding is minor if the counts show no loss.
-* `output_without_offsets`: The last transaction of an instance writes to the usual topics, but holds no offsets. Its
-  successor continues from the earlier offsets, and writes the full output. All other counted transactions must keep one
-  ratio, without output from a timer. This is major for Kafka Streams. For other applications it is info, because they
-  may write records of their own when they stop.
-* `without_plus_one`: The application commits the offset of the last record that it processed, instead of the next
-  one. Either the application repeats the output of one record of each partition at each start, or all commits of a
-  group point at the last record of a batch. If exactly one record is left in each partition, two starts or rebalances
-  with such repeats are enough. This is minor if the counts show no duplicate. It is info, and the report lists the
-  application for review, if its last three or more transactions committed the same offsets again and wrote output while
-  input was waiting. They must have written at most one record for each partition, or in all more than is waiting.
+  records and writes 6, and the next consumes none and writes the other 4. Later transactions must usually write exactly
+  what is missing. The finding is minor if the counts show no loss.
+* `output_without_offsets`: The last transaction of an instance writes output, but commits no offsets. The next instance
+  continues from the earlier offsets, and writes their full output. All other transactions must write the usual number
+  of records. This is major for Kafka Streams. For other applications it is info, because they may write records of
+  their own when they stop.
+* `without_plus_one`: The application commits the offset of the last processed record, instead of the next one. For
+  example, it processes offset 9 and commits 9, so the next start processes 9 again. The audit sees that each start
+  repeats one record of each partition, or that all commits point at the last record of a batch. This is minor if the
+  counts show no duplicate. The class also covers three or more final transactions that wrote output and committed the
+  same offsets, while input was waiting. That is info, but the report asks you to review the application.
 * `overtaken`: A group's latest commit is below the log start offset. This is major if the application is declared, or
   if the group still commits other partitions of the topic. It is info if the copy may lack a later commit, or if the
-  group may have left the topic. It is also info for an undeclared group with non-transactional commits whose members
-  have all left. If that group comes back, it gets `consumer_history/skipped`. It is proven only for a declared group.
+  group may have left the topic. It is also info for an undeclared group that commits outside transactions and has no
+  members left. If that group comes back, it gets `consumer_history/skipped`. It is proven only for a declared group.
 * `former_input`: The same, but the group's last members were assigned only other topics.
-* `skipped_deleted_input`: An application with a known ratio commits past deleted input, and writes output only for
-  the records that remain. This is proven for a declared application whose input has no transactions and is not
-  compacted, and whose other transactions all hold their output.
-* `repeated_rewind`: A group's offset goes back at least three times while the group has members. A commit does not
-  count if it is the first after a rebalance and the group then reads on, as when it fills a cache again.
+* `skipped_deleted_input`: A transaction commits past deleted input, and writes output only for the records that remain.
+  A proof needs a declared application that always writes its output in the transaction of its input. The input topic
+  must have neither transactions nor compaction.
+* `repeated_rewind`: A group's offset goes back at least three times while the group has members. The first commit after
+  a rebalance does not count if the group then reads on, as when it fills a cache again.
 
 Normal: The rules allow for filters, several outputs for one input, output on a timer, pools of producers, a last commit
 during a cooperative rebalance, and resets by a tool. Flink and similar frameworks keep their own offsets, and commit
 them only for monitoring. In a topic with transactions, a few deleted offsets may have been markers. Counts cannot tell
-a lost record from a filtered one, so most of these findings are not proven and do not fail the default gate. To get
+a lost record from a filtered one, so most of these findings are not proven and do not fail a run by default. To get
 proof, [declare the application](../guides/declared-applications.md). Where compaction has removed commits or
-assignments, nothing is reported, and the detector says what it left out.
+assignments, the report says what was not checked.
 
 Refuted by: Knowledge about the application that explains the counts. Each finding says what would explain them.
 """

@@ -30,7 +30,10 @@ def may_lack_plus_one(profile: Profile, balance: Balance) -> bool:
 def find_missing_plus_one(
     profile: Profile, imbalances: Sequence[Imbalance], ranges: ImbalanceRanges
 ) -> Iterator[Finding]:
-    """Yields a finding if the group repeats output at every start, or if its commits show the mistake."""
+    """Yields a finding if the group repeats output at every start, or if its commits show the mistake.
+
+    If exactly one record is left in each partition, two starts or rebalances with such repeats are enough.
+    """
     starts = next(
         (imbalance for imbalance in imbalances if imbalance.occasion is Occasion.EVERY_START), None
     )

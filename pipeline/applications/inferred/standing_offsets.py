@@ -3,6 +3,7 @@
 That happens if an application commits the offset of its record without adding one, and then seeks to that offset. Such
 a group has no ratio of output to input, so no balance shows it. A timer, or a parallel consumer with a record that
 waits for a retry, can look the same. So the finding only asks for a review.
+The transactions must have written at most one record for each partition, or in all more records than are waiting.
 """
 
 from __future__ import annotations

@@ -183,7 +183,12 @@ class PipelineWindows:
         return former.shared_end if former and former.shared else 0
 
     def find_start(self, log: Log) -> int | None:
-        """Returns where the pipeline is known to have begun, without a look at any payload."""
+        """Returns where the pipeline is known to have begun, without a look at any payload.
+
+        That is the earliest of these offsets: the start that its commits or its checkpoint show, the start in the
+        earlier run, the first offset in its table, and with `starts: earliest` the first record of the copy. A
+        partition that is newer than the pipeline is checked from offset 0, once the pipeline has a position there.
+        """
         is_newer_than_pipeline = log.key in self.formers or self.earlier.is_added(log.key)
         if is_newer_than_pipeline and log.key in self.timeline.progress:
             return 0

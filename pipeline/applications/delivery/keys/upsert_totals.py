@@ -111,7 +111,11 @@ def find_traits(entry: DeclaredApplication, totals: Row, *, has_truncates: bool)
 
 
 def _may_be_counters(entry: DeclaredApplication, totals: Row) -> bool:
-    """Whether a key that is created again can get a version that it has had. A place in a database's log cannot."""
+    """Whether a key that is created again can get a version that it has had. A place in a database's log cannot.
+
+    Versions count as counters if two keys begin with the same one. With fewer than `_MIN_DISTINCT_VERSIONS` keys they
+    do too, unless the declaration names a field of `source`, an `lsn` or an `scn`.
+    """
     if entry.version is None or totals.distinct_version_count < totals.first_version_count:
         return True
     has_many = totals.distinct_version_count >= _MIN_DISTINCT_VERSIONS
