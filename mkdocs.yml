@@ -11,8 +11,12 @@ exclude_docs: |
   !/examples/four-faults/*.py
   !/examples/table-jobs/*.py
   __pycache__/
-# These appendices are published, but are neither in the navigation nor in the search. reference/tables.md links to them.
+# These pages are published, but are neither in the navigation nor in the search. reference/tables.md links to the two
+# appendices. The others only lead from an address of an earlier release to its present page.
 not_in_nav: |
+  /concepts/clocks.md
+  /reference/counts.md
+  /reference/groups.md
   /reference/silver-tables.md
   /reference/bronze-tables.md
 theme:
@@ -73,7 +77,6 @@ nav:
       - Concepts:
           - concepts/transactions.md
           - concepts/proofs.md
-          - concepts/clocks.md
           - concepts/limits.md
           - concepts/privacy.md
           - reference/glossary.md
@@ -93,13 +96,11 @@ nav:
           - reference/gate.md
           - reference/defects.md
       - Checks of applications:
-          - reference/application-checks.md
-          - reference/counts.md
           - reference/pipelines.md
           - reference/pipeline-tables.md
-          - reference/groups.md
-          - reference/record-rules.md
           - reference/streams.md
+          - reference/application-checks.md
+          - reference/record-rules.md
       - Reading the results:
           - reference/report.md
           - reference/answers.md
@@ -113,7 +114,6 @@ nav:
           - reference/upgrading.md
           - reference/upgrading-earlier.md
           - reference/tested.md
-          - reference/reliability.md
           - reference/licences.md
       - Working on the code:
           - concepts/walkthrough.md

@@ -37,7 +37,7 @@ following classes can be both. Your own [record rules](../reference/record-rules
 The pages of these detectors also list their other classes. Some of those can make the verdict unknown (exit code 3).
 
 Six classes of `application_offsets` and `consumer_history` are about input that a group has not read.
-[Unread input](../reference/groups.md#unread-input) explains them together.
+[Unread input](../reference/application-checks.md#unread-input) explains them together.
 
 ## Detectors that only warn or inform
 

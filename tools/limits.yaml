@@ -148,18 +148,18 @@ DoubtKind:
       proven.
     remedy: Follow the steps of `show`.
   unproven_count:
-    meaning: A declared count does not fit [after a compaction](../reference/counts.md#after-a-compaction).
+    meaning: A declared count does not fit [after a compaction](../reference/pipelines.md#after-a-compaction).
     remedy: Check whether the group's offsets were reset on purpose.
   unproven_skip:
-    meaning: A [declared group](../reference/groups.md#declared-groups) may have missed records.
+    meaning: A [declared group](../reference/application-checks.md#declared-groups) may have missed records.
     remedy: Follow the steps of `show`.
   unproven_stall:
     meaning: Records seem to have waited for a [pipeline](../reference/pipelines.md#findings-of-a-pipeline)
       for too long.
     remedy: Check that the pipeline is running. If such pauses are normal, raise `max_pause`.
   uncounted_application:
-    meaning: A declared [count](../reference/counts.md#when-a-count-is-unknown), [pipeline](../reference/pipelines.md#findings-of-a-pipeline)
-      or [Spark job](../reference/groups.md#checkpoints-that-are-not-checked) was not checked.
+    meaning: A declared [count](../reference/pipelines.md#when-a-count-is-unknown), [pipeline](../reference/pipelines.md#findings-of-a-pipeline)
+      or [Spark job](../reference/application-checks.md#checkpoints-that-are-not-checked) was not checked.
     remedy: Check its declaration, [the copy](../guides/declared-applications.md#2-run-the-audit), and
       [the access to its table](../guides/lake-tables.md#3-run-the-audit).
   store_not_checked:

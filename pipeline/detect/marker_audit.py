@@ -8,7 +8,8 @@ it records that the transaction is complete (CompleteCommit or CompleteAbort). T
 first marker in each partition.
 * `missing`: The transaction is complete, but one of its partitions has no marker. If clocks cannot pair markers with
   transactions, the audit compares their number, order and outcomes. A sign without a proof keeps the run from passing.
-  A proof needs the order of the logs or of a fetch, or [clocks that markers show to agree](../concepts/clocks.md).
+  A proof needs the order of the logs or of a fetch, or [clocks that markers show to
+  agree](../concepts/proofs.md#clocks).
 * `vanished`: The partition has no record of that transaction either, so whatever it committed there is lost. An
   unclean leader election can cause this. A producer can also add a partition and never write to it, so check that
   before you send records again. The log must be whole and not compacted from the producer's previous marker on, or

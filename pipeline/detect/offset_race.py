@@ -7,7 +7,7 @@ the two transactions and give consumers a wrong offset (KAFKA-17507).
 Rule: The log cannot prove that the race happened. Only the broker's memory was wrong, and only until the broker read
 the log again. So each class is one kind of sign. On a running cluster, [`served_offset`](served_offset.md) proves a
 wrong offset. If records were lost or repeated, the finding about those records
-[names the race](../reference/counts.md#when-a-finding-names-kafka-17507).
+[names the race](../reference/application-checks.md#when-a-finding-names-kafka-17507).
 * `window`: A producer's next transactional commit followed its previous marker within `race_window_ms`, under the same
   leader epoch. The race is most likely in such a window, but a busy broker can be later than that. There is one finding
   for each group and producer.

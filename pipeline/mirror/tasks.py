@@ -1,4 +1,4 @@
-"""Spreads the partitions over Spark's tasks."""
+"""Spreads the partitions over Spark's tasks. One task reads and aligns both logs, so no records are shuffled."""
 
 from __future__ import annotations
 

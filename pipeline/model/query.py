@@ -65,7 +65,8 @@ class Query(Generic[RowT]):
         labelled: What `{labelled}` stands for in `sql`.
         limit: How the rows are cut, if there can be one for each faulty batch. See `Facts.count_omitted`.
         views: The parts of a long query, in place of `WITH`. Later parts and `sql` refer to one as `{name}`. Spark
-            analyses each view once, whereas it goes through all of a `WITH` again for each of its parts.
+            analyses each view once, whereas it goes through all of a `WITH` again for each of its parts. To qualify
+            the columns of a view, write `{name} AS name`.
         sources: Other queries, whose results it reads as `{name}`. Their rows stay in Spark, so they may be many.
             Spark computes each once for all queries that give it the same inputs, which must be among their own.
     """

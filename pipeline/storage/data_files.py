@@ -1,7 +1,8 @@
 """Opens the Parquet files that the log of a table lists.
 
 A request to a remote store takes as long as the transfer of some megabytes. So a remote file is read in large blocks,
-which `cache` keeps. Most files are a single block.
+which `cache` keeps. Most files are a single block. Blocks are kept for one command only, so a later `gate` in the same
+process sees what was deleted.
 """
 
 from __future__ import annotations

@@ -9,6 +9,11 @@ In this example, an application writes one record for each that it reads. Three 
 
 B makes up for A, because the running total is back where it was. C lasts. So the result is one `Imbalance`: a loss of 4
 records at the occasion `ABORT`. It is alarming only if aborts are so rare that a filter would hardly hit just C.
+
+An undeclared application that also deviates in calm times is probably a filter, a join or a window. So its imbalances
+are alarming only if `_stands_out_from_filter` or `_outweighs_calm_surplus` holds. A shortfall is not alarming either
+after an abort whose retry had the same offsets and as much output, or after a plain commit that no abort, restart or
+rebalance followed.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ Promise: A group receives each committed record of its partitions. Kafka keeps t
 offset within the log, its members keep reading, and they use read_committed.
 
 Rule: The audit replays each group's commits against its members, and against the start and the end of each log. The
-group need not use transactions. See [Consumer groups](../reference/groups.md#consumer-groups).
+group need not use transactions. See [Consumer groups](../reference/application-checks.md#consumer-groups).
 * `skipped`: A group with members commits a negative offset, and then a higher offset than before. Between the two,
   records were already waiting, or offsets are deleted by now. If both hold, this is major. The class also covers a
   group that an earlier run found behind the log start, and that has since gone on with a non-transactional commit. A

@@ -5,17 +5,17 @@ input record.
 
 Rule: The audit adds up the input and the output of the group's committed transactions. For example, if you declare
 one output for each input, then 100 consumed records and 98 written records mean that 2 are missing.
-[The reference](../reference/counts.md#what-is-counted) says which transactions are counted.
+[The reference](../reference/pipelines.md#what-is-counted) says which transactions are counted.
 * `missing_output`: The output is below the declared minimum.
 * `extra_output`: The output is above the declared maximum.
 * `missing_between_commits`: The output is too low
-  [between two commits that compaction has left](../reference/counts.md#after-a-compaction). This is not proven, but
+  [between two commits that compaction has left](../reference/pipelines.md#after-a-compaction). This is not proven, but
   it keeps the run from passing.
 * `extra_between_commits`: The same, for output that is too high.
 * `counted`: The count is right. The finding says what was counted, and what was not.
 
 A wrong count is reported only if no
-[ordinary behaviour](../reference/counts.md#when-a-wrong-count-is-not-proven) explains it. If one does, or
+[ordinary behaviour](../reference/pipelines.md#when-a-wrong-count-is-not-proven) explains it. If one does, or
 if a declared application cannot be counted, the verdict is unknown.
 
 Normal: A group's first commit does not show where the group began to read. Retention and compaction remove the history

@@ -3,7 +3,7 @@
 Promise: A Structured Streaming query continues at the offsets of its last finished batch. It gets every record only if
 the log still holds those offsets.
 
-Rule: The audit reads each [declared checkpoint](../reference/groups.md#spark-checkpoints),
+Rule: The audit reads each [declared checkpoint](../reference/application-checks.md#spark-checkpoints),
 and compares its offsets with the logs.
 * `overtaken`: An offset is below the start of the log. This is minor if the deleted offsets are so few that they may
   all have been markers or aborted records. It is not proven while a batch that covers them may still be running.

@@ -336,6 +336,10 @@ class NightReader:
         copy_started_ms: int | None,
         previous: PreviousNight | None,
     ) -> int:
+        """Returns the time after which the next night checks all transactions again.
+
+        While the nights wait for a missing partition of an application, the caller keeps the previous horizon instead.
+        """
         coordinators = [log for log in replayed if log.topic in (TXN_TOPIC, OFFSETS_TOPIC)]
         if previous:
             since_ms = previous.facts["as_of_ms"]
