@@ -1,6 +1,9 @@
 """Groups findings that have one cause: a single fault can show in several places and to several detectors.
 
 Each finding keeps its own id. Reports begin with the one whose advice removes the cause.
+
+Besides a fault and its consequences, these findings form one problem: the damage at one change of a partition's leader,
+all input that one group has not read, and a declared application's repeats with `without_plus_one` of the same group.
 """
 
 from __future__ import annotations

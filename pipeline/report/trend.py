@@ -1,4 +1,7 @@
-"""The trend over the kept runs. Every number comes from the runs' summaries in `gold.run`."""
+"""The trend over the kept runs. Every number comes from the runs' summaries in `gold.run`.
+
+If a stored run did not record its selection, only the setting `topics` and the options of its command line count.
+"""
 
 from __future__ import annotations
 
