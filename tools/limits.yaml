@@ -67,7 +67,7 @@ Limit:
     unnoticed: A duplicate of the first batch, with `LogAppendTime`
     remedy: Compare the records at `sequence_gap/reset` with the producer's first ones.
   transaction_indexes:
-    counts: Replicas whose `.txnindex` was not fully checked
+    counts: Replicas whose `.txnindex` was not fully checked. Only one replica of each partition is checked.
     unnoticed: That this replica serves aborted records
     remedy: Copy that broker after a clean stop, and audit it alone.
   served_aborts:
