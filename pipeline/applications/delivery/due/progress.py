@@ -151,7 +151,11 @@ def read_batches(
 def _estimate_due_offsets(
     logs: PipelineLogs, keys: Sequence[Partition], oldest: _FinishedBatch, due_ms: int
 ) -> dict[Partition, int]:
-    """Spark has removed all batches that are old enough, so the timestamps of the records have to do."""
+    """Spark has removed all batches that are old enough, so the timestamps of the records have to do.
+
+    A checkpoint keeps only about 100 batches. If all are younger than `max_delay`, a record is due if the oldest batch
+    has passed it, and its timestamp is old enough.
+    """
     copied = [log for key in keys if (log := logs.get(key))]
     later = logs.find_offsets_after(copied, due_ms)
     return {
