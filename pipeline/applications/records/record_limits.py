@@ -21,6 +21,7 @@ MAX_DEPTH = 200
 MAX_EMPTY_ITEMS = 1_000
 """The items of Avro arrays that take no bytes, such as nulls."""
 TOO_MANY = f"it has more than {MAX_VALUES:,} values, which is the limit of the audit"
+TOO_LONG_SET = f"its message set is so long that it may have more than {MAX_VALUES:,} values, the limit of the audit"
 TOO_DEEP = "it is nested more deeply than the audit can decode"
 TOO_MANY_EMPTY = (
     f"its arrays have more than {MAX_EMPTY_ITEMS:,} empty items, which is the limit of the audit"
@@ -196,32 +197,48 @@ def check_protobuf(message_type: Any, data: bytes, at: int) -> None:
         field = _list_fields(parent).get(number) if parent else None
         child = field.message_type if field else None
         value_count += _weigh(child) if child else 1
-        if wire_type == _VARINT:
-            _, at = read_uvarint(data, at, 64)
-        elif wire_type == _SIZED:
+        if wire_type == _SIZED:
             size, at = read_uvarint(data, at)
             if child:
                 stack.append((child, min(at + size, end)))
             else:
-                is_packed = field and field.type not in (field.TYPE_STRING, field.TYPE_BYTES)
-                value_count += min(size, end - at) // _FIELDS_PER_VALUE if is_packed else 0
+                value_count += _weigh_packed(field, min(size, end - at))
                 at += size
-        elif wire_type == _GROUP_START and parent and parent.GetOptions().message_set_wire_format:
+        elif wire_type == _GROUP_START and _is_message_set(parent):
             # Such a group can name its type after its bytes. So every two bytes of the set count as the heaviest type.
             value_count += (end - at) // 2 * heaviest
             at = end
+            if value_count > MAX_VALUES:
+                raise LimitExceeded(TOO_LONG_SET)
         elif wire_type == _GROUP_START:
             stack.append((child, end))
         elif wire_type == _GROUP_END:
             stack.pop()
-        elif wire_type in _PROTOBUF_SIZES:
-            at += _PROTOBUF_SIZES[wire_type]
         else:
-            raise WireError("a field has an unknown wire type")
+            at = _skip_number(data, at, wire_type)
         if value_count > MAX_VALUES:
             raise LimitExceeded(TOO_MANY)
         if len(stack) > MAX_DEPTH:
             raise LimitExceeded(TOO_DEEP)
+
+
+def _skip_number(data: bytes, at: int, wire_type: int) -> int:
+    """Takes the index of a varint or of a number with a fixed size, and returns the index after it."""
+    if wire_type == _VARINT:
+        return read_uvarint(data, at, 64)[1]
+    if wire_type not in _PROTOBUF_SIZES:
+        raise WireError("a field has an unknown wire type")
+    return at + _PROTOBUF_SIZES[wire_type]
+
+
+def _is_message_set(message_type: Any) -> bool:
+    return bool(message_type and message_type.GetOptions().message_set_wire_format)
+
+
+def _weigh_packed(field: Any, size_bytes: int) -> int:
+    """Returns the weight of the numbers in a packed list. A string, bytes and an unknown field add none."""
+    is_packed = field and field.type not in (field.TYPE_STRING, field.TYPE_BYTES)
+    return size_bytes // _FIELDS_PER_VALUE if is_packed else 0
 
 
 @lru_cache(maxsize=1024)

@@ -199,4 +199,6 @@ def test_the_values_in_extensions_count(case, count, refusal, monkeypatch):
         compile_texts((("a.proto", f'syntax = "proto2"; {declaration} {types}'),))
     )
     decode = schema.build_decoder(SETTINGS.model_copy(update={"message": "A"}), False)
+    if refusal and case == "a message set":
+        refusal = record_limits.TOO_LONG_SET
     assert find_refusal(decode, wrap(b"\x0a\0" * count)) == refusal
