@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import html
 import io
 import re
 import sys
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, cast
 
 import pandas as pd
@@ -118,6 +119,11 @@ class Answer:
 
     text: str
     timelines: Sequence[Timeline]
+    folded_title: str | None = None
+
+    def fold(self, title: str) -> Answer:
+        """Returns the same answer, of which a notebook shows only a title until the reader clicks it."""
+        return replace(self, folded_title=title)
 
     def __repr__(self) -> str:
         events = io.StringIO()
@@ -126,7 +132,10 @@ class Answer:
         return self.text + events.getvalue()
 
     def _repr_html_(self) -> str:
-        return render(text=self.text, timelines=self.timelines)
+        page = render(text=self.text, timelines=self.timelines)
+        if self.folded_title is None:
+            return page
+        return f"<details><summary>{html.escape(self.folded_title)}</summary>{page}</details>"
 
 
 @dataclass(frozen=True, repr=False)

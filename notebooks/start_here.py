@@ -46,11 +46,11 @@ kta.display(run.problems)
 # %% [markdown]
 # ## What to do about the first one
 #
-# Read all of this before you change anything in the cluster.
+# Open the details, and read all of them before you change anything in the cluster.
 
 # %%
 for finding_id in run.problems.finding_id[:1]:
-    kta.display(run.show(finding_id))
+    kta.display(run.show(finding_id).fold("What happened, what to do, and the evidence"))
 
 # %% [markdown]
 # ## Your own questions

@@ -74,7 +74,8 @@ class Drawer(NamedTuple):
             ),
         )
         rows = selection.select_producer(history, producer_id, marks)
-        return producer.draw(rows._replace(notes=[*notes, *rows.notes]))
+        owner = selection.find_owners(logs, [producer_id]).get(producer_id)
+        return producer.draw(rows._replace(notes=[*notes, *rows.notes], transactional_id=owner))
 
     def draw_transactional_id(self, name: str) -> Figure:
         logs = self._keep_copy_of_id(name)
@@ -215,3 +216,5 @@ def _list_pictures(drawer: Drawer, finding: Finding) -> Iterator[Callable[[], Fi
         yield partial(partition.draw_place, mark)
     elif topic is not None and number is not None and has_partition:
         yield partial(drawer.draw_partition, topic, number)
+    elif topic == TXN_TOPIC and number is not None and finding.first_offset is not None:
+        yield partial(partition.draw_place, mark_finding(finding))

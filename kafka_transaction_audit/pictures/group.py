@@ -75,6 +75,9 @@ def _find_rings(commits: Sequence[Row], marks: Sequence[Mark]) -> list[tuple[Row
         for row in commits:
             if mark.is_at(OFFSETS_TOPIC, row["offsets_partition"], row["offset"], row["offset"]):
                 rings.setdefault(row["offset"], (row, []))[1].append(mark)
+                if served := _find_served_commit(commits, row, mark.served_offset):
+                    label = f"the broker serves {mark.served_offset:,}"
+                    rings.setdefault(served["offset"], (served, []))[1].append(Mark(label))
     remarks = []
     for row in commits:
         labels = [f"sign of KAFKA-17507: {sign}" for sign in row["signs"] or () if sign != "window"]
@@ -85,6 +88,19 @@ def _find_rings(commits: Sequence[Row], marks: Sequence[Mark]) -> list[tuple[Row
         if labels and row["offset"] not in rings:
             remarks.append((row, [Mark(label, is_fault=False) for label in labels]))
     return [*rings.values(), *remarks[:_MAX_REMARKS]]
+
+
+def _find_served_commit(
+    commits: Sequence[Row], marked: Row, served_offset: int | None
+) -> Row | None:
+    """Returns the last other commit of the marked partition that has the offset which the broker serves."""
+    candidates = (
+        row
+        for row in reversed(commits)
+        if row["committed_offset"] == served_offset != marked["committed_offset"]
+        and style.name_partition(row) == style.name_partition(marked)
+    )
+    return next(candidates, None)
 
 
 def _choose_opening(rows: GroupRows, first_panel: Sequence[Row], focus: Row | None) -> list[float]:

@@ -17,6 +17,7 @@ from pipeline.detect import (
     duplicate_batch,
     hanging_transaction,
     lso_pinned,
+    served_offset,
     zombie_write,
 )
 from pipeline.model.finding import INFO, PROVEN, Finding
@@ -49,7 +50,17 @@ def mark_finding(finding: Finding) -> Mark:
         ranges=tuple(span for span in finding.ranges[:MAX_MARKS] if span.kind is None),
         is_only_in_snapshot=finding.is_of(hanging_transaction.SNAPSHOT_ONLY),
         finding_id=finding.finding_id,
+        served_offset=_get_served_offset(finding),
     )
+
+
+def _get_served_offset(finding: Finding) -> int | None:
+    """The range of such a finding lies between the committed and the served offset."""
+    if finding.ranges and finding.is_of(served_offset.AHEAD):
+        return finding.ranges[0].last_offset + 1
+    if finding.ranges and finding.is_of(served_offset.BEHIND):
+        return finding.ranges[0].first_offset
+    return None
 
 
 def mark_records(finding: Finding) -> Mark | None:

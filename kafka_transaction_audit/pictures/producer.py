@@ -26,7 +26,10 @@ def draw(rows: ProducerRows) -> Figure:
     by_partition = group_rows(rows.batches, style.name_partition)
     names = list(dict.fromkeys(map(style.name_partition, [*marked, *irregular, *rows.batches])))
     height = _PANEL_HEIGHT * len(names) + 40
-    figure = style.make_figure(f"Producer {rows.producer_id}", rows.notes, height, names)
+    title = f"Producer {rows.producer_id}"
+    if rows.transactional_id is not None:
+        title += f" of transactional id {rows.transactional_id}"
+    figure = style.make_figure(title, rows.notes, height, names)
     epochs = sorted({batch["producer_epoch"] for batch in rows.batches if not batch["is_control"]})
     for panel, name in enumerate(names, 1):
         batches = by_partition[name]
@@ -34,8 +37,9 @@ def draw(rows: ProducerRows) -> Figure:
         shown = _choose_opening(batches, focus)
         sequences = [number for row in shown if _is_data(row) for number in _get_sequences(row)]
         y_range = style.choose_range(sequences or [0], below=0.34, above=0.4)
-        _draw_markers(figure, panel, batches, y_range)
+        # The markers come last, so that the dots of a dense picture do not hide them.
         _draw_batches(figure, panel, batches, epochs)
+        _draw_markers(figure, panel, batches, y_range)
         _draw_faults(figure, panel, batches, rows.marks)
         axes = figure.get_subplot(panel, 1)
         offsets = [row[end] for row in shown for end in ("offset", "last_offset")]

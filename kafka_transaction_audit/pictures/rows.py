@@ -28,6 +28,7 @@ class Mark(NamedTuple):
         is_consequence: It only says that another fault holds back the last stable offset.
         ranges: The first ranges of records that its finding affects.
         is_only_in_snapshot: It is an open transaction whose batches are all deleted.
+        served_offset: The committed offset that the coordinator serves instead of that of the marked commit.
     """
 
     label: str
@@ -46,6 +47,7 @@ class Mark(NamedTuple):
     ranges: tuple[AffectedRange, ...] = ()
     is_only_in_snapshot: bool = False
     finding_id: str | None = None
+    served_offset: int | None = None
 
     @property
     def is_in_partition(self) -> bool:
@@ -70,6 +72,7 @@ class ProducerRows(NamedTuple):
     batches: Sequence[Row]
     marks: Sequence[Mark] = ()
     notes: Sequence[str] = ()
+    transactional_id: str | None = None
 
 
 class TransactionalIdRows(NamedTuple):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from pyspark.sql import Column, DataFrame, Window
 from pyspark.sql import functions as F
@@ -227,19 +227,26 @@ def select_partition(
             "Of this topic, it shows only the batches of transactions. The log can end later."
         )
     holders = {row["holder"] for row in rows} - {None}
-    owners = (
-        logs.transaction_state.where(F.col("producer_id").isin(*holders))
-        .groupBy("producer_id")
-        .agg(F.max_by("transactional_id", "timestamp"))
-    )
     return PartitionRows(
         topic=topic,
         partition=partition,
         batches=rows,
-        owners={row[0]: row[1] for row in owners.collect()} if holders else {},
+        owners=find_owners(logs, holders),
         marks=marks,
         notes=notes,
     )
+
+
+def find_owners(logs: OneCopy, producer_ids: Collection[int]) -> dict[int, str]:
+    """Returns the transactional id that has held each of some producer ids last, if one has."""
+    if not producer_ids:
+        return {}
+    owners = (
+        logs.transaction_state.where(F.col("producer_id").isin(*producer_ids))
+        .groupBy("producer_id")
+        .agg(F.max_by("transactional_id", "timestamp"))
+    )
+    return {row[0]: row[1] for row in owners.collect()}
 
 
 def _add_last_stable_offset(batches: DataFrame, holds: DataFrame) -> DataFrame:

@@ -195,6 +195,17 @@ def test_the_job_sql(question, code, text, output, capfd):
     assert len(printed.err.splitlines()) == bool(code)
 
 
+@pytest.mark.spark
+def test_an_empty_answer_about_the_id_of_the_sample_has_a_warning(spark, output, capfd, recwarn):
+    run = kta.open_run(output, spark=spark)
+    assert run.sql(10, transactional_id="nobody").empty
+    assert not [warning for warning in recwarn if "payment-service-2" in str(warning.message)]
+    with pytest.warns(UserWarning, match="payment-service-2"):
+        assert run.sql(10).empty
+    assert cli.run(["sql", "18", "--output", str(output)]) == 0
+    assert "payment-service-2" in capfd.readouterr().err
+
+
 @pytest.mark.full
 @pytest.mark.spark
 def test_the_three_lines_of_the_page_and_a_collected_copy(spark, tmp_path):

@@ -24,6 +24,7 @@ from kafka_transaction_audit.pictures.rows import (
     ProducerRows,
     TransactionalIdRows,
 )
+from kafka_transaction_audit.results import Answer
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding
 from pipeline.registry.detectors import DETECTORS
@@ -169,6 +170,7 @@ def test_names_stay_text_in_every_picture():
     }
     for figure in (
         producer.draw(ProducerRows(7, batches, marks, [HOSTILE])),
+        producer.draw(ProducerRows(7, batches, transactional_id=HOSTILE)),
         transactional_id.draw(make_id_rows(batches, marks, HOSTILE)),
         coordinator.draw(CoordinatorRows(HOSTILE, [transition])),
         partition.draw(PartitionRows(HOSTILE, 0, batches, {7: HOSTILE}, marks)),
@@ -234,3 +236,43 @@ def test_a_finding_with_a_range_is_marked_even_if_only_its_partition_is_known(mo
 def test_each_label_belongs_to_a_class():
     classes = {(detector.code, entry.name) for detector in DETECTORS for entry in detector.classes}
     assert BY_CLASS.keys() - classes == {("hanging_transaction", "cannot_be_judged")}
+
+
+@pytest.mark.parametrize(
+    ("label", "logged", "served"), [("ahead", 80, 85), ("behind", 85, 80)], ids=["ahead", "behind"]
+)
+def test_the_commit_that_the_broker_serves_has_a_ring_too(label, logged, served):
+    usual = {"offsets_partition": 0, "outcome": "materialised", "previous_committed_offset": None}
+    usual |= {"signs": None, "since_marker_ms": None}
+    commits = [
+        batch(10, committed_offset=logged, **usual),
+        batch(12, committed_offset=served, **usual),
+        batch(14, committed_offset=served, partition=1, **usual),
+    ]
+    finding = make_finding(
+        "served_offset",
+        label,
+        topic="orders",
+        partition=0,
+        group_id="billing",
+        first_offset=10,
+        ranges=[AffectedRange.from_offsets("orders", 0, 80, 84, Effect.AT_RISK)],
+    )
+    figure = group.draw(GroupRows("billing", commits, [], [mark_finding(finding)]))
+    rings = [(note.x, note.y) for note in figure.layout.annotations if note.bgcolor]
+    assert rings == [(10, logged), (12, served)]
+
+
+def test_a_folded_answer_has_its_title_as_text():
+    page = Answer("advice", []).fold(HOSTILE)._repr_html_()
+    assert page.startswith("<details><summary>&lt;a href=x&gt;")
+    assert "advice" in page
+
+
+@pytest.mark.parametrize("marked_offset", [15, 16, 39])
+def test_the_picture_of_an_id_opens_between_two_events(marked_offset):
+    batches = [batch(at, 1_040, marker_offset=None, marker_ms=None) for at in range(40)]
+    mark = Mark("fault", "orders", marked_offset, "orders", 0)
+    first, _ = transactional_id.draw(make_id_rows(batches, [mark])).layout.xaxis.range
+    assert first > 0
+    assert first % 1 == 0.5
