@@ -22,6 +22,13 @@ ACL_WARNING = (
     "on Amazon MSK), the first ACL that matches a resource locks all other users out of it"
 )
 """Goes with each advice to grant a permission. It has no full stop, so that it can also end a cause."""
+READ_COMMITTED_IN_SPARK = (
+    "Stop the Spark job, and keep its checkpoint. Wait until every transaction that was open in its input has ended, "
+    "so that the last stable offset has reached the job's offsets. Only then set the source option "
+    "kafka.isolation.level=read_committed, and start the job. If you set it earlier, the job can fail, or repeat or "
+    "skip records."
+)
+"""The short form of `spark_advice.CHANGE_TO_READ_COMMITTED`, for places that have room for only one step."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]*")
 _STORED_WORDS = re.compile(r"\.? ?(?:(?P<number>\d+\. )|(?P<dash>- ))?(?P<text>.*)", re.DOTALL)
 

@@ -11,7 +11,14 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from pipeline.model.advice import ANY_CLUSTER, Advice, Role, Step, are_plain
+from pipeline.model.advice import (
+    ANY_CLUSTER,
+    READ_COMMITTED_IN_SPARK,
+    Advice,
+    Role,
+    Step,
+    are_plain,
+)
 
 SHARED_FOLDERS = {
     **dict.fromkeys(("coordinator_step", "transaction", "owner"), "silver/coordinator"),
@@ -39,6 +46,9 @@ _COMMITTED_ELSEWHERE = "another partition has a COMMIT marker of the transaction
 _TORN_BY_EPOCH = "and each transaction of this producer has its own epoch."
 _TORN_BY_NEXT_MARKER = (
     "its own marker never came, and the next one of its producer ended its records"
+)
+_CHANGE_ISOLATION_AT_ONCE = (
+    "Set the option kafka.isolation.level of the source to read_committed. Keep the checkpoint."
 )
 SEGMENT_CACHE = "bronze/_readings"
 """Up to 1.3.0, full audits cached decoded segments in this folder of the output. A run removes it."""
@@ -158,6 +168,15 @@ def recover_advice(row: Mapping[str, Any]) -> Advice:
         steps.append(Step(text[end : match.start()], command, role=Role.RUNNING_TEXT))
         end = match.start() + len(command)
     return Advice(*steps, Step(text[end:], role=Role.RUNNING_TEXT))
+
+
+def correct_advice(advice: Advice) -> Advice:
+    """Replaces a step of releases up to 1.8.0 that stops a Spark job if a transaction is open in its input."""
+    if not any(_CHANGE_ISOLATION_AT_ONCE in step.text for step in advice.paragraphs):
+        return advice
+    return advice.convert(
+        lambda text: text.replace(_CHANGE_ISOLATION_AT_ONCE, READ_COMMITTED_IN_SPARK)
+    )
 
 
 def add_gate_facts(summary: Any) -> None:

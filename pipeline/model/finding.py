@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, NotRequired, Protocol, TypedDict
 from pipeline.model.advice import Advice, are_plain
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption, derive_certainty, read_assumptions
-from pipeline.model.earlier_formats import recover_advice
+from pipeline.model.earlier_formats import correct_advice, recover_advice
 from schemas import gold
 
 CRITICAL, MAJOR, MINOR, INFO = gold.SEVERITIES
@@ -218,7 +218,7 @@ class Finding:
         """
         return cls(
             label=row["class"],
-            advice=_read_advice(row),
+            advice=correct_advice(_read_advice(row)),
             assumes=read_assumptions(row.get("open_assumptions") or ()),
             evidence=tuple(Evidence(**item) for item in row["evidence"] or ()),
             **{name: row[name] for name in _PLAIN_COLUMNS if name in row},

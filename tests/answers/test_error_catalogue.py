@@ -33,6 +33,7 @@ LINES = {
     "lost records; the client consumed to offset 9 but was reset to offset 6": "LogTruncationException",
     "Commit of WorkerSinkTask{id=a-2} offsets\ntimed out": "Connect: commit of a sink timed out",
     "a-0's offset was changed from 5 to 3, some data may have been missed": "Spark: log ends before the checkpoint",
+    "requirement failed: Previous batch 0 not found in offset log": "Spark: checkpoint cannot be used",
     "Cannot fetch offset 4\nCaused by: OffsetOutOfRangeException": "Spark: offsets are not available",
 }
 MESSAGES = yaml.safe_load(Path(__file__).with_name("client_messages.yaml").read_text())

@@ -22,6 +22,8 @@ from pipeline.detect.common.rows import PartitionTxnRow
 from pipeline.detect.hangs.open_transactions import advise_rescue, explain_deadline
 from pipeline.inputs.inventory import LOG, TEXT, Skipped
 from pipeline.inputs.plan import build_plan
+from pipeline.model.advice import READ_COMMITTED_IN_SPARK, Advice, Step
+from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary
 from pipeline.replay.markers.reasons import SENTENCES, Reason
 from pipeline.report.run_text import DUMP_MAY_BE_CUT
@@ -177,3 +179,14 @@ def test_the_sentences_of_earlier_releases_are_translated():
     assert {str(doubt): doubt.kind for doubt in doubts} == kinds
     assert {key for doubt in doubts for key in doubt.partitions} == {("orders", 0), ("orders", 7)}
     assert summary["unmet_needs"] == {"offset_race": "needs x"}
+
+
+@pytest.mark.parametrize("has_steps", [True, False])
+def test_the_advice_that_stopped_a_spark_job_is_replaced(has_steps):
+    harmful = (
+        "Set the option kafka.isolation.level of the source to read_committed. Keep the checkpoint."
+    )
+    advice = Advice(Step(harmful), Step("Undo."))
+    row = Finding(label="aborted", title="", explanation="", advice=advice).to_row()
+    stored = row if has_steps else row | {"advice_steps": None}
+    assert str(Finding.from_row(stored).advice) == f"1. {READ_COMMITTED_IN_SPARK} 2. Undo."

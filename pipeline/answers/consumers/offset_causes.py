@@ -52,13 +52,20 @@ _TRUNCATED: Cause[object] = Cause(
     "The log lost its last records, after an unclean leader election or a crash.",
     "Look in the brokers' logs for a truncation of this partition.",
 )
-JOB_AHEAD_CAUSES: tuple[Cause[None], ...] = (
+JOB_AHEAD_CAUSES: tuple[Cause[bool], ...] = (
     Cause("recreated", "The topic was deleted and created again, so its offsets began at 0."),
     _TRUNCATED,
     Cause(
         "other_cluster", "The job's checkpoint or its startingOffsets belong to another cluster."
     ),
+    Cause(
+        "stable_end",
+        "The copy is older than the error. A later transaction was still open when the job was changed to "
+        "read_committed, so Spark took the last stable offset for the end of the log.",
+        condition=lambda is_after_copy: decide(refuted=not is_after_copy),
+    ),
 )
+"""The evidence is whether Spark found the end of the log at or after the end of the copy."""
 BEYOND_END_CAUSES: tuple[Cause[Commit], ...] = (
     Cause(
         "read_at_different_times",

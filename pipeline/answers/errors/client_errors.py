@@ -61,13 +61,14 @@ class ClientError(NamedTuple):
         return self.written is not WriteOutcome.NOT_A_WRITE
 
     def explain(self, clues: Clues) -> Explanation:
-        """Weighs the causes of this error."""
+        """Weighs the causes of this error. Those that the logs show come first."""
         text_alone = Clues(clues.text)
         possible = {
             cause.name for cause in self.causes if cause.condition(text_alone) is not Status.REFUTED
         }
         shown = clues.shown & possible
-        return weigh("the error occurred", self.causes, clues._replace(shown=shown))
+        causes = sorted(self.causes, key=lambda cause: cause.name not in shown)
+        return weigh("the error occurred", causes, clues._replace(shown=shown))
 
 
 def _build_error(family: Family, entry: dict[str, Any]) -> ClientError:

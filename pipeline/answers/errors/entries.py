@@ -11,15 +11,21 @@ import yaml
 
 from pipeline.answers.answer import Cause, Status, decide
 from pipeline.answers.consumers import offset_causes
-from pipeline.applications.spark_jobs.spark_advice import AFTER_LOWER_END
-from pipeline.model.advice import ACL_WARNING
+from pipeline.applications.spark_jobs import spark_advice
+from pipeline.model.advice import ACL_WARNING, READ_COMMITTED_IN_SPARK, Step
 from pipeline.replay.known_defects import get_defect
+
+
+def _format_steps(*steps: Step) -> list[str]:
+    return [f"{step.text} `{step.command}`" if step.command else step.text for step in steps]
+
 
 _SHARED: dict[str, Iterable[object]] = {
     "$acl_warning": [f"{ACL_WARNING}."],
-    "$after_lower_end": AFTER_LOWER_END,
+    "$after_lower_end": _format_steps(*spark_advice.AFTER_LOWER_END),
     "$beyond_end": offset_causes.BEYOND_END_CAUSES,
     "$large_lag": offset_causes.LARGE_LAG_CAUSES,
+    "$remove_partial_batch": _format_steps(spark_advice.REMOVE_PARTIAL_BATCH),
     "$rewind": offset_causes.REWIND_CAUSES,
     "$small_lag": offset_causes.SMALL_LAG_CAUSES,
 }
@@ -44,9 +50,13 @@ class Clues(NamedTuple):
 
 
 def read_catalogue(name: str) -> Any:
-    """Returns the content of one file. `$fix_19690` stands for "fixed in ...", with the upgrade to choose."""
+    """Returns the content of one file. `$fix_19690` stands for "fixed in ...", with the upgrade to choose.
+
+    `$read_committed_in_spark` stands for the sentences that say how to change the isolation level of a Spark job.
+    """
     text = (files(__package__) / "catalogue" / f"{name}.yaml").read_text(encoding="utf-8")
     text = re.sub(r"\$fix_(\d+)", lambda match: get_defect(int(match[1])).describe_fix(), text)
+    text = text.replace("$read_committed_in_spark", READ_COMMITTED_IN_SPARK)
     return yaml.load(text, yaml.CSafeLoader if yaml.__with_libyaml__ else yaml.SafeLoader)
 
 

@@ -8,11 +8,23 @@ from typing import NamedTuple
 
 from pipeline.answers.answer import Fact, Part, Word, weigh
 from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES, JOB_AHEAD_CAUSES, LogStart
+from pipeline.answers.consumers.stable_ends import (
+    LowerEnd,
+    describe_stable_end,
+    describe_transaction,
+    find_spanning_transactions,
+)
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.paste.events import Paste
 from pipeline.applications.consumers.skips import divide_offsets
-from pipeline.applications.spark_jobs.spark_advice import AFTER_LOWER_END, AFTER_REMOVAL
+from pipeline.applications.spark_jobs.spark_advice import (
+    AFTER_BLOCKED_BATCH,
+    AFTER_LOWER_END,
+    AFTER_REMOVAL,
+    AFTER_STABLE_END,
+)
 from pipeline.model.advice import Step
+from pipeline.report.words import Row
 
 _PARTITION = r"(?P<topic>[\w.-]{1,249})-(?P<partition>\d{1,9})\b"
 _OFFSET = r"(?P<offset>\d{1,18})\b"
@@ -20,6 +32,7 @@ _RANGE = rf"\[{_OFFSET}, (?P<batch_end>\d{{1,18}})[)\]]"
 _READER = rf"\(GroupId: [^,]{{1,300}}, TopicPartition: {_PARTITION}"
 _MESSAGES = (
     rf"Partition {_PARTITION}(?:'s)? offset was changed from {_OFFSET} to (?P<seen_end>\d{{1,18}})\b",
+    rf"previous offset, fetched offset\): \w+\(\({_PARTITION}, ?{_OFFSET}, ?(?P<seen_end>\d{{1,18}})\)",
     rf"Could not read records in offset {_RANGE} for topic partition {_PARTITION}",
     rf"records in {_RANGE} (?:will be skipped )?{_READER}",
     rf"Cannot fetch offset {_OFFSET} {_READER}",
@@ -27,6 +40,11 @@ _MESSAGES = (
     rf"Added partition {_PARTITION} starts from (?P<batch_end>\d{{1,18}}) instead of {_OFFSET}",
 )
 """The conditions `KAFKA_DATA_LOSS` of Spark 4, and the texts of `KafkaDataConsumer` in Spark 3."""
+_TWO_ENDS = re.compile(
+    r"(?:pre-fetched|latest) offset: \w*Map\(([^()]*)\), end offset: \w*Map\(([^()]*)\)"
+)
+"""With Trigger.AvailableNow, Spark compares the ends of the logs with those of the batch, and prints all of them."""
+_MAP_ENTRY = re.compile(rf"{_PARTITION} -> {_OFFSET}", re.ASCII)
 _COMMITTED = re.compile(r"Current Committed Offsets: (.*?)(?:Current Available|$)", re.MULTILINE)
 _TOPIC = re.compile(r'"([\w.-]{1,249})": ?\{([^{}]*)\}')
 _ENTRY = re.compile(r'"(\d{1,9})": ?(\d{1,18})\b')
@@ -58,6 +76,8 @@ def find_job_offsets(paste: Paste) -> list[JobOffset]:
             ends = map(match.groupdict().get, ("seen_end", "batch_end"))
             seen_end, batch_end = (int(end) if end else None for end in ends)
             offsets.setdefault(key, JobOffset(*key, seen_end=seen_end, batch_end=batch_end))
+    for job in _find_batch_beyond_end(paste.text):
+        offsets.setdefault((job.topic, job.partition, job.offset), job)
     failed = {(job.topic, job.partition) for job in offsets.values()}
     for sources in _COMMITTED.findall(paste.text) if failed else ():
         listed = [
@@ -72,6 +92,21 @@ def find_job_offsets(paste: Paste) -> list[JobOffset]:
     return list(offsets.values())
 
 
+def _find_batch_beyond_end(text: str) -> Iterator[JobOffset]:
+    """Yields for each message the first partition in which the batch ends beyond the log, as Spark's others do."""
+    for log_text, batch_text in _TWO_ENDS.findall(text):
+        log_ends = _parse_map(log_text)
+        for key, batch_end in _parse_map(batch_text).items():
+            if log_ends.get(key, batch_end) < batch_end:
+                yield JobOffset(*key, batch_end, seen_end=log_ends[key])
+                break
+
+
+def _parse_map(text: str) -> dict[tuple[str, int], int]:
+    entries = _MAP_ENTRY.findall(text)
+    return {(topic, int(partition)): int(offset) for topic, partition, offset in entries}
+
+
 def describe_job_offset(copy: CopyTables, job: JobOffset) -> Iterator[Part]:
     """The text may be older or newer than the copy."""
     if (replica := copy.partitions.get((job.topic, job.partition))) is None:
@@ -80,18 +115,9 @@ def describe_job_offset(copy: CopyTables, job: JobOffset) -> Iterator[Part]:
     end = replica["log_end_offset"]
     lead = f"The Spark job was at offset {job.offset} of {job.topic}-{job.partition}"
     if job.seen_end is not None:
-        text = f"{lead}. That was beyond the end of the log, which Spark found at {job.seen_end}."
-        if end < job.offset:
-            text += f" The copied log ends at {end}."
-        else:
-            text += (
-                f" The copied log ends at {end}. Either the copy is older than the error, the log has grown again, "
-                "or a broker gave Spark an outdated end."
-            )
-        yield Fact(Word.WARNING, text, "beyond_end")
-        if end < job.offset:
-            yield weigh("the job's offset is beyond the end of the log", JOB_AHEAD_CAUSES, None)
-        yield from (Step(step, kind="job_beyond_end") for step in AFTER_LOWER_END)
+        yield from _describe_lower_end(
+            copy, LowerEnd(job.topic, job.partition, job.offset, job.seen_end), lead
+        )
     elif job.offset < start:
         text = (
             f"{lead}, but the log starts at {start}. {divide_offsets(job.offset, start, start)} "
@@ -101,7 +127,7 @@ def describe_job_offset(copy: CopyTables, job: JobOffset) -> Iterator[Part]:
             text += f" The message itself is only about the offsets below {job.batch_end}."
         yield Fact(Word.REMOVED, text, "below_start")
         yield weigh("the older offsets are gone", BELOW_START_CAUSES, LogStart(is_known=True))
-        yield from (Step(step, kind="job_below_start") for step in AFTER_REMOVAL)
+        yield from AFTER_REMOVAL
     elif job.is_failed and job.offset < copy.find_start(replica):
         text = (
             f"{lead}, but the copied log starts at {copy.find_start(replica)}. The older offsets may be deleted, in "
@@ -114,11 +140,52 @@ def describe_job_offset(copy: CopyTables, job: JobOffset) -> Iterator[Part]:
             "the end of the log. Otherwise, audit the cluster again."
         )
         yield Fact(Word.UNKNOWN, text, "beyond_copy")
+        if job.is_failed:
+            yield from _describe_blocked_batch(copy, replica, job)
     elif job.is_failed:
         text = (
             f"{lead}. That is within the copied log, which starts at {start} and ends at {end}. If the copy is "
             "older than this message, audit the cluster again."
         )
         yield Fact(Word.UNKNOWN, text, "within_log")
+        yield from _describe_blocked_batch(copy, replica, job)
         place = f"{job.topic}-{job.partition}@{job.offset}"
         yield Step("See what that offset holds:", question=place, kind="ask_record")
+
+
+def _describe_lower_end(copy: CopyTables, lower: LowerEnd, lead: str) -> Iterator[Part]:
+    if stable_end := describe_stable_end(copy, lower):
+        yield stable_end
+        yield from AFTER_STABLE_END
+        return
+    end = copy.partitions[lower.topic, lower.partition]["log_end_offset"]
+    text = (
+        f"{lead}. That was beyond the end of the log, which Spark found at {lower.end_offset}. The copied log ends "
+        f"at {end}."
+    )
+    if end >= lower.job_offset:
+        text += (
+            " Either the copy is older than the error, the log has grown again, or a broker gave Spark an outdated "
+            "end."
+        )
+    yield Fact(Word.WARNING, text, "beyond_end")
+    if end < lower.job_offset:
+        is_after_copy = lower.end_offset >= end
+        yield weigh(
+            "the job's offset is beyond the end of the log", JOB_AHEAD_CAUSES, is_after_copy
+        )
+    yield from AFTER_LOWER_END
+
+
+def _describe_blocked_batch(copy: CopyTables, replica: Row, job: JobOffset) -> Iterator[Part]:
+    """Spark reports a loss if its poll times out at or beyond the last stable offset (`InternalKafkaConsumer`)."""
+    # A message without the end of the batch fits only a transaction that is still open.
+    batch_end = job.batch_end or replica["log_end_offset"]
+    for txn in find_spanning_transactions(copy, replica, job.offset, batch_end)[:1]:
+        text = (
+            f"{describe_transaction(txn)} While it is open, a job with kafka.isolation.level=read_committed cannot "
+            f"read offset {job.offset}. If its batch was planned with read_uncommitted, Spark then reports a loss, "
+            "although the records are still in the log."
+        )
+        yield Fact(Word.WARNING, text, "blocked_batch")
+        yield from AFTER_BLOCKED_BATCH

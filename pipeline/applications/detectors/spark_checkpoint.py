@@ -8,7 +8,9 @@ and compares its offsets with the logs.
 * `overtaken`: An offset is below the start of the log. This is minor if the deleted offsets are so few that they may
   all have been markers or aborted records. It is not proven while a batch that covers them may still be running.
 * `beyond_end`: An offset is beyond the end of the log. Either the job had reached it before the log was copied, or
-  Spark has planned a batch with a lower end.
+  Spark has planned a batch with a lower end that cannot be a last stable offset. With read_committed, Spark takes that
+  offset for the end of the log, so an open transaction can stop a job although the log is intact. Such a job is
+  reported as not checked, and `show` gives the steps for its checkpoint.
 * `recreated`: An offset is within the log, but the metadata log shows that the topic was created after the job's last
   batch began.
 
@@ -28,7 +30,7 @@ from operator import attrgetter
 from pipeline.applications.consumers.skips import divide_offsets
 from pipeline.applications.inferred.deleted_input import classify_topics
 from pipeline.applications.spark_jobs.job_positions import JobPosition
-from pipeline.applications.spark_jobs.spark_advice import AFTER_LOWER_END, AFTER_REMOVAL
+from pipeline.applications.spark_jobs.spark_advice import AFTER_OTHER_LOG, AFTER_REMOVAL
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import (
     ClassIdentity,
@@ -40,7 +42,7 @@ from pipeline.detect.common.detector import (
     FindingClass,
     Repair,
 )
-from pipeline.model.advice import Advice, Step
+from pipeline.model.advice import Advice
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import MAJOR, MINOR, PROVEN, Finding
@@ -77,7 +79,7 @@ OVERTAKEN = FindingClass(
     PROVEN,
     "Input was deleted before the job had finished it.",
     rests_on=(Premise.PARTITION_NAME,),
-    advice=Advice(*map(Step, AFTER_REMOVAL)),
+    advice=Advice(*AFTER_REMOVAL),
 )
 RECREATED = FindingClass(
     CODE,
@@ -86,7 +88,7 @@ RECREATED = FindingClass(
     PROVEN,
     "The job's offset belongs to an earlier topic of that name.",
     rests_on=(Premise.PARTITION_NAME,),
-    advice=Advice(*map(Step, AFTER_LOWER_END)),
+    advice=Advice(*AFTER_OTHER_LOG),
     lifecycle=ClassLifecycle(lifetime=_UNTIL_NEW_START),
 )
 BEYOND_END = FindingClass(
@@ -96,7 +98,7 @@ BEYOND_END = FindingClass(
     PROVEN,
     "The job's offset is beyond the end of the log.",
     rests_on=(Premise.LOG_END, Premise.PARTITION_NAME, Premise.COPY_AFTER_EVENT),
-    advice=Advice(*map(Step, AFTER_LOWER_END)),
+    advice=Advice(*AFTER_OTHER_LOG),
     identity=ClassIdentity(replaced_by=[RECREATED]),
     lifecycle=ClassLifecycle(lifetime=_UNTIL_NEW_START),
 )

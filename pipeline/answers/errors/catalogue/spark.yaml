@@ -58,7 +58,7 @@ errors:
       - 'added partition \S+ starts from'
       - '(spark|streamingquery|lost task \d).{0,600}(offsetoutofrange|offsets? out of range)'
     replaces: [OffsetOutOfRangeException]
-    happened: The job needs offsets that the partition does not have.
+    happened: The job needs offsets that the partition does not have, or does not return to it.
     written: not_a_write
     data: Records that were removed before the job read them are lost to it. With failOnDataLoss=false, Spark
       skips them and only logs a warning.
@@ -73,6 +73,11 @@ errors:
         text: The offset is beyond the end of the log. The topic was created again, its log was truncated, or
           the checkpoint belongs to another cluster.
         is_traced: true
+      - name: unstable_batch
+        text: The job was changed to kafka.isolation.level=read_committed while it had an unfinished batch. An open
+          transaction holds the last stable offset below the end of that batch, so the records are only held back.
+        remedy: Do not set failOnDataLoss=false, because the job can then skip the rest of the batch. Wait until the
+          transaction has ended. Then start the job again, and keep its checkpoint.
     steps:
       - 'Compare the job''s offset with the start and the end of the log. Keep the checkpoint: without it, the
         job starts at startingOffsets, and skips or repeats records.'
@@ -87,10 +92,11 @@ errors:
       - 'end offset should have lower or equal offset'
     replaces: ['Spark: offsets are not available', OffsetOutOfRangeException]
     happened: Kafka reported an end of the log that is lower than the offset in the job's checkpoint or options.
-      Retention does not cause that.
+      For a job with read_committed, that end is the last stable offset. Retention does not cause this error.
     written: not_a_write
     data: If the log was replaced or truncated, new records reuse offsets that the job counts as read, and it
-      can miss them.
+      can miss them. If the log is intact, nothing is lost. With failOnDataLoss=false, the job does not fail. It
+      goes back to the lower offset, and in an intact log it then reads the records from there a second time.
     log: *job_log
     causes:
       - name: log_replaced
@@ -99,9 +105,12 @@ errors:
         text: The log was truncated, for example after an unclean leader election.
       - name: outdated_end
         text: A broker reported an outdated end during a change of leader.
-        remedy: If the log is intact, restart the job with the same checkpoint.
       - name: wrong_start
         text: The option startingOffsets names an offset that the log has not reached.
+        remedy: Correct the option, and use a new checkpointLocation, because the checkpoint keeps the wrong offset.
+      - name: stable_end
+        text: The job was changed to kafka.isolation.level=read_committed while a transaction was open. It had
+          already read beyond the first offset of that transaction, which then was the last stable offset.
     steps:
       - $after_lower_end
 
@@ -127,6 +136,12 @@ errors:
         remedy: Give each query its own group id, or remove the option.
     steps:
       - Compare the subscription and startingOffsets with the partitions that exist. Keep the checkpoint.
+      - If the job should no longer read the missing partitions, run one batch with failOnDataLoss=false, remove
+        that option again, and skip the other steps. If you add these partitions again later, the job reads them
+        from their start.
+      - If the job should still read them, stop it, and correct its subscription or its group id.
+      - $remove_partial_batch
+      - Start the job again.
 
   - names: ['Spark: checkpoint is shared', CONCURRENT_STREAM_LOG_UPDATE, ConcurrentTransactionException]
     messages:
@@ -150,6 +165,7 @@ errors:
     messages:
       - 'sources in the checkpoint offsets and now'
       - 'batch \d+ doesn''t exist'
+      - 'previous batch \d+ not found in offset log'
       - 'incomplete log file'
       - 'error reading (delta|snapshot|streaming state) file'
     happened: The checkpoint lacks a file, has a damaged one, or was written by a query with other sources.
@@ -159,10 +175,10 @@ errors:
     log: *job_log
     steps:
       - Keep a copy of the checkpoint. Restore its files or the earlier query if you can.
-      - Otherwise, set startingOffsets to the offsets of the last committed batch, and use a new checkpointLocation.
-        Also change a txnAppId that you have set.
-      - Before you start with a new checkpoint, check whether the sink already has the batch after the last
-        committed one. The new query would write it twice, even to a Delta table.
+      - Otherwise, find the last batch that the sink has. That is the last committed batch, or the one after it. A
+        new query would write that one twice, even to a Delta table.
+      - Set startingOffsets to the offsets in that batch's file in the folder `offsets`, and add -2 (earliest) for
+        each partition that the file lacks. Use a new checkpointLocation, and change a txnAppId that you have set.
 
   - names: ['Spark: consumer option is not supported']
     messages:

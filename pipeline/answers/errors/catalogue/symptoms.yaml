@@ -31,9 +31,13 @@ symptoms:
       - '$offset$near (beyond|past|ahead of|exceeds|(higher|greater|larger|bigger) than)$near (end|watermark|latest)'
     words: negative lag beyond ahead recreat
     replaces: [growing lag, lag of 1, wrong lag]
-    meaning: The committed offset of a group is higher than the log end offset.
+    meaning: The committed offset of a group is higher than the end of the log, as the tool sees it.
     causes:
       - $beyond_end
+      - name: stable_end
+        text: The tool asks with read_committed, so it takes the last stable offset for the end of the log. A group
+          that reads with read_uncommitted can be beyond that offset while a transaction is open.
+        remedy: Compare with kafka-consumer-groups.sh --describe, which uses the log end offset.
     steps:
       - &audit
         text: 'Audit the cluster. For copied log directories, use --input instead:'
@@ -78,7 +82,7 @@ symptoms:
         name: read_uncommitted
         text: The consumer uses read_uncommitted, which is the default of the Java client. So it also receives
           aborted records.
-        remedy: Set isolation.level=read_committed.
+        remedy: &read_committed Set isolation.level=read_committed. In Spark, the order matters. $read_committed_in_spark
       - name: library
         text: The client library does not filter out aborted records or markers.
       - name: mirrored
@@ -420,6 +424,9 @@ symptoms:
         text: The job started at the latest offsets, because its checkpoint or its group was new.
       - name: batch_ids
         text: A new checkpoint kept the old txnAppId, so Delta took new batches for repeated ones.
+      - name: isolation_changed
+        text: The job has failOnDataLoss=false, and was changed to read_committed while it had an unfinished batch.
+          It skipped the part of that batch that an open transaction held back.
       - name: dropped
         text: The job dropped them, for example as late, as unreadable or after a failed write.
     steps:
@@ -447,9 +454,12 @@ symptoms:
         remedy: In foreachBatch, set Delta's txnAppId and txnVersion, or merge on a unique key.
       - name: new_checkpoint
         text: The job lost its checkpoint or its offsets, or two jobs write to the table.
+      - name: isolation_changed
+        text: The job has failOnDataLoss=false, and was changed to read_committed while a transaction was open. It
+          went back to the last stable offset, and read the records from there again.
       - name: read_uncommitted
         text: The job also reads aborted records.
-        remedy: Set isolation.level=read_committed. In Spark, the option is kafka.isolation.level.
+        remedy: *read_committed
       - *sent_again
     steps:
       - *compare_table
