@@ -31,8 +31,9 @@ STATUS_TEXTS = {
     "Audit the running cluster, or a new copy with --copy-started. If you copy a checkpoint, keep the times of its "
     "files",
     JobStatus.RECREATED: "the topic was created after the job had reached its offset",
-    JobStatus.WENT_BACK: "the job's last batch ends below the offset at which it begins. Check whether the topic was "
-    "created again or truncated",
+    JobStatus.WENT_BACK: "the job's last batch ends below the offset at which it begins. Either an open transaction "
+    "held the last stable offset there when the job was changed to read_committed, or the log was replaced or "
+    "truncated",
     JobStatus.NOT_COPIED: "the copy lacks the partition, or the part of it where the job stands",
     JobStatus.UNREADABLE: "the checkpoint could not be read",
 }

@@ -26,7 +26,7 @@ JOBS = {
     "past_abort": ("orders", [(OLD, 15)], None, ("within_log", 10, 5)),
     "running": ("orders", [(OLD, 4), (LATER, 90)], (LATER + 9, 95), ("after_copy", 15, 0)),
     "beyond": ("orders", [(OLD, 90), (LATER, 90)], None, ("beyond_end", None, None)),
-    "lowered": ("orders", [(LATER, 90)], (LATER + 9, 21), ("beyond_end", None, None)),
+    "lowered": ("orders", [(LATER, 90)], (LATER + 9, 15), ("beyond_end", None, None)),
     "went_back": ("orders", [(OLD, 15)], (RECENT, 4), ("went_back", None, None)),
     "at_start": ("pings", [(OLD, 30)], None, ("within_log", 0, 20)),
     "stopped": ("pings", [(OLD, 12)], None, ("overtaken", 0, 20)),

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pipeline.answers.answer import Aside, Fact, Word
+from pipeline.answers.answer import Aside, Fact, Part, Word
+from pipeline.answers.consumers.stable_ends import explain_backward_batch
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.partitions import MAX_PARTITIONS
 from pipeline.model.text import format_count, format_utc
@@ -19,7 +20,7 @@ _LABELS = {
 }
 
 
-def answer_spark_job(copy: CopyTables, checkpoint: str) -> Iterator[Fact]:
+def answer_spark_job(copy: CopyTables, checkpoint: str) -> Iterator[Part]:
     """Begins with the partitions in which the job is outside the log."""
     rows = sorted(
         (row for row in copy.job_positions if row["group_id"] == checkpoint and row["topic"]),
@@ -32,6 +33,7 @@ def answer_spark_job(copy: CopyTables, checkpoint: str) -> Iterator[Fact]:
         yield Fact(
             _LABELS.get(status, Word.UNKNOWN), f"In {names}, {STATUS_TEXTS[status]}.", status
         )
+    yield from explain_backward_batch(copy, rows)
     yield _describe_batch(rows)
     yield from (Fact("Partition", _describe_position(row)) for row in rows[:MAX_PARTITIONS])
     if rest := rows[MAX_PARTITIONS:]:

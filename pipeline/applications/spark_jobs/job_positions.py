@@ -14,6 +14,7 @@ import numpy as np
 import pyarrow as pa
 
 from pipeline.applications.ledger.readable import ReadableCounter
+from pipeline.applications.spark_jobs.stable_offsets import may_be_stable_offset
 from pipeline.inputs.spark_checkpoint import (
     MicroBatch,
     SparkCheckpoint,
@@ -172,6 +173,9 @@ def _classify_ahead(
 ) -> JobStatus:
     """It is a fault if the job had passed the log's end before the log was copied, or if Spark saw a lower end too."""
     if row.planned_offset is not None and row.planned_offset < (row.committed_offset or 0):
+        if may_be_stable_offset(facts, row.key, log, row.planned_offset):
+            by_time = _classify_ahead(facts, checkpoint, row._replace(planned_offset=None), log)
+            return by_time if by_time is JobStatus.BEYOND_END else JobStatus.WENT_BACK
         return JobStatus.BEYOND_END if row.planned_offset <= log.end_offset else JobStatus.WENT_BACK
     coverage = facts.coverage.partitions[row.key]
     replica = facts.replayed_logs[row.key]
