@@ -299,7 +299,8 @@ def _describe_aborted(copy: CopyTables, replica: Row, txn: Row, offset: int) -> 
         yield Step(text, kind="send_again")
     yield Step(
         "If a consumer received this record, check that it sets isolation.level=read_committed. The default of "
-        "the Java client is read_uncommitted. If it does, compare with Kafka's own consumer. If that one skips "
+        "the Java client is read_uncommitted. Before you change a Spark job, read `explain aborted records "
+        "received`. If the consumer has that setting, compare with Kafka's own consumer. If that one skips "
         "the record, your client library is at fault:",
         make_command(
             CONSOLE_CONSUMER,

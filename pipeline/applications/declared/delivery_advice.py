@@ -213,7 +213,8 @@ def _repair_loss(
             "Compare some of the records with the table's rows by their content. If the table has them, accept the "
             "finding, and skip the other steps.",
             f"{write} Keep the rows of the former topic.",
-            "When you create a topic again, give its job a new checkpoint with startingOffsets=earliest.",
+            "When you create a topic again, give its job a new checkpoint with startingOffsets=earliest, and change "
+            "a txnAppId that you have set.",
         ]
     can_upsert = entry.tables and not entry.upserts
     design = " If it keeps one row for each key, set `upserts`." if can_upsert else ""
