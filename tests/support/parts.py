@@ -12,6 +12,7 @@ PARTS = {
         "broker/test_follower_hangs.py",
         "broker/test_repair_guide.py",
         "broker/test_show.py",
+        "broker/test_spark_advice.py",
     ),
     "broker-fetches": (
         "broker/test_fetch",
