@@ -17,7 +17,7 @@ from pipeline.replay.known_defects import get_defect
 
 
 def _format_steps(*steps: Step) -> list[str]:
-    return [f"{step.text} `{step.command}`" if step.command else step.text for step in steps]
+    return [f"{step.text} {step.command}" if step.command else step.text for step in steps]
 
 
 _SHARED: dict[str, Iterable[object]] = {

@@ -32,7 +32,7 @@ STOP_BEFORE_CHANGE = Step(
 )
 WAIT_FOR_TRANSACTIONS = Step(
     "Wait until no transaction is open below the job's offsets. These are in the newest file in the checkpoint's "
-    "folder `offsets`. Check each partition of the input while the job is stopped, even if the audit saw no open "
+    "folder offsets/. Check each partition of the input while the job is stopped, even if the audit saw no open "
     "transaction. Every CurrentTransactionStartOffset must be None, or at least the job's offset:",
     make_command(
         "kafka-transactions.sh", "describe-producers --topic TOPIC --partition PARTITION"
@@ -61,7 +61,7 @@ AFTER_OTHER_LOG = (CHECK_LOG, START_NEW_CHECKPOINT)
 
 _REMOVE_BATCH = (
     "Remove the planned batch that failed, because Spark runs it again at every restart. It is the newest file in the "
-    "checkpoint's folder `offsets`. Check that {is_wrong}, that the folder `commits` has no file of that name, and "
+    "checkpoint's folder offsets/. Check that {is_wrong}, that the folder commits/ has no file of that name, and "
     "that the job has not run it with failOnDataLoss=false. If all that holds, make a backup of the checkpoint, and "
     "delete the file together with its hidden .crc file, if there is one. Otherwise delete nothing, because the batch "
     "may have written output."

@@ -177,7 +177,7 @@ errors:
       - Keep a copy of the checkpoint. Restore its files or the earlier query if you can.
       - Otherwise, find the last batch that the sink has. That is the last committed batch, or the one after it. A
         new query would write that one twice, even to a Delta table.
-      - Set startingOffsets to the offsets in that batch's file in the folder `offsets`, and add -2 (earliest) for
+      - Set startingOffsets to the offsets in that batch's file in the folder offsets/, and add -2 (earliest) for
         each partition that the file lacks. Use a new checkpointLocation, and change a txnAppId that you have set.
 
   - names: ['Spark: consumer option is not supported']
