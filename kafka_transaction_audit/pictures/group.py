@@ -34,7 +34,7 @@ def draw(rows: GroupRows) -> Figure:
     commits = [row for row in rows.commits if row["committed_offset"] is not None]
     if not commits:
         return style.draw_nothing(f"The log has only deleted offsets of group {rows.group_id}")
-    rings = _find_rings(commits, rows.marks)
+    rings = _find_rings(rows.commits, rows.marks)
     ringed = [commit for commit, _ in rings]
     by_partition = group_rows(rows.commits, style.name_partition)
     names = list(dict.fromkeys(map(style.name_partition, [*ringed, *commits])))
@@ -56,7 +56,7 @@ def draw(rows: GroupRows) -> Figure:
         figure.update_xaxes(range=x_range, row=panel)
     for commit, marks in rings:
         panel = names.index(style.name_partition(commit)) + 1
-        style.add_ring(figure, commit["offset"], commit["committed_offset"], marks, panel)
+        style.add_ring(figure, commit["offset"], _get_height(commit), marks, panel)
     x_title = f"offset in {OFFSETS_TOPIC}-{commits[0]['offsets_partition']}"
     style.set_whole_ticks(figure.get_subplot(len(names), 1).xaxis, x_range, x_title)
     hide_crowded_captions(figure)
@@ -66,6 +66,12 @@ def draw(rows: GroupRows) -> Figure:
 def _get_effect_offset(row: Row) -> int:
     """A commit in a transaction takes effect with its marker."""
     return int(row.get("marker_offset") or row["offset"])
+
+
+def _get_height(row: Row) -> int:
+    """A tombstone stands at the offset that it deletes."""
+    offset = row["committed_offset"]
+    return int((row["previous_committed_offset"] or 0) if offset is None else offset)
 
 
 def _find_rings(commits: Sequence[Row], marks: Sequence[Mark]) -> list[tuple[Row, list[Mark]]]:
@@ -80,6 +86,8 @@ def _find_rings(commits: Sequence[Row], marks: Sequence[Mark]) -> list[tuple[Row
                     rings.setdefault(served["offset"], (served, []))[1].append(Mark(label))
     remarks = []
     for row in commits:
+        if row["committed_offset"] is None:
+            continue
         labels = [f"sign of KAFKA-17507: {sign}" for sign in row["signs"] or () if sign != "window"]
         if row["committed_offset"] < (row["previous_committed_offset"] or 0):
             labels.append(
@@ -94,6 +102,8 @@ def _find_served_commit(
     commits: Sequence[Row], marked: Row, served_offset: int | None
 ) -> Row | None:
     """Returns the last other commit of the marked partition that has the offset which the broker serves."""
+    if served_offset is None:
+        return None
     candidates = (
         row
         for row in reversed(commits)
