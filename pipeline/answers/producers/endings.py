@@ -12,6 +12,13 @@ from pipeline.detect.markers.classes import TORN
 from pipeline.detect.markers.split_transactions import advise_against_late_end
 from pipeline.model.text import format_span
 from pipeline.replay.application import Framework, IdentifiedApplication
+from pipeline.replay.markers.abort_causes import (
+    BY_COORDINATOR,
+    AbortCause,
+    list_decision_causes,
+    list_marker_causes,
+    may_end_two_transactions,
+)
 from pipeline.replay.markers.labels import MarkerAlignment
 from pipeline.replay.markers.reasons import Reason
 from pipeline.report.words import Row
@@ -21,7 +28,6 @@ from schemas.codes import TXN_TOPIC, ControlType
 OUTCOMES = {ControlType.ABORT: "aborted", ControlType.COMMIT: "committed"}
 DUMP_DEEPLY = "If the input is a dump, make it again with --deep-iteration."
 _SUBJECT = "the transaction"
-_BY_COORDINATOR = frozenset({"client", "late_request", "timeout", "fence"})
 _WITHOUT_DECISION = {
     MarkerAlignment.NOT_COPIED: f"The copy lacks all or part of its partition of {TXN_TOPIC}.",
     MarkerAlignment.CONTEXT: "The logs are not complete that far back.",
@@ -49,55 +55,55 @@ class _Abort(NamedTuple):
         return decide(proven=self.fitting == {name}, refuted=name not in self.fitting)
 
 
-def _define(name: str, text: str, remedy: str) -> Cause[_Abort]:
-    return Cause(name, text, remedy, lambda abort: abort.check(name))
+def _define(name: AbortCause, text: str, remedy: str) -> Cause[_Abort]:
+    return Cause(name.value, text, remedy, lambda abort: abort.check(name))
 
 
 _ABORT_CAUSES = (
     _define(
-        "fence",
+        AbortCause.FENCE,
         "A producer asked for a new epoch of the transactional id. That fenced the old epoch and aborted its open "
         "transaction. A new instance does this in initTransactions, and a running one may do it after a failed send.",
         "A fence is normal at a restart. If there was none, look for a second instance with the same "
         "transactional.id, and for an epoch bump in the producer's own log.",
     ),
     _define(
-        "abort_before_restart",
+        AbortCause.ABORT_BEFORE_RESTART,
         "The application aborted the transaction and started a new producer at once. With transaction version 2, "
         "that leaves the same records as a fence.",
         "",
     ),
     _define(
-        "timeout",
+        AbortCause.TIMEOUT,
         "The transaction was open for longer than {timeout}, so its coordinator aborted it.",
         "Find out why the producer stopped or was slow. A longer transaction.timeout.ms helps only a producer that "
         "would still have committed this transaction.",
     ),
     _define(
-        "client",
+        AbortCause.CLIENT,
         "The application aborted the transaction itself.",
         "Look in the application's log for an error just before the abort.",
     ),
     _define(
-        "late_request",
+        AbortCause.LATE_REQUEST,
         "The request to abort an earlier transaction arrived late, and ended this one. That is rare, and possible "
         "only before transaction version 2 (KAFKA-17754).",
         "If the application's log shows no abort at that time, the application may take these records for "
         f"committed. {advise_against_late_end()}",
     ),
     _define(
-        "operator",
+        AbortCause.OPERATOR,
         "An operator aborted the transaction by hand, for example with kafka-transactions.sh.",
         "",
     ),
     _define(
-        "lost_marker",
+        AbortCause.LOST_MARKER,
         "A COMMIT marker was lost, so the producer's next ABORT marker ended the committed records together with any "
         "later ones.",
         "",
     ),
     _define(
-        "stray_marker",
+        AbortCause.STRAY_MARKER,
         "The partition got an ABORT marker that does not belong to this transaction.",
         "",
     ),
@@ -108,20 +114,6 @@ def name_outcome(row: Row, column: str) -> Word:
     """Returns the label COMMITTED, ABORTED or UNKNOWN for a column that holds the type of a marker."""
     words = {ControlType.COMMIT: Word.COMMITTED, ControlType.ABORT: Word.ABORTED}
     return words.get(row[column], Word.UNKNOWN)
-
-
-def _list_fitting(transaction: Row) -> frozenset[str]:
-    cause = transaction["cause"]
-    if cause == "fence" and transaction["transaction_version"] >= 2:
-        # A client's abort raises the epoch by one too. Only a fence raises it by two (KAFKA-19367).
-        is_certain = transaction["prepare_epoch"] == transaction["producer_epoch"] + 2
-        return frozenset({"fence"} if is_certain else {"fence", "abort_before_restart"})
-    if cause == "client_abort":
-        fitting = frozenset({"client", "late_request"})
-    else:
-        fitting = frozenset({cause}) if cause in _BY_COORDINATOR else _BY_COORDINATOR
-    # Under version 2, a request says which transaction it ends.
-    return fitting - {"late_request"} if transaction["transaction_version"] >= 2 else fitting
 
 
 def _weigh_abort(
@@ -135,7 +127,7 @@ def explain_decision(transaction: Row, subject: str = _SUBJECT) -> list[Explanat
     """Explains why the coordinator aborted a transaction. A commit needs no explanation."""
     if transaction["outcome"] != ControlType.ABORT:
         return []
-    return [_weigh_abort(_list_fitting(transaction), transaction["txn_timeout_ms"], subject)]
+    return [_weigh_abort(list_decision_causes(transaction), transaction["txn_timeout_ms"], subject)]
 
 
 def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
@@ -143,19 +135,12 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
     alignment = partition_txn["alignment"]
     if partition_txn["marker_type"] != ControlType.ABORT:
         return []
-    if alignment == MarkerAlignment.MANUAL_ABORT:
-        return [_weigh_abort(frozenset({"operator"}))]
-    if partition_txn["reason_code"] == Reason.SKIPPED:
-        return [_weigh_abort(frozenset({"lost_marker"}))]
-    if alignment in _AGAINST_DECISION or partition_txn["reason_code"] == Reason.SURPLUS_ABORT:
-        return [_weigh_abort(frozenset({"operator", "stray_marker"}))]
-    if _has_torn_finding(copy, partition_txn):
-        return [_weigh_abort(frozenset({"operator", "stray_marker", "lost_marker"}))]
-    if _may_end_two_transactions(partition_txn):
-        return [_weigh_abort(_BY_COORDINATOR | {"operator", "lost_marker"})]
     transaction = copy.find_transaction(partition_txn)
-    if transaction is not None and transaction["outcome"] == ControlType.ABORT:
-        return explain_decision(transaction)
+    is_torn = _has_torn_finding(copy, partition_txn)
+    if causes := list_marker_causes(partition_txn, transaction, is_torn=is_torn):
+        if transaction is None or AbortCause.OPERATOR in causes:
+            return [_weigh_abort(causes)]
+        return [_weigh_abort(causes, transaction["txn_timeout_ms"])]
     fitting: set[str] = set()
     # An ambiguous marker belongs to one of this producer's aborts. So all of them must be known.
     if alignment == MarkerAlignment.AMBIGUOUS and not copy.has_expired(TXN_TOPIC):
@@ -164,13 +149,8 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
             producer_id=[partition_txn["producer_id"]],
             outcome=[ControlType.ABORT],
         ):
-            fitting |= _list_fitting(row)
-    return [_weigh_abort(frozenset(fitting) or _BY_COORDINATOR | {"operator"})]
-
-
-def _may_end_two_transactions(partition_txn: Row) -> bool:
-    has_reason = partition_txn["reason_code"] in (Reason.MAY_BE_SKIPPED, Reason.LATER_EPOCH)
-    return has_reason or partition_txn["min_epoch"] != partition_txn["max_epoch"]
+            fitting |= list_decision_causes(row)
+    return [_weigh_abort(frozenset(fitting) or BY_COORDINATOR | {AbortCause.OPERATOR})]
 
 
 def _has_torn_finding(copy: CopyTables, partition_txn: Row) -> bool:
@@ -198,7 +178,7 @@ def describe_end(partition_txn: Row) -> str:
         return f"{OUTCOMES[marker_type]}{when} {_MERGED}"
     if partition_txn["reason_code"] == Reason.SURPLUS_ABORT:
         return f"{OUTCOMES[marker_type]}{when} Its coordinator seems to have decided the opposite."
-    if _may_end_two_transactions(partition_txn) and alignment not in _AGAINST_DECISION:
+    if may_end_two_transactions(partition_txn) and alignment not in _AGAINST_DECISION:
         return f"{OUTCOMES[marker_type]}{when} {_MAYBE_MERGED}"
     remarks = _AGAINST_DECISION | (_WITHOUT_DECISION if marker_type == ControlType.ABORT else {})
     return f"{OUTCOMES[marker_type]}{when} {remarks.get(alignment, '')}".rstrip()
