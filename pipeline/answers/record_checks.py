@@ -38,6 +38,15 @@ def describe_clear_topic(copy: CopyTables, topic: str, lead: str, scope: str) ->
     if writers := sorted({entry.name for entry in entries if topic in entry.output_topics}):
         text = f"{lead}, but only the answer about {join_some(writers)} covers lost and repeated records. {scope}"
         return Fact(Word.CLEAR, text, "declared_output")
+    compared = (row for row in copy.deliveries if row.topic == topic and row.has_result)
+    if readers := sorted({row.group_id for row in compared}):
+        text = (
+            f"{lead}. The records of this topic were compared only with the output of {join_some(readers)}, whose "
+            f"answer says whether any were lost or repeated there. {scope}"
+        )
+        has_writer = bool(copy.list_groups(topic, "output"))
+        uncompared = Uncompared(topic=topic) if has_writer else None
+        return Fact(Word.CLEAR, text, "declared_input", uncompared=uncompared)
     return _describe_undeclared(copy, lead, scope, Uncompared(topic=topic))
 
 

@@ -20,6 +20,7 @@ from pipeline.answers.paste.lines import (
     is_stack_trace,
     split_lines,
 )
+from pipeline.answers.paste.progress import ReportedBatch, take_progress
 from pipeline.answers.paste.times import DAY_S, TIME_OF_DAY, LogTime
 from pipeline.answers.texts.tool_tables import Cells, read_rows
 
@@ -81,11 +82,13 @@ class Paste:
         events: The oldest first, as far as `LogEvent.is_before` can tell, and otherwise in the order of the text.
         rows: The rows of tables of Kafka's tools.
         dump_lines: The lines of kafka-dump-log.sh.
+        batches: The offsets in the progress reports of Spark jobs. The events no longer have them.
     """
 
     events: Sequence[LogEvent]
     rows: Sequence[Cells] = ()
     dump_lines: Sequence[str] = ()
+    batches: Sequence[ReportedBatch] = ()
 
     @cached_property
     def lines(self) -> list[str]:
@@ -111,6 +114,7 @@ def list_words(text: str) -> list[str]:
 
 def read_paste(text: str) -> Paste:
     """Reads a log, a ticket or the output of a tool, in any of the forms of `docs/reference/answers.md`."""
+    text, batches = take_progress(text)
     lines = list(_clean_lines(unpack_exports(split_lines(text))))
     rows = read_rows(line.text for line in lines)
     dump_lines = []
@@ -121,7 +125,7 @@ def read_paste(text: str) -> Paste:
         elif index not in rows:
             log_lines.append(line)
     events = map(_build_event, _group_lines(log_lines))
-    return Paste(_sort_events(events), list(rows.values()), dump_lines)
+    return Paste(_sort_events(events), list(rows.values()), dump_lines, batches)
 
 
 def _clean_lines(lines: Iterable[Line]) -> Iterator[Line]:

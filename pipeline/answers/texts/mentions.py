@@ -284,6 +284,9 @@ def find_mentions(
     if epochs and not mentions.transactional_ids:
         mentions.transactional_ids = [Writer(word) for word in mentions.words if word in ids]
     _assign_loose(mentions, offsets, epochs)
+    mentions.places += [
+        MentionedPlace(batch.topic, batch.partition, batch.first_offset) for batch in paste.batches
+    ]
     return mentions
 
 

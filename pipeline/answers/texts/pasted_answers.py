@@ -20,6 +20,7 @@ from pipeline.answers.producers.failed_transactions import answer_failures
 from pipeline.answers.producers.id_history import trace_writer
 from pipeline.answers.texts.absent_names import answer_absent
 from pipeline.answers.texts.failures import find_failures
+from pipeline.answers.texts.job_progress import describe_batches
 from pipeline.answers.texts.mentions import Mentions, find_mentions, parse_place, parse_writer
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.answers.texts.refusals import (
@@ -78,6 +79,8 @@ def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[SubjectAnswe
         paste, clues._replace(shown=clues.shown | {fact.kind for fact in job.facts})
     )
     result += _compare_tickets(copies[0], paste)
+    if progress := SubjectAnswer().add(describe_batches(copies[0], paste.batches)):
+        result.append(progress)
     pasted = describe_pasted(paste, set(map(name_partition, copies[0].partitions.values())))
     if pasted:
         note = "The pasted text may be older or newer than the audit. By itself, it shows the following."
