@@ -337,6 +337,16 @@ DELIVERY = Table(
             "Whether more than a tenth of the pipeline's compared input repeats an id.",
             True,
         ),
+        Column(
+            "aborted_outputs",
+            "array<struct<first_input_offset:long,last_input_offset:long,record_count:long,topic:string,partition:int,"
+            "first_offset:long,last_offset:long,marker_offset:long,producer_id:long,transactional_id:string,"
+            "causes:array<string>,txn_timeout_ms:int>>",
+            "The aborted transactions that hold outputs with the ids of lost records, once for each output partition, "
+            "and at most 100. `record_count` counts a lost record only in its last attempt. `causes` has the reasons "
+            "for the abort that fit the logs, and is empty if they show none.",
+            True,
+        ),
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),

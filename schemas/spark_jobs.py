@@ -64,6 +64,28 @@ SPARK_JOB = Table(
         Column("record_count", "long", "The readable records that the job has passed.", True),
         Column("is_exact", "boolean", "Whether all of those could be counted.", True),
         Column("lag_count", "long", "The readable records that are left, if known.", True),
+        Column(
+            "steps",
+            "array<struct<first_batch_id:long,batch_id:long,from_offset:long,to_offset:long,"
+            "is_from_other_log:boolean>>",
+            "The finished batches that have changed the job's offset, as far as the checkpoint has them. An offset is "
+            "null if the job had none. `first_batch_id` is lower than `batch_id` if the checkpoint lacks the batches "
+            "between them. `is_from_other_log` says that the log was later truncated or created again.",
+            True,
+        ),
+        Column(
+            "reached_offset",
+            "long",
+            "If the job has gone back and is still behind, the highest offset that it had reached.",
+            True,
+        ),
+        Column(
+            "dropped_partitions",
+            "array<struct<topic:string,partition:int,batch_id:long,offset:long>>",
+            "The copied partitions that the job no longer reads, with the first batch that lacks them and their last "
+            "offset. The first partition has them all.",
+            True,
+        ),
     ),
     ("group_id", "topic", "partition"),
     since=(1, 3),

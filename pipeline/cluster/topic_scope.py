@@ -145,4 +145,4 @@ class TopicScope:
             yield from self.positions[entry.group][0].topics
         elif entry.checkpoint and entry.checkpoint.target:
             with suppress(UnreadableCheckpoint):  # The detector `spark_checkpoint` reports it.
-                yield from (topic for topic, _ in read_checkpoint(entry.checkpoint.target).position)
+                yield from sorted(read_checkpoint(entry.checkpoint.target).topics)

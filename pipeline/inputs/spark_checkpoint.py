@@ -16,6 +16,7 @@ import re
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from enum import Enum
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 from pyarrow import ArrowException, fs
@@ -71,6 +72,7 @@ class MicroBatch(NamedTuple):
         reached_ms: The logs had reached `end_offsets` by then. In real-time mode, Spark writes these offsets only at
             the end of the batch (Spark: `MicroBatchExecution.markMicroBatchEnd`), and no file names the mode.
         committed_ms: It was finished at this time or earlier. None if it is not finished.
+        has_empty_source: The offsets of a source are `{}`. It saw no partition at all, as in SPARK-41375.
     """
 
     batch_id: int
@@ -78,6 +80,7 @@ class MicroBatch(NamedTuple):
     planned_ms: int
     reached_ms: int
     committed_ms: int | None
+    has_empty_source: bool = False
 
 
 class SparkCheckpoint(NamedTuple):
@@ -101,6 +104,23 @@ class SparkCheckpoint(NamedTuple):
     def position(self) -> Offsets:
         """Where a restart would continue."""
         return self.committed[-1].end_offsets if self.committed else self.start_offsets
+
+    @property
+    def lost_offsets(self) -> Offsets:
+        """The last offsets of the partitions that a source without any offsets has lost, and not got back."""
+        lost: Offsets = {}
+        for earlier, batch in pairwise(self.committed):
+            if batch.has_empty_source and not earlier.has_empty_source:
+                lost |= earlier.end_offsets
+            elif not batch.has_empty_source:
+                lost = {}  # The source sees partitions again, so those that it lacks are no longer its own.
+            lost = {key: offset for key, offset in lost.items() if key not in batch.end_offsets}
+        return lost
+
+    @property
+    def topics(self) -> set[str]:
+        """The topics that a restart would read."""
+        return {topic for topic, _ in (*self.position, *self.lost_offsets)}
 
 
 def read_checkpoint(location: str) -> SparkCheckpoint:
@@ -223,7 +243,7 @@ class _Folder:
             batches.get(last_id + 1),
             has_times_of_copy=self._has_times_of_copy(batches.values()),
         )
-        if not checkpoint.position:
+        if not checkpoint.topics:
             raise UnreadableCheckpoint(CheckpointProblem.NO_KAFKA_SOURCE)
         return checkpoint
 
@@ -279,6 +299,7 @@ class _Folder:
             planned_ms,
             reached_ms=max(planned_ms, written_ms),
             committed_ms=None,
+            has_empty_source="{}" in sources,
         )
 
     def _read_starts(self) -> list[str]:

@@ -6,6 +6,27 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 
+class AbortedOutput(NamedTuple):
+    """An element of `aborted_outputs`: the outputs of lost records that one ABORT marker has ended."""
+
+    first_input_offset: int
+    last_input_offset: int
+    record_count: int
+    topic: str
+    partition: int
+    first_offset: int
+    last_offset: int
+    marker_offset: int
+    producer_id: int
+    transactional_id: str | None
+    causes: list[str]
+    txn_timeout_ms: int | None
+
+    @property
+    def writer(self) -> str:
+        return self.transactional_id or f"producer {self.producer_id}"
+
+
 class Delivery(NamedTuple):
     """`schemas.delivery` explains the fields."""
 
@@ -80,6 +101,7 @@ class Delivery(NamedTuple):
     truncate_offset: int | None = None
     first_partition_count: int | None = None
     has_shared_ids: bool | None = None
+    aborted_outputs: list[AbortedOutput] | None = None
 
     @property
     def has_faults(self) -> bool:

@@ -9,6 +9,7 @@ from operator import attrgetter
 
 from pyspark.sql import DataFrame
 
+from pipeline.applications.delivery.aborted_outputs import add_aborted_outputs
 from pipeline.applications.delivery.due.asked_positions import list_asked
 from pipeline.applications.delivery.due.due_offsets import PipelineWindows
 from pipeline.applications.delivery.due.logs import PipelineLogs
@@ -277,6 +278,7 @@ class _Stage:
                 is_log_unread=own in self._with_unread_log,
                 older_rows=self._older_rows[own],
             )
+            own_rows = add_aborted_outputs(self._run, own, own_rows, self._hash_key)
             rows += add_doubts(own.windows, own_rows, self._failed_trials[own.windows.entry.key])
         self._run.write_rows(list(map(attrgetter(*DELIVERY.names), rows)), DELIVERY)
         states = [state for own in self._judgements for state in own.list_output_states()]

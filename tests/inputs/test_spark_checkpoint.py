@@ -34,7 +34,7 @@ def test_the_position_is_that_of_the_last_commit(folder, scheme):
     assert (checkpoint.query_id, checkpoint.start_offsets) == (QUERY_ID, {ORDERS: 5})
     assert checkpoint.position == {ORDERS: 30}
     assert [batch.committed_ms for batch in checkpoint.committed] == [1001, 2001, 3001]
-    assert checkpoint.unfinished == (3, {ORDERS: 40}, 4000, 4000, None)
+    assert checkpoint.unfinished == (3, {ORDERS: 40}, 4000, 4000, None, False)
 
 
 def test_a_copied_commit_is_dated_by_the_next_batch(folder):

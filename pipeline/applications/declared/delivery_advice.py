@@ -1,4 +1,4 @@
-"""What to do about a finding of the detector `delivery`. The first step always checks the declaration."""
+"""What to do about a finding of the detector `delivery`. The first step checks the declaration, or a proven cause."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from collections.abc import Collection, Sequence
 from functools import partial
 
 from pipeline.applications.declared.aborted_advice import repair_aborted
+from pipeline.applications.declared.aborted_losses import AbortedLoss
+from pipeline.applications.declared.batch_causes import BatchesAtRanges
 from pipeline.applications.declared.missing_records import ASSUMPTIONS
 from pipeline.model.advice import Advice, Role, Step
 from pipeline.replay.known_defects import Component, get_defect, read_defects
@@ -58,6 +60,10 @@ _LOST_COMMIT = Step.for_release(
     ),
     Role.NOTE,
 )
+FIND_REWIND_CAUSE = (
+    "Find out why the job's offset went back. Ask `show` for its checkpoint: the answer lists the possible causes, and "
+    "says whether more duplicates are still to come."
+)
 _FORMER_TOPIC = (
     "The present topic has other records at these offsets, so do not read them from Kafka. If you need the records, "
     "get them from the system that produced them. The audit cannot see that repair, so then accept the finding."
@@ -75,6 +81,8 @@ def advise(
     is_former_topic: bool = False,
     has_truncate: bool = False,
     has_added_partition: bool = False,
+    aborted: AbortedLoss | None = None,
+    batches: BatchesAtRanges | None = None,
 ) -> Advice:
     """`has_new_checkpoint` says that a checkpoint began at one of the finding's ranges.
 
@@ -92,8 +100,14 @@ def advise(
         return Advice(
             "The declaration allows this. Readers of the output must tolerate duplicates."
         )
+    if aborted and aborted.explains_all:
+        return Advice(*map(Step, [*aborted.list_steps(entry), _describe_write(entry, causes)]))
 
     steps = list(_list_steps(entry, label, causes, has_new_checkpoint=has_new_checkpoint))
+    if aborted:
+        steps[-1:-1] = aborted.list_steps(entry)
+    if batches and batches.rewind and not entry.upserts:
+        steps = _repair_rewind(steps, explains_all=batches.has_only_rewinds)
     if has_added_partition and entry.group:
         steps.insert(1, _READ_ADDED_PARTITIONS)
     if _lacks_rows(entry, label) and has_merged_updates and not entry.upserts:
@@ -335,6 +349,12 @@ def _repair_repeats(entry: DeclaredApplication, checkpoint_step: str) -> list[st
         if entry.tables
         else "Tell the readers of the output. The exact ranges of this finding are surplus copies.",
     ]
+
+
+def _repair_rewind(steps: Sequence[str | Step], *, explains_all: bool) -> list[str | Step]:
+    """Takes the steps of `_repair_repeats`, and adds the known cause, or puts it in the place of the guesses."""
+    declaration, guesses, repair = steps
+    return [declaration, FIND_REWIND_CAUSE, *([] if explains_all else [guesses]), repair]
 
 
 def _explain_unexpected() -> list[str]:

@@ -12,6 +12,7 @@ from pyspark.sql import functions as F
 from pipeline.applications.delivery.due.logs import Log, PipelineLogs
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition
+from pipeline.model.query import build_row
 from pipeline.settings.applications import DeclaredApplication, is_continued_by
 from pipeline.silver.run import ActiveRun
 from pipeline.tables.spark_reader import make_local_frame, to_frame
@@ -102,7 +103,7 @@ def find_earlier_run(run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplicat
     only = {"group_id": [entry.name], "output": [entry.output_name]}
     for stored in reversed(run.earlier_runs):
         tables = run.tables.open_other(stored["run_id"])
-        rows = [Delivery(**row) for row in tables.read(DELIVERY, only=only).to_pylist()]
+        rows = [build_row(Delivery, row) for row in tables.read(DELIVERY, only=only).to_pylist()]
         has_result = any(row.arrived_count is not None for row in rows)
         if not has_result:
             continue

@@ -5,7 +5,8 @@ Promise: You have [declared a pipeline](../guides/declared-applications.md) with
 Rule: The audit compares the readable input records with the output, one by one. It decides only the records whose
 output [is due](../reference/pipelines.md#which-records-are-checked). There is one finding for each pipeline, class
 and topic. Missing records that differ in severity or certainty get separate ones.
-* `lost`: A due record has fewer outputs than declared.
+* `lost`: A due record has fewer outputs than declared. If an aborted transaction of an output topic has a record with
+  its id, the finding names that transaction, and why it was aborted.
 * `removed`: A record had arrived in a table, and
   [its rows are gone](../reference/pipeline-tables.md#why-a-row-is-missing). This is minor after
   a DELETE with a condition or a MERGE. With `deletes: allowed`, such rows are only counted.
@@ -15,6 +16,8 @@ and topic. Missing records that differ in severity or certainty get separate one
 * `stalled`: Readable records have waited for longer than `max_pause`, and the position in their partition has not
   moved, or the pipeline has no position there. This is proven only if a broker's clock or an earlier run shows how
   long they have waited. Otherwise it keeps the run from passing only if you have set `max_pause`.
+
+For a Spark job, a finding names the micro-batches that passed its records, if the checkpoint still has them.
 
 Normal: Newer records are pending, and a later run decides them. Records from before the pipeline began are not expected
 in its output, unless it has `starts: earliest`. Nor are those in its `dead_letters`.
@@ -34,6 +37,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.applications.consumers.classes import READS_UNCOMMITTED, SKIPPED
+from pipeline.applications.declared.aborted_losses import find_aborted_loss
+from pipeline.applications.declared.batch_causes import BatchesAtRanges, find_batches
 from pipeline.applications.declared.candidates import (
     IDS_REPEAT,
     NARROW_CANDIDATES,
@@ -266,7 +271,9 @@ def _find_faulty_ranges(
             sources = [row for row in of_input if row.effect == effect]
         is_former = _is_former(own[0], rows)
         spans = [] if is_former else [row.to_affected_range() for row in sources]
-        finding = _describe_ranges(entry, rows, own, find_events(facts, entry, rows, spans))
+        events = find_events(facts, entry, rows, spans)
+        batches = find_batches(facts, entry, rows, spans)
+        finding = _describe_ranges(entry, rows, own, events, batches)
         if not is_former and any(row.has_stand_ins for row in own):
             finding = _name_candidates(entry, finding, own, ranges)
         yield finding
@@ -395,6 +402,7 @@ def _describe_ranges(
     rows: Sequence[Delivery],
     ranges: Sequence[_Range],
     events: Sequence[EventAtRange],
+    batches: BatchesAtRanges,
 ) -> Finding:
     first = ranges[0]
     variant = first.variant
@@ -411,7 +419,16 @@ def _describe_ranges(
         title += f"; it began with a new checkpoint at {restarts[0].place}"
     sentences = [finding.explanation, *explain_causes(causes, operations)]
     sentences += [event.describe() for event in events]
-    if is_former := _is_former(first, rows):
+    sentences += batches.describe()
+    is_former = _is_former(first, rows)
+    is_plain_loss = first.effect == Effect.LOST and causes == {MissingCause.NEVER_ARRIVED}
+    aborted = find_aborted_loss(rows, spans) if is_plain_loss and not is_former else None
+    if aborted:
+        title += f"; {aborted.summarise()}"
+        sentences[:0] = aborted.describe()
+    if summary := batches.summarise():
+        title += f"; {summary}"
+    if is_former:
         sentences.append("These are offsets of a former topic of this name.")
         spans = [span._replace(is_readable=False) for span in spans]
     truncates = [] if is_former else _list_truncates(rows, ranges)
@@ -442,6 +459,8 @@ def _describe_ranges(
             has_history=rows[0].table_written_ms is not None,
             is_former_topic=is_former,
             has_truncate=bool(truncates),
+            aborted=aborted,
+            batches=batches,
             has_added_partition=any(
                 row.event == PipelineEvent.ADDED_PARTITION.name for row in events
             ),

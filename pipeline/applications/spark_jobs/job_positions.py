@@ -14,14 +14,23 @@ import numpy as np
 import pyarrow as pa
 
 from pipeline.applications.ledger.readable import ReadableCounter
+from pipeline.applications.spark_jobs.micro_batches import (
+    BatchStep,
+    DroppedPartition,
+    find_highest_offset,
+    list_dropped,
+    list_steps,
+)
 from pipeline.inputs.spark_checkpoint import (
     MicroBatch,
+    Offsets,
     SparkCheckpoint,
     UnreadableCheckpoint,
     read_checkpoint,
 )
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import PartitionKey
+from pipeline.model.query import Query
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.pseudonyms import is_private_topic
@@ -34,6 +43,7 @@ _BUSY_PAUSE_MS = 1_000
 """A query with a backlog plans its next batch within this time after a commit."""
 _NO_TARGET = "its path is private, so no earlier step has stored it. Give --conf to this step"
 _PRIVATE_TOPIC = "it reads a topic of Kafka Streams, whose name redact: true replaces"
+_NO_OFFSETS = "its last batch has no offsets for a topic that it had read before, and the copy lacks that topic"
 
 
 class JobPosition(NamedTuple):
@@ -56,6 +66,9 @@ class JobPosition(NamedTuple):
     record_count: int | None = None
     is_exact: bool | None = None
     lag_count: int | None = None
+    steps: list[BatchStep] | None = None
+    reached_offset: int | None = None
+    dropped_partitions: list[DroppedPartition] | None = None
 
     @property
     def key(self) -> PartitionKey:
@@ -66,6 +79,11 @@ class JobPosition(NamedTuple):
         return f"{self.topic}-{self.partition}"
 
     @property
+    def has_lost_offset(self) -> bool:
+        """Whether the last batch lacks the partition. `committed_offset` is then at most the start of the log."""
+        return bool(self.steps and self.steps[-1].to_offset is None)
+
+    @property
     def is_in_copied_log(self) -> bool:
         """Whether its offsets and those of the copy mean the same records."""
         return self.status in (
@@ -74,6 +92,9 @@ class JobPosition(NamedTuple):
             JobStatus.OVERTAKEN,
             JobStatus.MAY_BE_OVERTAKEN,
         )
+
+
+POSITIONS = Query(JobPosition, "SELECT * FROM {spark_job}", needs=("spark_job",))
 
 
 def locate_jobs(facts: Facts, logs: Mapping[Key, LedgerLog]) -> Iterator[JobPosition]:
@@ -100,7 +121,7 @@ def _locate_job(
     checkpoint: SparkCheckpoint,
     entries: Sequence[DeclaredApplication],
 ) -> Iterator[JobPosition]:
-    topics = {topic for topic, _ in checkpoint.position}
+    topics = checkpoint.topics
     inputs = {topic for entry in entries for topic in entry.inputs or topics}
     if facts.config.redact and any(map(is_private_topic, inputs)):
         yield job._replace(problem=_PRIVATE_TOPIC)
@@ -112,7 +133,19 @@ def _locate_job(
         job = job._replace(batch_id=batch.batch_id, batch_ms=batch.planned_ms)
     planned = checkpoint.unfinished.end_offsets if checkpoint.unfinished else {}
     delay_ms = max(entry.max_delay for entry in entries)
-    for (topic, partition), offset in sorted(checkpoint.position.items()):
+    position = checkpoint.position | _locate_lost(logs, job.copy, checkpoint)
+    unlocated = inputs.difference(topic for topic, _ in position)
+    if not position or any(unlocated.intersection(entry.inputs) for entry in entries):
+        yield job._replace(problem=_NO_OFFSETS)
+        return
+    dropped = [
+        row
+        for row in list_dropped(checkpoint)
+        if (row.topic, row.partition) not in position
+        and PartitionKey(job.copy, row.topic, row.partition) in logs
+        and (row.topic in inputs or not all(entry.inputs for entry in entries))
+    ]
+    for (topic, partition), offset in sorted(position.items()):
         row = job._replace(
             status=JobStatus.NOT_COPIED,
             query_id=checkpoint.query_id,
@@ -128,14 +161,61 @@ def _locate_job(
                 log_start_offset=log.start_offset,
                 log_end_offset=log.end_offset,
             )
+            row = _add_steps(facts, checkpoint, row, log)
         if topic in inputs:
-            yield row
+            yield row._replace(dropped_partitions=dropped or None)
+            dropped = []
+
+
+def _locate_lost(logs: Mapping[Key, LedgerLog], copy: int, checkpoint: SparkCheckpoint) -> Offsets:
+    """Returns where the job stands in the copied partitions whose offsets it has lost.
+
+    It continues at the start of the log. If that is beyond its last offset, retention has overtaken it there.
+    """
+    return {
+        key: min(offset, log.start_offset)
+        for key, offset in checkpoint.lost_offsets.items()
+        if (log := logs.get(PartitionKey(copy, *key)))
+    }
+
+
+def _add_steps(
+    facts: Facts, checkpoint: SparkCheckpoint, row: JobPosition, log: LedgerLog
+) -> JobPosition:
+    steps = list_steps(checkpoint, (row.key.topic, row.key.partition))
+    former_ids = [
+        batch.batch_id + 1
+        for batch in checkpoint.committed
+        if _is_created_after(facts, log, batch.planned_ms)
+    ]
+    former_ids += [
+        step.first_batch_id for step in steps if _was_beyond_end(facts, checkpoint, row, log, step)
+    ]
+    last_former_id = max(former_ids, default=-1)
+    steps = [
+        step._replace(is_from_other_log=step.first_batch_id <= last_former_id) for step in steps
+    ]
+    highest = find_highest_offset(steps)
+    is_behind = row.is_in_copied_log and highest > (row.committed_offset or 0)
+    return row._replace(steps=steps, reached_offset=highest if is_behind else None)
+
+
+def _was_beyond_end(
+    facts: Facts, checkpoint: SparkCheckpoint, row: JobPosition, log: LedgerLog, step: BatchStep
+) -> bool:
+    """Whether a step went back from an offset that the log no longer reaches."""
+    if not step.is_rewind or (step.from_offset or 0) <= log.end_offset:
+        return False
+    batches = [batch for batch in checkpoint.committed if batch.batch_id < step.first_batch_id]
+    before = checkpoint._replace(committed=tuple(batches), unfinished=None)
+    row = row._replace(committed_offset=step.from_offset, planned_offset=None)
+    return _classify_ahead(facts, before, row, log) is JobStatus.BEYOND_END
 
 
 def _classify(
     facts: Facts, checkpoint: SparkCheckpoint, row: JobPosition, log: LedgerLog, delay_ms: int
 ) -> JobStatus:
-    offset = checkpoint.position[row.key.topic, row.key.partition]
+    offset = row.committed_offset or 0
     if offset > log.end_offset:
         return _classify_ahead(facts, checkpoint, row, log)
     if offset and row.batch_ms and _is_created_after(facts, log, row.batch_ms):

@@ -131,7 +131,7 @@ class Delivery(NamedTuple):
         """Says how to read the numbers."""
         if not any(run.counts for run in self.runs):
             return "No record was compared."
-        text = "Pending records are unread or too recent, so a later audit checks them."
+        text = "Pending records are unread, too recent, or held back by a transaction. A later audit checks them."
         if self.runs[1:]:
             text += " The arrived records of a run include those of earlier runs."
         if self.latest.counts.get("repeated") and not self.is_table:
