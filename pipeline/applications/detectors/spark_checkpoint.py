@@ -12,6 +12,9 @@ and compares its offsets with the logs.
 * `recreated`: An offset is within the log, but the metadata log shows that the topic was created after the job's last
   batch began.
 
+The finished batches are also compared with each other. If the job's offset went back or was lost, and the job is still
+below it, the run cannot pass. `show` then says how to prevent the duplicates.
+
 Normal: A running job is usually ahead of a copy, because the audit reads the checkpoint later than the logs. In
 real-time mode, this also holds for a batch that began before the copy.
 
@@ -27,7 +30,8 @@ from operator import attrgetter
 
 from pipeline.applications.consumers.skips import divide_offsets
 from pipeline.applications.inferred.deleted_input import classify_topics
-from pipeline.applications.spark_jobs.job_positions import JobPosition
+from pipeline.applications.spark_jobs.job_positions import POSITIONS, JobPosition
+from pipeline.applications.spark_jobs.rewinds import list_rewind_doubts
 from pipeline.applications.spark_jobs.spark_advice import AFTER_LOWER_END, AFTER_REMOVAL
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import (
@@ -47,7 +51,6 @@ from pipeline.model.finding import MAJOR, MINOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import TopicKey
 from pipeline.model.premises import Premise
-from pipeline.model.query import Query
 from pipeline.model.text import format_count, plural, sanitise
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
@@ -108,7 +111,6 @@ _UNCHECKED = (
     JobStatus.NOT_COPIED,
     JobStatus.UNREADABLE,
 )
-_POSITIONS = Query(JobPosition, "SELECT * FROM {spark_job}", needs=("spark_job",))
 
 
 def _has_jobs(facts: Facts) -> bool:
@@ -116,7 +118,7 @@ def _has_jobs(facts: Facts) -> bool:
 
 
 def _read_positions(facts: Facts) -> list[JobPosition]:
-    rows = facts.select(_POSITIONS) if _has_jobs(facts) else ()
+    rows = facts.select(POSITIONS) if _has_jobs(facts) else ()
     return sorted(rows, key=attrgetter("group_id", "key"))
 
 
@@ -208,6 +210,7 @@ def _describe_other_log(rows: Sequence[JobPosition]) -> Finding:
 
 
 def _list_doubts(facts: Facts) -> Iterator[Doubt]:
+    yield from list_rewind_doubts(facts.config, _read_positions(facts))
     unchecked = (row for row in _read_positions(facts) if row.status in _UNCHECKED)
     for (name, status), rows in group_rows(unchecked, attrgetter("group_id", "status")).items():
         if problem := rows[0].problem:
