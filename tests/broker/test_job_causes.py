@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import time
 from collections import Counter
 
 import pytest
@@ -173,6 +174,7 @@ def test_a_job_that_raises_a_failed_commit_loses_nothing(lab, spark, tmp_path, r
     assert bill(range(3, 6), pause_s=too_long_s)
     assert bill(range(6, 9), timeout_ms=60_000)
     declaration = {"outputs": "bill-out", "outputs_per_input": 1, "by": "key", "max_delay": "1s"}
+    time.sleep(2)  # Until `max_delay` has passed, the records are only pending.
     findings = audit(lab, spark, tmp_path, **declaration).findings
     (lost,) = findings[findings.code == "delivery"].itertuples()
     assert lost.record_count == 3

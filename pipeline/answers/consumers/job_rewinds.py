@@ -93,13 +93,14 @@ def _describe(rewind: _Rewind) -> Iterator[Part]:
     has_passed = (position.committed_offset or 0) > last
     if step.to_offset is None:
         text += " Spark reads a partition without an offset from the start of its log."
+    lead = "The job" if rewind.is_at_stable_offset else "If this is still the same log, the job"
     if rewind.is_ahead:
         offsets = format_offsets([(position.committed_offset or 0, last)])
-        text += f" The job will read {offsets} again."
+        text += f" {lead} will read {offsets} again."
     elif has_passed and step.to_offset is not None:
-        text += f" The job has since passed {format_offsets([(step.to_offset, last)])} again."
+        text += f" {lead} has since passed {format_offsets([(step.to_offset, last)])} again."
     elif has_passed and not position.has_lost_offset:
-        text += f" So the job has read again what the log still had up to offset {last}."
+        text += f" {lead} has read again what was left up to offset {last}."
     yield Fact(Word.WARNING, text, "will_repeat" if rewind.is_ahead else "went_back")
     if step.to_offset is None:
         yield weigh("the job lost its offset", _NO_OFFSET_CAUSES, rewind)

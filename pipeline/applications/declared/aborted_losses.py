@@ -69,10 +69,10 @@ class AbortedLoss(NamedTuple):
 
     def describe(self) -> Iterator[str]:
         """Yields the first sentences of the finding's explanation."""
-        records = "the lost record" if self.lost_count == 1 else "the lost records"
+        subject = "the lost record" if self.lost_count == 1 else "the lost records"
         if not self.explains_all:
-            records = f"at least {self.record_count:,} of {records}"
-        yield f"The output of {records} was written, but aborted, so read_committed consumers never see it."
+            subject = f"at least {self.record_count:,} of {subject}"
+        yield f"The output of {subject} was written, but aborted, so read_committed consumers never see it."
         yield f"Records with the same ids are in {'; and in '.join(map(_describe, self.outputs[:_MAX_NAMED]))}."
         if rest := self.outputs[_MAX_NAMED:]:
             yield (
