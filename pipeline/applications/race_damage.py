@@ -18,6 +18,7 @@ from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import GroupKey
+from pipeline.model.manual import cite_page
 from pipeline.model.text import format_count
 from pipeline.replay.known_defects import advise_upgrade, get_defect
 from pipeline.silver.facts import Facts
@@ -161,5 +162,5 @@ def _advise_check(wrong: WrongStart) -> Advice:
         ),
         Case("You cannot tell: upgrade brokers that lack the fix, and also check the application."),
         "If the broker was wrong, skip the checks of the application below, unless other records are affected too. "
-        "In each case, confirm the damage in the output, and repair it as docs/guides/repair.md describes.",
+        f"In each case, confirm the damage in the output, and repair it as {cite_page('guides/repair.md')} describes.",
     )

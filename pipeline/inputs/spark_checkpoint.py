@@ -23,6 +23,7 @@ from pyarrow import ArrowException, fs
 
 from pipeline.model.address import Store, parse_address
 from pipeline.model.errors import UsageError
+from pipeline.model.manual import cite_page
 from pipeline.storage.files import list_entries, open_file_system
 
 Offsets = dict[tuple[str, int], int]
@@ -45,9 +46,9 @@ class CheckpointProblem(Enum):
     UNREADABLE = "the folder cannot be read. Check its address and your permissions"
     UNKNOWN_SCHEME = (
         "the audit cannot read addresses with its scheme. Use a folder, or an address that "
-        "docs/guides/storage.md lists"
+        f"{cite_page('guides/storage.md')} lists"
     )
-    NO_CLIENT = "the client for its store is not set up. See docs/guides/storage.md"
+    NO_CLIENT = f"the client for its store is not set up. See {cite_page('guides/storage.md')}"
     TOO_LARGE = f"its file {{file}} is larger than the limit of {_MAX_FILE_BYTES >> 20} MiB"
     UNKNOWN_VERSION = "its file {file} has a format version that this release does not know"
     INCOMPLETE = "its file {file} is missing, half written or damaged"

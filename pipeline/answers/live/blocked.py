@@ -35,6 +35,7 @@ from pipeline.model.advice import ACL_WARNING, ANY_CLUSTER, USE_TOPIC_SCOPE, Adv
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.installation import LAUNCHER
+from pipeline.model.manual import cite_page
 from pipeline.model.text import format_count, format_span
 from pipeline.model.verdict import Verdict
 from pipeline.model.version import VERSION
@@ -72,9 +73,7 @@ NONE_KNOWN_TO_HANG = "no transaction is known to hang"
 AUDIT_FOR_OUTCOME = "Run a full audit. It may prove whether the records were committed:"
 AUDIT_FOR_HANG = "Run a full audit. It may tell whether a transaction hangs:"
 _REFUTED_BY = "a later check in which the transaction has ended, or in which its coordinator lists the partition"
-_CHECK_RECORDS = (
-    "To check the records, audit with a declaration (docs/guides/declared-applications.md):"
-)
+_CHECK_RECORDS = f"To check the records, audit with a declaration ({cite_page('guides/declared-applications.md')}):"
 _REST = "--format json"
 _NOTHING_HANGS = (
     "If a consumer is stuck nevertheless, this command lists the other possible causes:"

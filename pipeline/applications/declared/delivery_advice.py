@@ -10,6 +10,7 @@ from pipeline.applications.declared.aborted_losses import AbortedLoss
 from pipeline.applications.declared.batch_causes import BatchesAtRanges
 from pipeline.applications.declared.missing_records import ASSUMPTIONS
 from pipeline.model.advice import Advice, Role, Step
+from pipeline.model.manual import cite_page
 from pipeline.replay.known_defects import Component, get_defect, read_defects
 from pipeline.replay.version_bounds import Version
 from pipeline.settings.applications import DeclaredApplication
@@ -170,7 +171,9 @@ def _advise_on_unproven_loss(cause: MissingCause, warnings: Advice) -> Advice:
         DO_NOT_REPAIR_YET,
         warnings,
         Step(ASSUMPTIONS[cause].value.how_to_settle),
-        Step("Only if that confirms the loss, repair it as docs/guides/repair.md shows."),
+        Step(
+            f"Only if that confirms the loss, repair it as {cite_page('guides/repair.md')} shows."
+        ),
     )
 
 
@@ -277,8 +280,8 @@ def _describe_write(entry: DeclaredApplication, causes: Collection[MissingCause]
     identity = "topic, partition and offset" if entry.has_offset_columns else "ids"
     write = (
         "If Kafka still has the lost records, write their results directly to the output, with their original "
-        f"{identity} (see docs/guides/repair.md). Do not send them to the input again, because they would count as "
-        "new records. Moving the pipeline back would repeat all later records."
+        f"{identity} (see {cite_page('guides/repair.md')}). Do not send them to the input again, because they would "
+        "count as new records. Moving the pipeline back would repeat all later records."
     )
     if entry.upserts:
         write += f" {_describe_merge(entry)}"
@@ -321,7 +324,7 @@ def _repair_removal(entry: DeclaredApplication, causes: Collection[MissingCause]
     return [
         check,
         "Only if the removal was a mistake, append the rows from an older version of the table or from Kafka (see "
-        "docs/guides/repair.md). Do not restore the whole table, because that removes all newer rows."
+        f"{cite_page('guides/repair.md')}). Do not restore the whole table, because that removes all newer rows."
         + (f" {_SKIP_DELETED}" if entry.by or entry.upserts else ""),
     ]
 

@@ -1,6 +1,8 @@
 """Counts how much of a declaration's missing output other groups can deliver, as from a topic for retries.
 
-A transaction that consumed 10 records, and wrote 7 to the output and 2 to such a topic, has still lost one.
+A transaction that consumed 10 records, and wrote 7 to the output and 2 to such a topic, has still lost one. If the logs
+do not show what the consumers of a topic write, that topic explains nothing once a transaction has given it more
+records than the output lacks.
 """
 
 from __future__ import annotations

@@ -5,6 +5,11 @@ both sides. This module decides whether the sums are whole.
 
 Each run counts the stretches of all kept nights again, because it may have new evidence. But it may also have less, as
 when the input or an earlier run has expired. So a run stores its full counts in its summary, and these stay in force.
+
+A stretch that cannot be counted makes its night unknown. It is only listed as not checked if it lies before the first
+night, if its last transactions ran during the copy, if `accept_gaps` or the application's repartition topics explain
+the missing records, or if a timer can explain its surplus. Deleted input counts by its offsets, unless its topic is
+compacted or has transactions. Then only an upper limit is known, and the night passes if the output fits that limit.
 """
 
 from __future__ import annotations

@@ -282,6 +282,11 @@ def _find_faulty_ranges(
 def _find_stalls(
     facts: Facts, entry: DeclaredApplication, rows: Sequence[Delivery]
 ) -> Iterator[Finding]:
+    """Yields the finding `stalled` for the rows of a pipeline, if its records have waited too long.
+
+    Records in a partition that a checkpoint does not list count as waiting, unless another declared job reads them into
+    the same output.
+    """
     limit_ms = entry.pause_limit_ms + facts.config.clock_skew_ms
     stalled = (
         row for row in rows if row.copied_ms - (row.waiting_since_ms or row.copied_ms) > limit_ms

@@ -16,6 +16,7 @@ from pipeline.model.advice import Advice, Role, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import Partition
+from pipeline.model.manual import cite_page
 from pipeline.model.query import Query, Span
 from pipeline.replay.application import has_repartition_name
 from pipeline.replay.known_defects import get_defect
@@ -46,7 +47,7 @@ _REPAIR_PURGE = Advice(
     ),
     Step(
         "Find out which input records lack their output. To let the audit do that, declare the application with "
-        "`by` (see docs/guides/declared-applications.md)."
+        f"`by` (see {cite_page('guides/declared-applications.md')})."
     ),
     Step(
         "Check the release of Kafka Streams, and that the topic still has retention.ms=-1 and retention.bytes=-1."

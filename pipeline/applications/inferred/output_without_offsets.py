@@ -26,6 +26,7 @@ from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MAJOR, Finding, Place
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import GroupKey
+from pipeline.model.manual import cite_page
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count
 from pipeline.replay.known_defects import get_defect
@@ -170,7 +171,8 @@ def describe_output_without_offsets(surplus: OutputWithoutOffsets) -> Finding:
         advice=Advice(
             Step(
                 "Check whether the records in the ranges of this finding appear again later in their topic. To let "
-                "the audit do that, declare the application with `by` (see docs/guides/declared-applications.md)."
+                "the audit do that, declare the application with `by` "
+                f"(see {cite_page('guides/declared-applications.md')})."
             ),
             remedy,
         ),

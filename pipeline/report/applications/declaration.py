@@ -8,13 +8,14 @@ from typing import NamedTuple
 import yaml
 from rich.console import Console
 
+from pipeline.model.manual import cite_page
 from pipeline.report.screen import print_labelled, print_whole
 from pipeline.settings.applications import PLACEHOLDERS
 
 _INSTRUCTION = (
     "To check for lost and repeated records, put this into a file, replace each <...>, and audit with --conf FILE. "
     "That needs the running cluster, or a copy with payloads. Leave out topics that hold only state. For filters "
-    "and tables, see docs/guides/declared-applications.md."
+    f"and tables, see {cite_page('guides/declared-applications.md')}."
 )
 
 

@@ -119,7 +119,7 @@ symptoms:
         text: A transaction is still running. It ends with its commit, or at its timeout.
       - name: hanging
         text: A transaction hangs, which means that no coordinator will ever end it.
-        remedy: An abort can hide records that were committed, so follow docs/guides/abort.md.
+        remedy: An abort can hide records that were committed, so follow the guide that `explain docs/guides/abort.md` prints.
       - name: pending_offsets
         text: An offset commit of the group waits in an open transaction, so a starting consumer cannot fetch
           its offsets.
@@ -431,7 +431,7 @@ symptoms:
         text: The job dropped them, for example as late, as unreadable or after a failed write.
     steps:
       - &compare_table
-        text: 'Declare the job and its table in the setting applications, as docs/guides/lake-tables.md
+        text: 'Declare the job and its table in the setting applications, as `explain docs/guides/lake-tables.md`
           shows. The audit then compares the table with the topic:'
         command: --bootstrap-server <host:port> --conf SETTINGS
       - &show
@@ -496,7 +496,7 @@ symptoms:
     causes:
       - name: open_transaction
         text: A transaction is open or hangs in the partition. Compaction stops at its first offset.
-        remedy: An abort can hide records that were committed, so follow docs/guides/abort.md.
+        remedy: An abort can hide records that were committed, so follow the guide that `explain docs/guides/abort.md` prints.
       - name: cleaner_stopped
         text: The log cleaner is turned off, has died, or has given up on this partition after an error.
         remedy: Read the broker's log-cleaner.log, and check the metrics uncleanable-partitions-count and

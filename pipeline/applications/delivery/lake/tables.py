@@ -23,6 +23,7 @@ from pipeline.model.address import explain_missing_connector
 from pipeline.model.errors import ConfigError
 from pipeline.model.installation import get_launcher
 from pipeline.model.keys import Partition
+from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise
 from pipeline.settings.applications import EventId, TableOutput
 from pipeline.settings.locations import Location
@@ -212,7 +213,7 @@ def _open_path(spark: SparkSession, table: Location, version: int | None) -> _So
         raise WrongTable(
             table,
             "needs Delta Lake, which this Spark session lacks. If you start Spark yourself, configure it as "
-            f"docs/guides/publish.md shows. Otherwise download Delta's JARs with: {get_launcher()} set-up",
+            f"{cite_page('guides/publish.md')} shows. Otherwise download Delta's JARs with: {get_launcher()} set-up",
         ) from None
     except AnalysisException as error:
         raise WrongTable(
