@@ -14,12 +14,19 @@ from pipeline.replay.log_coverage import CoordinatorLog
 from pipeline.silver.coordinators.coordinator_rows import CoordinatorReplay
 from pipeline.transforms.columns import TRANSACTION_STATE
 from pipeline.transforms.groups import Pieces, keep_table, replay_groups, run_replay
-from pipeline.transforms.log_order import add_unbroken_from, keep_one_replica
+from pipeline.transforms.log_order import LogColumns, add_unbroken_from, keep_one_replica
 from pipeline.transforms.result_columns import COORDINATOR_HISTORY, TRANSACTIONS
 from schemas import silver
+from schemas.codes import TXN_TOPIC
 from schemas.table import Table
 
 _LOG = "copy, coordinator_partition"
+_RECORDS = LogColumns(
+    key=_LOG,
+    topic=f"'{TXN_TOPIC}'",
+    partition="coordinator_partition",
+    content=("transactional_id", "state", "producer_id", "producer_epoch", "max_timestamp_ms"),
+)
 
 
 def coordinator_history(transaction_state: DataFrame) -> DataFrame:
@@ -63,10 +70,10 @@ def transactions(transaction_state: DataFrame) -> DataFrame:
 
 def replay_coordinators(transaction_state: DataFrame, table: Table) -> DataFrame:
     """Returns one of the tables that `CoordinatorReplay` makes for an audit."""
-    records = keep_one_replica(TRANSACTION_STATE.store(transaction_state), _LOG)
+    records = keep_one_replica(TRANSACTION_STATE.store(transaction_state), _RECORDS)
     records = add_unbroken_from(records, _LOG, "base_offset").selectExpr(
         "*",
-        f"max(greatest(unbroken_from, history_start_offset)) OVER (PARTITION BY {_LOG}) AS frontier_offset",
+        f"max(unbroken_from) OVER (PARTITION BY {_LOG}) AS frontier_offset",
     )
 
     def replay(key: tuple[Any, ...], pieces: Pieces) -> Iterator[Any]:
@@ -82,5 +89,4 @@ def replay_coordinators(transaction_state: DataFrame, table: Table) -> DataFrame
         return keep_table(run_replay(CoordinatorReplay(log), chain([first], pieces)), table)
 
     key = ["copy", "coordinator_partition"]
-    # The window above needs the same distribution, so this causes no further shuffle.
-    return replay_groups(records.repartition(*key), key, "base_offset", replay, table.ddl())
+    return replay_groups(records, key, "base_offset", replay, table.ddl())

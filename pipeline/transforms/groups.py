@@ -17,7 +17,7 @@ from pipeline.silver.stateful import LogReplay, replay_steps, split_groups
 from pipeline.spark_compat import convert_schema
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.parquet import TableRows
-from pipeline.transforms.layout import check_frame
+from pipeline.transforms.layout import check_frame, find_name
 from schemas.table import Table
 
 Pieces = Iterator[pa.RecordBatch]
@@ -64,12 +64,15 @@ def map_groups_with_state(
             of `schema`.
     """
     check_frame(rows, "rows")
-    names = [key] if isinstance(key, str) else list(key)
+    names = [
+        find_name(rows, name, rows.columns) or name
+        for name in ([key] if isinstance(key, str) else key)
+    ]
     _check_key(rows, names)
     # After a join on the key, Spark drops a repartition by that key as needless. If the join then becomes a broadcast,
     # a group stays in several tasks. No earlier step has distributed the rows by this hash.
     place = F.xxhash64(F.lit("map_groups_with_state"), *map(_quote, names))
-    return replay_groups(rows.repartition(place), names, order, replay, schema)
+    return _replay_in_place(rows.repartition(place), names, order, replay, schema)
 
 
 def replay_groups(
@@ -79,7 +82,19 @@ def replay_groups(
     replay: Replay,
     schema: str | StructType,
 ) -> DataFrame:
-    """Does what `map_groups_with_state` does, for rows whose groups are each in one task, as after a window."""
+    """Does what `map_groups_with_state` does, for the result of a window over the key. That needs no shuffle."""
+    # Spark drops this repartition if the window has distributed the rows by the whole key, as it usually has.
+    return _replay_in_place(rows.repartition(*key), key, order, replay, schema)
+
+
+def _replay_in_place(
+    rows: DataFrame,
+    key: Sequence[str],
+    order: str | Column | Sequence[str | Column],
+    replay: Replay,
+    schema: str | StructType,
+) -> DataFrame:
+    """Takes rows whose groups are each in one task, and returns what their replays yield."""
     try:
         result = convert_schema(rows.mapInArrow(_pass_on, schema).schema)
     except (NotImplementedError, PySparkTypeError) as error:

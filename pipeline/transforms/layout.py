@@ -6,17 +6,18 @@ People get timestamps, names and nulls. The rules work on what Kafka writes: mil
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame
-from pyspark.sql.types import ArrayType, DataType, IntegralType, NullType, StructType
+from pyspark.sql.types import ArrayType, DataType, IntegralType, NullType, StructField, StructType
 
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise
 
 _LAST_MS = 253_402_214_400_000
 """The last day of the year 9999. A client can stamp a batch with any number, but Python has no later time."""
+_CASE_SENSITIVE = "spark.sql.caseSensitive"
 
 
 class Coding(NamedTuple):
@@ -54,6 +55,16 @@ def check_frame(rows: DataFrame, name: str, *, allows_stream: bool = False) -> N
         raise UsageError(f"{name} is a stream. The functions sort whole logs, so use spark.read.")
 
 
+def find_name(rows: DataFrame, wanted: str, names: Sequence[str]) -> str | None:
+    """Returns the one of some names that the session of the rows takes for the wanted name, or None."""
+    if wanted in names:
+        return wanted
+    similar = next((name for name in names if name.lower() == wanted.lower()), None)
+    if similar is None or str(rows.sparkSession.conf.get(_CASE_SENSITIVE)).lower() == "true":
+        return None
+    return similar
+
+
 class Field(NamedTuple):
     """One column of a public DataFrame.
 
@@ -72,6 +83,23 @@ class Field(NamedTuple):
     @property
     def stored_name(self) -> str:
         return self.stored or self.name
+
+    @property
+    def sql_type(self) -> str:
+        """Its type in any session. With `spark.sql.timestampType`, a plain timestamp can be one without a zone."""
+        return re.sub(r"\btimestamp\b(?!:)", "timestamp_ltz", self.type)
+
+    def read_type(self, rows: DataFrame) -> DataType | None:
+        """Returns the type of a caller's column, or None. The fields of its structs are spelled as in `type`."""
+        name = find_name(rows, self.name, rows.columns)
+        if name is None:
+            return None
+        kind = rows.schema[name].dataType
+        if (struct := _get_struct(kind)) is None:
+            return kind
+        ours = {find_name(rows, member.name, struct.names): member.name for member in self._members}
+        fields = [StructField(ours.get(item.name, item.name), item.dataType) for item in struct]
+        return ArrayType(StructType(fields))
 
     def accepts(self, given: DataType) -> bool:
         """Whether a cast keeps the meaning. For example, Spark would take a number for a time in seconds."""
@@ -135,7 +163,7 @@ class Layout(NamedTuple):
         """Takes rows with the stored columns, and returns the public ones."""
         return stored.selectExpr(
             *(
-                f"CAST({field.coding.show.format(f'`{field.stored_name}`')} AS {field.type}) AS `{field.name}`"
+                f"CAST({field.coding.show.format(f'`{field.stored_name}`')} AS {field.sql_type}) AS `{field.name}`"
                 for field in self.fields
             )
         )
@@ -146,12 +174,14 @@ class Layout(NamedTuple):
         Raises:
             UsageError: A required column is missing, or a column has another type.
         """
-        self._check(public)
-        given = {column.name: column.dataType for column in public.schema}
+        check_frame(public, self.name, allows_stream=self.allows_stream)
+        types = {field.name: field.read_type(public) for field in self.fields}
+        given = {name: kind for name, kind in types.items() if kind is not None}
+        self._check(given)
 
         def convert(field: Field) -> str:
             value = field.select(given[field.name]) if field.name in given else field.default
-            value = f"CAST({value} AS {field.type})"
+            value = f"CAST({value} AS {field.sql_type})"
             if field.name in self.never_null:
                 message = f"the column {field.name} of {self.name} must not be null"
                 value = f"coalesce({value}, raise_error('{message}'))"
@@ -159,9 +189,11 @@ class Layout(NamedTuple):
 
         return public.selectExpr(*map(convert, self.fields))
 
-    def _check(self, rows: DataFrame) -> None:
-        check_frame(rows, self.name, allows_stream=self.allows_stream)
-        types = {column.name: column.dataType for column in rows.schema}
+    def drop_repeats(self, public: DataFrame) -> DataFrame:
+        """Takes a caller's rows, and returns each once. Columns that are not of this layout are left out."""
+        return self.show(self.store(public).distinct())
+
+    def _check(self, types: Mapping[str, DataType]) -> None:
         problems = []
         for field in self.fields:
             if field.name not in types and field.default is None:

@@ -22,19 +22,36 @@ from pipeline.tables.queries import chain_views
 from pipeline.tables.spark_reader import make_local_frame
 from pipeline.transforms.columns import BATCHES, GROUP_RECORDS, OFFSET_COMMITS
 from pipeline.transforms.extent import Extent, check_extent
-from pipeline.transforms.groups import (
-    Pieces,
-    apply_rule,
-    keep_table,
-    map_groups_with_state,
-    run_replay,
+from pipeline.transforms.groups import Pieces, apply_rule, keep_table, replay_groups, run_replay
+from pipeline.transforms.log_order import LogColumns, keep_one_replica
+from pipeline.transforms.offset_markers import (
+    add_assumed_markers,
+    compare_with_batches,
+    hide_assumed_markers,
 )
-from pipeline.transforms.log_order import keep_one_replica
 from pipeline.transforms.result_columns import OFFSET_HISTORY, OFFSET_RACES
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 
 _RECORD = ["copy", "offsets_partition", "record_offset"]
+_RECORDS = LogColumns(
+    key="copy, offsets_partition",
+    topic=f"'{OFFSETS_TOPIC}'",
+    partition="offsets_partition",
+    content=(
+        "(is_control IS NULL)",
+        "(topic IS NULL)",
+        "nullif(producer_id, -1)",
+        "group_id",
+        "topic",
+        "partition",
+        "committed_offset",
+        "commit_timestamp_ms",
+        "control_type",
+        # The time of a batch with several records can change when the cleaner removes one.
+        "if(is_control, max_timestamp_ms, NULL)",
+    ),
+)
 
 
 def offset_history(
@@ -42,11 +59,13 @@ def offset_history(
 ) -> DataFrame:
     """Returns each offset commit with its outcome, and the offset that it replaced.
 
-    You can filter `offset_commits` and `group_records` by group. Filter by anything else afterwards.
+    You can filter `offset_commits` and `group_records` by group. Filter by anything else afterwards. A commit is
+    undecided if offsets are missing between it and a later commit of its transaction, because a marker may be there.
 
     Args:
         offset_commits: `Logs.offset_commits`, or your own rows with those columns.
         batches: `Logs.batches`. It must include `__consumer_offsets`, whose markers decide the transactional commits.
+            Otherwise the job fails.
         group_records: `Logs.group_records`. Without them, no commit has the outcome no_group.
     """
     return OFFSET_HISTORY.show(_replay_offsets(offset_commits, batches, group_records))
@@ -66,7 +85,7 @@ def offset_races(
 
     Args:
         offset_commits: `Logs.offset_commits`, or your own rows with those columns.
-        batches: `Logs.batches`. It must include `__consumer_offsets`.
+        batches: `Logs.batches`. It must include `__consumer_offsets`. Otherwise the job fails.
         group_records: `Logs.group_records`, which show the rebalances.
         extent: `Logs.extent`, which knows when the brokers had the fix. Without it, their commits are listed too.
         window_ms: A commit within this time after its producer's marker has the sign window. By default, the setting
@@ -117,21 +136,25 @@ def _replay_offsets(
     offset_commits: DataFrame, batches: DataFrame, group_records: DataFrame | None
 ) -> DataFrame:
     """Returns the rows of `silver.committed_offset`, without the owners of the partitions."""
-    markers = (
+    of_transactions = (
         BATCHES.store(batches)
-        .where(f"topic = '{OFFSETS_TOPIC}' AND is_control AND producer_id >= 0")
+        .where(f"topic = '{OFFSETS_TOPIC}' AND producer_id >= 0")
         .selectExpr(
             "copy",
             "partition AS offsets_partition",
             "base_offset",
+            "last_offset",
             "max_timestamp_ms",
             "partition_leader_epoch",
             "producer_id",
             "is_control",
             "control_type",
+            "history_start_offset",
         )
     )
-    records = OFFSET_COMMITS.store(offset_commits).unionByName(markers, allowMissingColumns=True)
+    records = OFFSET_COMMITS.store(offset_commits).unionByName(
+        of_transactions, allowMissingColumns=True
+    )
     if group_records is not None:
         changes = GROUP_RECORDS.store(group_records).selectExpr(
             "*",
@@ -140,15 +163,20 @@ def _replay_offsets(
             "string(NULL) AS subtopologies",
         )
         records = records.unionByName(changes, allowMissingColumns=True)
+    records = add_assumed_markers(keep_one_replica(compare_with_batches(records), _RECORDS))
+    key = ["copy", "offsets_partition"]
+    return replay_groups(records, key, "base_offset", _replay_log, silver.COMMITTED_OFFSET.ddl())
 
-    def replay(key: tuple[Any, ...], pieces: Pieces) -> Iterator[pa.RecordBatch]:
-        log = PartitionKey(key[0], OFFSETS_TOPIC, key[1])
-        return keep_table(run_replay(CommittedOffsetReplay(log), pieces), silver.COMMITTED_OFFSET)
 
-    return map_groups_with_state(
-        keep_one_replica(records, "copy, offsets_partition"),
-        ["copy", "offsets_partition"],
-        "base_offset",
-        replay,
-        silver.COMMITTED_OFFSET.ddl(),
-    )
+def _replay_log(key: tuple[Any, ...], pieces: Pieces) -> Pieces:
+    """Yields the rows of `silver.committed_offset` for one partition."""
+    assumed: list[int] = []
+
+    def note_assumed(piece: pa.RecordBatch) -> pa.RecordBatch:
+        assumed.extend(piece["base_offset"].filter(piece["is_assumed"]).to_pylist())
+        return piece
+
+    replay = CommittedOffsetReplay(PartitionKey(key[0], OFFSETS_TOPIC, key[1]))
+    results = run_replay(replay, map(note_assumed, pieces))
+    for commits in keep_table(results, silver.COMMITTED_OFFSET):
+        yield hide_assumed_markers(commits, assumed)

@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.certainty.decision import Decision, decide
+from pipeline.certainty.decision import Decision, Rule, decide
 from pipeline.certainty.signs import Sign
 from pipeline.detect import hanging_transaction, lso_pinned, zombie_write
 from pipeline.detect.common.producer_faults import REGRESSED, STALE_MARKER, list_fenced_writes
@@ -24,7 +24,8 @@ from pipeline.detect.hangs.hang_assumptions import (
     assumes_late_copy,
     find_running_copies,
 )
-from pipeline.detect.hangs.open_transactions import HANGING, UNDECIDED, is_at_risk
+from pipeline.detect.hangs.open_transactions import HANGING, UNDECIDED, is_at_risk, spans_offset
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO
 from pipeline.model.query import build_row
 from pipeline.replay.log_coverage import (
@@ -44,11 +45,12 @@ from pipeline.silver.producers.partitions import PartitionReplay, Partitions, ad
 from pipeline.storage.parquet import TableRows
 from pipeline.tables.queries import chain_views
 from pipeline.tables.spark_reader import make_local_frame
+from pipeline.transforms.columns import BATCHES, TRANSACTION_STATE
 from pipeline.transforms.coordinators import replay_coordinators
 from pipeline.transforms.extent import LOG, Extent, check_extent
-from pipeline.transforms.groups import Pieces, apply_rule, map_groups_with_state, run_replay
+from pipeline.transforms.groups import Pieces, apply_rule, replay_groups, run_replay
 from pipeline.transforms.log_order import keep_one_replica
-from pipeline.transforms.producers import find_regressed_batches, read_batches
+from pipeline.transforms.producers import BATCH_LOGS, find_regressed_batches, read_batches
 from pipeline.transforms.result_columns import OPEN_TRANSACTIONS, ZOMBIE_WRITES
 from schemas import silver
 
@@ -90,7 +92,8 @@ def open_transactions(
         transaction_state: `Logs.transaction_state`, or your own rows with those columns.
         extent: `Logs.extent`. Without it, every status is unknown.
     """
-    txns = _replay_partitions(batches, transaction_state, extent).where("is_open")
+    txns = _find_unusual_txns(batches, transaction_state, extent).where("is_open")
+    txns = _add_log_checks(txns, batches, transaction_state, extent)
     rated = apply_rule(txns, _rate_open, "status string, kind string, status_reason string")
     return OPEN_TRANSACTIONS.show(rated)
 
@@ -114,7 +117,7 @@ def _rate_open(row: dict[str, Any]) -> Iterator[tuple[str, str | None, str | Non
 
 
 def _read_signs(row: dict[str, Any]) -> set[Sign]:
-    """Takes a row of `_replay_partitions`, and returns what its input shows."""
+    """Takes a row of `_find_unusual_txns` with the columns of `_add_log_checks`, and returns what its input shows."""
     shows = {
         Sign.DOUBTFUL_ROWS: not (row["is_whole"] and row["is_certain"]),
         Sign.TEXT: row["is_text"],
@@ -129,9 +132,10 @@ def _read_signs(row: dict[str, Any]) -> set[Sign]:
 
 def _decide_open(txn: PartitionTxnRow, signs: set[Sign]) -> Decision:
     """Decides about the finding that an audit makes of an open transaction: a hang, or else `lso_pinned`."""
-    if txn.judgement in HANGING:
+    if hanging_transaction.is_reported(txn):
         name = hanging_transaction.choose_class(txn)
-        return decide(hanging_transaction.DETECTOR.get_class(name), signs)
+        assumes = Assumption.TRANSACTION_HANGS.unless(txn.judgement in HANGING)
+        return decide(hanging_transaction.DETECTOR.get_class(name), signs, assumes=assumes)
     return decide(lso_pinned.PINNED, signs, severity=INFO)
 
 
@@ -147,8 +151,9 @@ def zombie_writes(
 ) -> DataFrame:
     """Returns what producers and coordinators wrote after they had been fenced.
 
-    The kind epoch_regressed is proven by two batches, whatever else is missing. The other kinds are proven only with
-    `extent`, and only if `batches` has the whole partition and `transaction_state` is not filtered.
+    With `extent`, a write is proven only if `batches` has the whole partition and `transaction_state` is not filtered.
+    Without it, only the kind epoch_regressed can be proven. Then `batches` must hold every offset from the later epoch
+    to the write, and the write must not be part of an open transaction.
 
     Args:
         batches: `Logs.batches`, or your own rows with those columns.
@@ -159,39 +164,59 @@ def zombie_writes(
         *LOG,
         "producer_id",
         "`offset` AS first_offset",
-        "struct(last_offset, producer_epoch, is_reliable) AS regressed",
+        "struct(last_offset, producer_epoch, is_reliable, is_unbroken) AS regressed",
     )
-    txns = _replay_partitions(batches, transaction_state, extent)
-    both = txns.join(regressed, [*LOG, "producer_id", "first_offset"], "full")
-    found = apply_rule(
-        both.select(
-            *LOG, "producer_id", "first_offset", "regressed", F.struct(*txns.columns).alias("txn")
-        ),
-        _list_zombies,
-        _ZOMBIE,
+    txns = _find_unusual_txns(batches, transaction_state, extent)
+    place = [*LOG, "producer_id", "first_offset"]
+    both = txns.select(*place, F.struct(*txns.columns).alias("txn")).join(regressed, place, "full")
+    # A producer has at most one open transaction in a partition.
+    of_producer = f"PARTITION BY {', '.join(LOG)}, producer_id"
+    both = both.selectExpr(
+        "*", f"first(if(txn.is_open, txn, NULL), true) OVER ({of_producer}) AS open_txn"
     )
-    return ZOMBIE_WRITES.show(found)
+    both = _add_log_checks(both, batches, transaction_state, extent)
+    return ZOMBIE_WRITES.show(apply_rule(both, _list_zombies, _ZOMBIE))
 
 
 def _list_zombies(row: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
     """Takes a regressed batch, an unusual partition transaction, or both if the transaction begins with that batch."""
-    txn = build_row(PartitionTxnRow, row["txn"])
-    owner = txn.transactional_id
-    get_class = zombie_write.DETECTOR.get_class
+    txn = row["txn"] and build_row(PartitionTxnRow, row["txn"])
+    owner = txn.transactional_id if txn else None
     if batch := row["regressed"]:
         offsets = row["first_offset"], batch["last_offset"]
-        decision = decide(
-            get_class(REGRESSED), [] if batch["is_reliable"] else [Sign.DOUBTFUL_ROWS]
-        )
-        yield *offsets, REGRESSED, batch["producer_epoch"], owner, decision.is_proven
-    for kind in list_fenced_writes(txn, is_regressed=batch is not None):
-        signs = _read_signs(row["txn"])
-        of_hang = _decide_open(txn, signs).rules if txn.judgement in HANGING else ()
-        is_proven = decide(get_class(kind), signs, of_causes=of_hang).is_proven
+        is_proven = _is_zombie_proven(row, REGRESSED, offsets[0], _read_regressed_signs(row))
+        yield *offsets, REGRESSED, batch["producer_epoch"], owner, is_proven
+    for kind in list_fenced_writes(txn, is_regressed=batch is not None) if txn else ():
         if kind == STALE_MARKER:
-            yield txn.marker_offset, txn.marker_offset, kind, txn.marker_epoch, owner, is_proven
+            offsets, epoch = (txn.marker_offset, txn.marker_offset), txn.marker_epoch
         else:
-            yield txn.first_offset, txn.last_offset, kind, txn.min_epoch, owner, is_proven
+            offsets, epoch = (txn.first_offset, txn.last_offset), txn.min_epoch
+        is_proven = _is_zombie_proven(row, kind, offsets[0], _read_signs(row | row["txn"]))
+        yield *offsets, kind, epoch, owner, is_proven
+
+
+def _read_regressed_signs(row: dict[str, Any]) -> set[Sign]:
+    """Returns what weakens a regressed batch. Two batches prove it, but only if they are of one log."""
+    batch = row["regressed"]
+    is_one_log = row["is_whole"]
+    if is_one_log is None:
+        # Only an extent shows whether an open transaction around the batch is in doubt.
+        is_one_log = batch["is_unbroken"] and _find_open_txn(row, row["first_offset"]) is None
+    return set() if is_one_log and batch["is_reliable"] else {Sign.DOUBTFUL_ROWS}
+
+
+def _is_zombie_proven(row: dict[str, Any], kind: str, offset: int, signs: set[Sign]) -> bool:
+    """Decides about a write at an offset. As in an audit, a hang around it passes on its open assumptions."""
+    of_hang: tuple[Rule, ...] = ()
+    if (txn := _find_open_txn(row, offset)) and hanging_transaction.is_reported(txn):
+        of_hang = _decide_open(txn, _read_signs(row | row["open_txn"])).rules
+    return decide(zombie_write.DETECTOR.get_class(kind), signs, of_causes=of_hang).is_proven
+
+
+def _find_open_txn(row: dict[str, Any], offset: int) -> PartitionTxnRow | None:
+    """Returns the open transaction of the row's producer, if an offset lies inside it."""
+    txn = build_row(PartitionTxnRow, row["open_txn"]) if row["open_txn"] else None
+    return txn if txn and spans_offset(txn, offset) else None
 
 
 def replay_partition_txns(
@@ -213,41 +238,46 @@ def replay_partition_txns(
         .select(*listed_transactions.TRANSACTION_COLUMNS)
         .mapInArrow(_combine_by_partition, listed_transactions.COMBINED)
     )
-    log = keep_one_replica(rows, "copy, topic, partition").select(
-        *LOG, *INPUT, "history_start_offset"
-    )
+    log = rows.select(*LOG, *INPUT, "history_start_offset", "crc", "is_reliable")
     attached = owners.unionByName(expected, allowMissingColumns=True)
-    together = log.unionByName(attached, allowMissingColumns=True)
+    together = keep_one_replica(
+        log.unionByName(attached, allowMissingColumns=True), BATCH_LOGS._replace(key=", ".join(LOG))
+    ).drop("crc", "is_reliable", "has_diverged")
     # Spark's Arrow writer takes quadratic time over a run of null lists.
     together = together.withColumn("transactional_ids", F.coalesce("transactional_ids", F.array()))
 
     coverage = extent.partitions.coverage if extent else None
     running = find_running_copies(extent.facts) if extent else set()
     replay = partial(_replay_partition, coverage, running)
-    return map_groups_with_state(together, LOG, "base_offset", replay, _TXNS)
+    return replay_groups(together, LOG, "base_offset", replay, _TXNS)
 
 
-def _replay_partitions(
+def _find_unusual_txns(
     batches: DataFrame, transaction_state: DataFrame, extent: Extent | None
 ) -> DataFrame:
-    """Returns the unusual rows of `_TXNS`, with the columns of `Extent.check_logs`.
-
-    Without an extent, those are null.
-    """
+    """Returns the unusual rows of `_TXNS`, with `has_wrong_clock`."""
     txns = replay_partition_txns(batches, transaction_state, extent)
     unusual = chain_views(
         {"unusual": f"{UNUSUAL_TXNS.sql} OR {_SHOWS_WRONG_CLOCK}"}, partition_txn=txns
     )
-    unusual = unusual.selectExpr(
+    return unusual.selectExpr(
         "*", f"any({_SHOWS_WRONG_CLOCK}) OVER (PARTITION BY copy) AS has_wrong_clock"
     )
+
+
+def _add_log_checks(
+    rows: DataFrame, batches: DataFrame, transaction_state: DataFrame, extent: Extent | None
+) -> DataFrame:
+    """Takes rows about partitions, and adds the columns of `Extent.check_logs`. Without an extent, those are null."""
     if extent is None:
-        return unusual.selectExpr(
+        return rows.selectExpr(
             "*",
             *(f"boolean(NULL) AS {name}" for name in ("is_whole", "has_all_logs", "is_certain")),
         )
-    logs = extent.check_logs(batches, transaction_state)
-    return unusual.join(logs.hint("broadcast"), LOG).where("has_rows OR is_whole")
+    logs = extent.check_logs(
+        BATCHES.drop_repeats(batches), TRANSACTION_STATE.drop_repeats(transaction_state)
+    )
+    return rows.join(logs.hint("broadcast"), LOG).where("has_rows OR is_whole")
 
 
 def _list_restored_producers(batches: DataFrame, partitions: Partitions) -> DataFrame:

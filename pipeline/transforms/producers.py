@@ -22,7 +22,7 @@ from pipeline.silver.stateful import split_groups
 from pipeline.storage.arrow import parse_ddl
 from pipeline.transforms.columns import BATCHES, CONTROL_TYPE
 from pipeline.transforms.groups import Pieces, map_groups_with_state
-from pipeline.transforms.log_order import add_unbroken_from, keep_one_replica
+from pipeline.transforms.log_order import LogColumns, add_unbroken_from, keep_one_replica
 from pipeline.transforms.result_columns import DUPLICATES, PRODUCER_HISTORY
 from schemas.codes import OFFSETS_TOPIC
 
@@ -35,6 +35,20 @@ _OF_DUPLICATE = """copy, topic, partition, base_sequence, end_sequence, max_time
 _KNOWN_LAST_OFFSET = """CASE WHEN producer_id < 0 THEN if(is_transactional, NULL, last_offset)
     WHEN producer_epoch >= 0 AND if(is_control, control_type IS NOT NULL, base_sequence >= 0) THEN last_offset END"""
 """Null for a batch that lacks its producer, epoch, sequence or type of marker. It can hide as much as a hole can."""
+_IS_AS_WRITTEN = "base_offset >= history_start_offset AND is_reliable"
+"""The cleaner gives a batch a new checksum when it removes some of its records."""
+BATCH_LOGS = LogColumns(
+    key=_LOG,
+    topic="topic",
+    partition="partition",
+    content=(
+        "nullif(producer_id, -1)",
+        "nullif(producer_epoch, -1)",
+        "nullif(base_sequence, -1)",
+        f"if({_IS_AS_WRITTEN}, crc, NULL)",
+    ),
+    last_offset=f"if({_IS_AS_WRITTEN}, last_offset, NULL)",
+)
 _FOUND = """copy int, topic string, partition int, base_offset bigint, last_offset bigint, original_offset bigint,
     kind string, producer_id bigint, producer_epoch int, base_sequence int, last_sequence bigint,
     repeated array<struct<first_offset:bigint,last_offset:bigint,other_offset:bigint>>,
@@ -50,7 +64,7 @@ def producer_history(batches: DataFrame) -> DataFrame:
     Args:
         batches: `Logs.batches`, or your own rows with those columns.
     """
-    rows = keep_one_replica(read_batches(batches), _LOG).where("producer_id >= 0")
+    rows = keep_one_replica(read_batches(batches), BATCH_LOGS).where("producer_id >= 0")
     events = find_steps(_select_suspects(batches)).selectExpr(
         "replica_id", "producer_id", "`offset` AS base_offset", "kind", "other_offset"
     )
@@ -84,6 +98,7 @@ def duplicates(batches: DataFrame) -> DataFrame:
     suspects = _add_outcome(_select_suspects(batches), marker_fields=", unbroken_from")
     suspects = suspects.selectExpr("*", f"struct({_OF_DUPLICATE}) AS batch")
     repeats = find_steps(suspects, ["batch"]).where(f"kind IN {format_list(REPEATS)}")
+    # Only the repeats are shuffled again. If there are none, Spark does not even start Python for them.
     return DUPLICATES.show(
         map_groups_with_state(repeats, _LOG, ["producer_id", "offset"], _replay_log, _FOUND)
     )
@@ -146,9 +161,15 @@ def read_batches(batches: DataFrame) -> DataFrame:
 
 
 def find_regressed_batches(batches: DataFrame) -> DataFrame:
-    """Returns the rows of `silver.sequence_event` whose batch has a lower epoch than an earlier one."""
-    carried = ["copy", "topic", "partition", "is_reliable"]
-    events = find_steps(_select_suspects(batches), carried)
+    """Returns the rows of `silver.sequence_event` whose batch has a lower epoch than an earlier one.
+
+    With `is_unbroken`, the rows are one whole log from that earlier batch to this one.
+    """
+    fencing = f"max(struct(producer_epoch, base_offset)) OVER ({_BEFORE})"
+    suspects = _select_suspects(batches).selectExpr(
+        "*", f"({fencing}).base_offset >= unbroken_from AS is_unbroken"
+    )
+    events = find_steps(suspects, ["copy", "topic", "partition", "is_reliable", "is_unbroken"])
     return events.where(f"kind = '{REGRESSED}'")
 
 
@@ -164,7 +185,7 @@ def _select_suspects(batches: DataFrame) -> DataFrame:
         f"any(is_suspect) OVER (PARTITION BY {_LOG}) AS is_suspect_log",
         f"any(is_suspect) OVER (PARTITION BY {_PRODUCER}) AS is_suspect_producer",
     )
-    logs = keep_one_replica(flagged.where("is_suspect_log"), _LOG)
+    logs = keep_one_replica(flagged.where("is_suspect_log"), BATCH_LOGS)
     return add_unbroken_from(logs, _LOG, _KNOWN_LAST_OFFSET).where("is_suspect_producer")
 
 

@@ -287,8 +287,8 @@ OFFSET_HISTORY = Layout(
         Field(
             "outcome",
             "string",
-            "materialised (it took effect), pending, aborted, superseded, deleted, undecided (the marker is empty), or "
-            "no_group (the group was deleted before the marker came).",
+            "materialised (it took effect), pending, aborted, superseded, deleted, undecided (the marker is empty, or "
+            "may be missing from the rows), or no_group (the group was deleted before the marker came).",
         ),
         Field("marker_offset", "bigint", "The offset of the marker that committed or aborted it."),
         Field("previous_committed_offset", "bigint", "The committed offset that it replaced."),

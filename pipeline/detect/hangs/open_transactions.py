@@ -219,9 +219,13 @@ def is_deleted(seen: OpenTransaction) -> bool:
 
 def contains_offset(transaction: Finding, finding: Finding) -> bool:
     """Whether the first offset of a finding lies among the offsets of a finding about a transaction."""
+    return spans_offset(transaction, finding.first_offset)
+
+
+def spans_offset(transaction: Finding | PartitionTxnRow, offset: int | None) -> bool:
+    """Whether an offset lies between the first and the last record of a transaction."""
     first = transaction.first_offset
     last = transaction.last_offset
-    offset = finding.first_offset
     return first is not None and last is not None and offset is not None and first <= offset <= last
 
 
