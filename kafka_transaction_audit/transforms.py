@@ -4,6 +4,9 @@ logs = kta.read_logs("/copies/tonight")
 transforms.duplicates(logs.batches.where("topic = 'orders'")).show()
 
 The functions are lazy, and set nothing in the session. They only observe: a verdict and advice need an audit.
+
+Repeated rows count once. Rows of two clusters, or of a topic that was created again, need two values of `copy`. If a
+function meets two different rows with one offset and leader epoch, the job fails.
 """
 
 from pipeline.transforms.coordinators import coordinator_history, transactions

@@ -5,7 +5,7 @@
     producers.py     producer_history, duplicates
     coordinators.py  coordinator_history, transactions
     partitions.py    open_transactions, zombie_writes
-    offsets.py       offset_history, offset_races
+    offsets.py       offset_history, offset_races. `offset_markers.py` checks that they have the markers.
     groups.py        map_groups_with_state
     columns.py       the columns of the logs, and `result_columns.py` those of the results
 

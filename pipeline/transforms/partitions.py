@@ -152,8 +152,10 @@ def zombie_writes(
     """Returns what producers and coordinators wrote after they had been fenced.
 
     With `extent`, a write is proven only if `batches` has the whole partition and `transaction_state` is not filtered.
-    Without it, only the kind epoch_regressed can be proven. Then `batches` must hold every offset from the later epoch
-    to the write, and the write must not be part of an open transaction.
+    As in an audit, a write is not proven inside a hang that the input leaves in doubt, as a dump text does.
+
+    Without `extent`, only the kind epoch_regressed can be proven. `batches` must then hold every offset from the later
+    epoch to the write, because two batches could also be of two logs.
 
     Args:
         batches: `Logs.batches`, or your own rows with those columns.
@@ -198,25 +200,17 @@ def _list_zombies(row: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
 def _read_regressed_signs(row: dict[str, Any]) -> set[Sign]:
     """Returns what weakens a regressed batch. Two batches prove it, but only if they are of one log."""
     batch = row["regressed"]
-    is_one_log = row["is_whole"]
-    if is_one_log is None:
-        # Only an extent shows whether an open transaction around the batch is in doubt.
-        is_one_log = batch["is_unbroken"] and _find_open_txn(row, row["first_offset"]) is None
+    is_one_log = batch["is_unbroken"] if row["is_whole"] is None else row["is_whole"]
     return set() if is_one_log and batch["is_reliable"] else {Sign.DOUBTFUL_ROWS}
 
 
 def _is_zombie_proven(row: dict[str, Any], kind: str, offset: int, signs: set[Sign]) -> bool:
     """Decides about a write at an offset. As in an audit, a hang around it passes on its open assumptions."""
     of_hang: tuple[Rule, ...] = ()
-    if (txn := _find_open_txn(row, offset)) and hanging_transaction.is_reported(txn):
+    txn = build_row(PartitionTxnRow, row["open_txn"]) if row["open_txn"] else None
+    if txn and hanging_transaction.is_reported(txn) and spans_offset(txn, offset):
         of_hang = _decide_open(txn, _read_signs(row | row["open_txn"])).rules
     return decide(zombie_write.DETECTOR.get_class(kind), signs, of_causes=of_hang).is_proven
-
-
-def _find_open_txn(row: dict[str, Any], offset: int) -> PartitionTxnRow | None:
-    """Returns the open transaction of the row's producer, if an offset lies inside it."""
-    txn = build_row(PartitionTxnRow, row["open_txn"]) if row["open_txn"] else None
-    return txn if txn and spans_offset(txn, offset) else None
 
 
 def replay_partition_txns(

@@ -36,7 +36,7 @@ _KNOWN_LAST_OFFSET = """CASE WHEN producer_id < 0 THEN if(is_transactional, NULL
     WHEN producer_epoch >= 0 AND if(is_control, control_type IS NOT NULL, base_sequence >= 0) THEN last_offset END"""
 """Null for a batch that lacks its producer, epoch, sequence or type of marker. It can hide as much as a hole can."""
 _IS_AS_WRITTEN = "base_offset >= history_start_offset AND is_reliable"
-"""The cleaner gives a batch a new checksum when it removes some of its records."""
+"""The cleaner gives a batch a new checksum when it removes some of its records. A checksum of 0 is not known."""
 BATCH_LOGS = LogColumns(
     key=_LOG,
     topic="topic",
@@ -45,7 +45,7 @@ BATCH_LOGS = LogColumns(
         "nullif(producer_id, -1)",
         "nullif(producer_epoch, -1)",
         "nullif(base_sequence, -1)",
-        f"if({_IS_AS_WRITTEN}, crc, NULL)",
+        f"if({_IS_AS_WRITTEN}, nullif(crc, 0), NULL)",
     ),
     last_offset=f"if({_IS_AS_WRITTEN}, last_offset, NULL)",
 )

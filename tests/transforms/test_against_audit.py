@@ -7,7 +7,7 @@ from kafka_transaction_audit import transforms
 from tests.support import harness
 from tests.support.recordings import all_recordings, recording
 from tests.support.shared_fixtures import shared_fixture
-from tests.transforms.faults import find_faults, list_audited
+from tests.transforms.faults import find_faults, find_zombies, list_audited
 
 pytestmark = [
     pytest.mark.spark,
@@ -51,6 +51,14 @@ def test_the_functions_find_what_the_audit_finds(spark, audited, name):
     faults = find_faults(kta.read_logs(locate(name), spark=spark))
     assert faults == audited
     assert {fault.code for fault in faults} == IN_CI[name]
+
+
+@pytest.mark.parametrize(("name", "is_proven"), [("37a/logs", True), ("37a/dump", False)])
+def test_a_regressed_epoch_is_as_certain_as_the_hang_around_it(spark, audited, name, is_proven):
+    logs = kta.read_logs(locate(name), spark=spark)
+    (zombie,) = find_zombies(logs.batches, logs.transaction_state, logs.extent)
+    assert (zombie.kind, zombie.is_proven) == ("epoch_regressed", is_proven)
+    assert zombie in audited
 
 
 @pytest.mark.full

@@ -8,7 +8,7 @@ from pipeline.detect.hangs.hang_assumptions import (
     MissingMarker,
 )
 from pipeline.replay.log_coverage import NOT_COPIED
-from pipeline.transforms.partitions import _add_signs, _rate_open
+from pipeline.transforms.partitions import _add_signs, _list_zombies, _rate_open
 
 HANG = PartitionTxnRow(
     0, "orders", 0, 7, True, first_offset=5, judgement="not_in_transaction"
@@ -63,3 +63,22 @@ def test_a_row_assumes_what_its_finding_does(markers, may_lag):
     txns = pa.RecordBatch.from_pylist([{"is_open": True, "producer_id": 7, "before_ms": 10}])
     (row,) = _add_signs(txns, NOT_COPIED, {7: markers}, is_running_copy=True).to_pylist()
     assert row["may_lag"] == may_lag
+
+
+@pytest.mark.parametrize(
+    ("offset", "changes", "is_proven"),
+    [
+        (7, {}, True),
+        (7, {"is_text": True}, False),
+        (7, {"may_lag": True}, False),
+        (7, {"has_wrong_clock": True}, False),
+        (7, {"is_text": True, "judgement": "open"}, True),
+        (4, {"is_text": True}, True),
+    ],
+    ids=str,
+)
+def test_a_regressed_batch_shares_the_doubts_of_the_hang_around_it(offset, changes, is_proven):
+    hang = HANG | {"last_offset": 9} | changes
+    batch = {"last_offset": offset, "producer_epoch": 0, "is_reliable": True, "is_unbroken": True}
+    row = hang | {"first_offset": offset, "regressed": batch, "txn": None, "open_txn": hang}
+    assert [zombie[-1] for zombie in _list_zombies(row)] == [is_proven]

@@ -49,7 +49,10 @@ def test_the_case_of_a_name_counts_only_if_the_session_says_so(spark):
     groups = transforms.map_groups_with_state(batches, "topic", "offset", name_group, "name string")
     assert groups.collect() == [("orders",)]
 
-    with configure(spark, {"spark.sql.caseSensitive": "true"}), pytest.raises(kta.UsageError, match="topic"):
+    with (
+        configure(spark, {"spark.sql.caseSensitive": "true"}),
+        pytest.raises(kta.UsageError, match="topic"),
+    ):
         transforms.duplicates(batches)
 
 

@@ -215,3 +215,18 @@ def test_an_extent_proves_nothing_about_another_copy(faulty):
     both = (rows.union(rows.withColumn("copy", F.lit(1))) for rows in (batches, state))
     rows = transforms.open_transactions(*both, extent).select("copy", "topic", "status")
     assert sorted(rows.collect()) == [(0, "hanging", "hanging"), (1, "hanging", "unknown")]
+
+
+def test_an_extent_shows_two_logs_that_fit_each_other_exactly(spark, faulty):
+    extent, batches, state, *_ = faulty
+    last = (
+        batches.where("topic = 'repeated' AND producer_id >= 0").orderBy(F.desc("offset")).first()
+    )
+    header = {"topic": last.topic, "producer_id": 99, "leader_epoch": last.leader_epoch}
+    rows = [
+        write(last.last_offset + 1, producer_epoch=1, **header),
+        write(last.last_offset + 2, **header),
+    ]
+    own = spark.createDataFrame(rows, BATCHES)
+    zombies = find_zombies(batches.select(*own.columns).union(own), state, extent)
+    assert [fault.is_proven for fault in zombies if fault.kind == "epoch_regressed"] == [False]
