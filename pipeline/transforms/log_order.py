@@ -20,7 +20,7 @@ from pyspark.sql import DataFrame
 _NOT_ONE_LOG = (
     "the rows of %s-%s in copy %s are not those of one log, because they differ at offset %s. They may be of two "
     "clusters, or of a topic that was deleted and created again. Give the rows of each source their own value in the "
-    "column copy, or pass all sources to one call of read_logs."
+    "column copy. For several copies of one cluster, read_logs(first, second) does that."
 )
 
 

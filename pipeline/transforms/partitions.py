@@ -152,7 +152,7 @@ def zombie_writes(
     """Returns what producers and coordinators wrote after they had been fenced.
 
     With `extent`, a write is proven only if `batches` has the whole partition and `transaction_state` is not filtered.
-    As in an audit, a write is not proven inside a hang that the input leaves in doubt, as a dump text does.
+    As in an audit, a write is not proven inside a hang that a wrong clock or an early copy leaves in doubt.
 
     Without `extent`, only the kind epoch_regressed can be proven. `batches` must then hold every offset from the later
     epoch to the write, because two batches could also be of two logs.
@@ -303,7 +303,9 @@ def _replay_partition(
         if len(first_batches := piece.slice(count)):
             break
     others = pa.Table.from_batches(attached)
-    coverage = coverage or _assume_whole(key, first_batches, others)
+    # An extent says nothing about the batches of a log that it has not read, such as those of another copy.
+    if coverage is None or (len(first_batches) and key not in coverage.partitions):
+        coverage = _assume_whole(key, first_batches, others)
     replay = PartitionReplay(Partitions({0: key}, coverage), 0, others)
     txns, missing = _split_results(run_replay(replay, chain([first_batches], pieces)))
 

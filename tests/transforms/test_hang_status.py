@@ -69,11 +69,11 @@ def test_a_row_assumes_what_its_finding_does(markers, may_lag):
     ("offset", "changes", "is_proven"),
     [
         (7, {}, True),
-        (7, {"is_text": True}, False),
+        (7, {"is_text": True}, True),
         (7, {"may_lag": True}, False),
         (7, {"has_wrong_clock": True}, False),
-        (7, {"is_text": True, "judgement": "open"}, True),
-        (4, {"is_text": True}, True),
+        (7, {"may_lag": True, "judgement": "open"}, True),
+        (4, {"may_lag": True}, True),
     ],
     ids=str,
 )

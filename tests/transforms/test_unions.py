@@ -212,7 +212,9 @@ def test_repeats_and_file_formats_change_no_result(faulty, tmp_path, seed):
 
 def test_an_extent_proves_nothing_about_another_copy(faulty):
     extent, batches, state, *_ = faulty
-    both = (rows.union(rows.withColumn("copy", F.lit(1))) for rows in (batches, state))
+    both = [rows.union(rows.withColumn("copy", F.lit(1))) for rows in (batches, state)]
+    zombies = transforms.zombie_writes(*both, extent).select("copy", "topic", "is_proven")
+    assert sorted(zombies.collect()) == [(0, "zombie", True), (1, "zombie", False)]
     rows = transforms.open_transactions(*both, extent).select("copy", "topic", "status")
     assert sorted(rows.collect()) == [(0, "hanging", "hanging"), (1, "hanging", "unknown")]
 
