@@ -32,7 +32,7 @@ class Batch(NamedTuple):
     is_transactional: bool = False
     is_control: bool = False
     marker: str | None = None
-    crc: int = 0
+    crc: int = 1
     leader_epoch: int = 0
     history_start_offset: int = 0
 

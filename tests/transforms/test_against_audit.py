@@ -1,5 +1,7 @@
 """The functions name the same records as an audit, and a stored run offers the same DataFrames as its input."""
 
+import shutil
+
 import pytest
 
 import kafka_transaction_audit as kta
@@ -7,7 +9,7 @@ from kafka_transaction_audit import transforms
 from tests.support import harness
 from tests.support.recordings import all_recordings, recording
 from tests.support.shared_fixtures import shared_fixture
-from tests.transforms.faults import find_faults, find_zombies, list_audited
+from tests.transforms.faults import find_faults, find_hangs, find_zombies, list_audited
 
 pytestmark = [
     pytest.mark.spark,
@@ -53,12 +55,18 @@ def test_the_functions_find_what_the_audit_finds(spark, audited, name):
     assert {fault.code for fault in faults} == IN_CI[name]
 
 
-@pytest.mark.parametrize(("name", "is_proven"), [("37a/logs", True), ("37a/dump", False)])
-def test_a_regressed_epoch_is_as_certain_as_the_hang_around_it(spark, audited, name, is_proven):
-    logs = kta.read_logs(locate(name), spark=spark)
-    (zombie,) = find_zombies(logs.batches, logs.transaction_state, logs.extent)
-    assert (zombie.kind, zombie.is_proven) == ("epoch_regressed", is_proven)
-    assert zombie in audited
+def test_a_regressed_epoch_is_as_certain_as_the_hang_around_it(spark, tmp_path):
+    """Two running brokers are copied. So without the other partitions, their clocks cannot be checked."""
+    first = shutil.copytree(locate("37a/logs") / "broker-1", tmp_path / "broker-1")
+    (first / ".kafka_cleanshutdown").unlink()
+    properties = shutil.copytree(first, tmp_path / "broker-2") / "meta.properties"
+    properties.write_text(properties.read_text().replace("broker.id=1", "broker.id=2"))
+    logs = kta.read_logs(tmp_path, spark=spark)
+    for batches, is_proven in (logs.batches, True), (logs.batches.where("partition = 1"), False):
+        rows = batches, logs.transaction_state, logs.extent
+        (hang,), (zombie,) = find_hangs(*rows), find_zombies(*rows)
+        assert zombie.kind == "epoch_regressed"
+        assert (hang.is_proven, zombie.is_proven) == (is_proven, is_proven)
 
 
 @pytest.mark.full
