@@ -13,6 +13,7 @@ from pyspark.sql import DataFrame
 from pyspark.sql.types import ArrayType, DataType, IntegralType, NullType, StructField, StructType
 
 from pipeline.model.errors import UsageError
+from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise
 
 _LAST_MS = 253_402_214_400_000
@@ -204,5 +205,5 @@ class Layout(NamedTuple):
         if problems:
             raise UsageError(
                 f"the DataFrame cannot be used as {self.name}: {'; '.join(problems)}. "
-                "docs/reference/dataframes.md lists the columns."
+                f"{cite_page('reference/dataframes.md')} lists the columns."
             )
