@@ -5,6 +5,7 @@ The functions run in a session with Spark's default settings and heap. Their tim
 * The bundled sample is read and audited in one running session, after both have run once.
 * The input of `benchmarks.applications` is read at a tenth and at the whole size. Each function gets a new process, as
   the audit does, so these times include the start of Spark.
+* `transactions` is timed again after the 4 GB of `payloads` of `benchmarks.ordinary` were added as a second disk.
 """
 
 from __future__ import annotations
@@ -22,8 +23,9 @@ from pathlib import Path
 from pyspark.sql import DataFrame, SparkSession
 
 import kafka_transaction_audit as kta
-from benchmarks import applications
+from benchmarks import applications, ordinary
 from kafka_transaction_audit import transforms
+from pipeline.inputs.metadata import META_PROPERTIES
 from pipeline.model.installation import ROOT
 
 _FUNCTIONS: dict[str, Callable[[kta.Logs], DataFrame]] = {
@@ -31,6 +33,7 @@ _FUNCTIONS: dict[str, Callable[[kta.Logs], DataFrame]] = {
     "transactions": lambda logs: transforms.transactions(logs.transaction_state),
 }
 _REPEATS = 3
+_PAYLOAD_REPEATS = 2
 
 
 def start_spark() -> SparkSession:
@@ -43,9 +46,9 @@ def start_spark() -> SparkSession:
     return SparkSession.builder.master("local[2]").config(map=settings).getOrCreate()
 
 
-def compute(function: str, logs: Path) -> int:
+def compute(function: str, *logs: Path) -> int:
     """Reads the logs and computes every column of a function's result. Returns the number of its rows."""
-    rows = _FUNCTIONS[function](kta.read_logs(logs, spark=start_spark()))
+    rows = _FUNCTIONS[function](kta.read_logs(*logs, spark=start_spark()))
     ((count, _),) = rows.selectExpr("count(*)", "max(hash(*))").collect()
     return int(count)
 
@@ -70,14 +73,23 @@ def time_sample() -> None:
     )
 
 
-def time_process(function: str, logs: Path) -> float:
+def time_process(function: str, *logs: Path) -> float:
     """Returns the seconds of a new process that computes a function. These logs have transactions, and no duplicate."""
     started = time.monotonic()
     with ProcessPoolExecutor(1, get_context("spawn")) as process:
-        count = process.submit(compute, function, logs).result()
+        count = process.submit(compute, function, *logs).result()
     if bool(count) != (function == "transactions"):
-        sys.exit(f"{function} gives {count:,} rows for {logs}.")
+        sys.exit(f"{function} gives {count:,} rows for {logs[0]}.")
     return time.monotonic() - started
+
+
+def write_payloads(folder: Path, logs: Path) -> Path:
+    """Generates `payloads` unless the folder holds it already, as a second disk of the broker in `logs`."""
+    payloads = ordinary.write_input(folder, "payloads", 1)
+    name = f"broker-1/{META_PROPERTIES}"
+    lines = (logs / name).read_text().splitlines(keepends=True)
+    (payloads / name).write_text("".join(line for line in lines if "directory.id" not in line))
+    return payloads
 
 
 def time_applications(folder: Path, transactions: int, beside: Path | None) -> None:
@@ -100,6 +112,17 @@ def time_applications(folder: Path, transactions: int, beside: Path | None) -> N
             f"{whole_s / tenth_s:.1f} times the {tenth_s:.1f} s for a tenth of the rows",
             flush=True,
         )
+    payloads = write_payloads(folder, whole)
+    pairs_s = [
+        (time_process("transactions", whole), time_process("transactions", whole, payloads))
+        for _ in range(_PAYLOAD_REPEATS)
+    ]
+    alone_s, added_s = map(statistics.mean, zip(*pairs_s))
+    print(
+        f"transactions with 4 GB of other topics: {added_s:.1f} s, which is {added_s / alone_s:.2f} of the "
+        f"{alone_s:.1f} s without them",
+        flush=True,
+    )
 
 
 def main() -> None:

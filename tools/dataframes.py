@@ -48,7 +48,7 @@ raises `kta.UsageError`. A null in a column that is marked as never null fails t
 def render_page() -> str:
     """Returns the content of `docs/reference/dataframes.md`."""
     parts = [_INTRODUCTION, _describe(kta.read_logs), _LOGS]
-    for layout in (*_INPUTS, columns.UNREADABLE, columns.REPLICAS):
+    for layout in (*_INPUTS, columns.GAPS, columns.UNREADABLE, columns.REPLICAS):
         parts += [f"### logs.{layout.name}\n", _tabulate(layout, is_input=layout in _INPUTS)]
     parts += ["### logs.extent\n", f"{inspect.getdoc(kta.Logs.extent)}\n"]
     results = {layout.name: layout for layout in _RESULTS}

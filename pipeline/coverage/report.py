@@ -34,8 +34,8 @@ _EMPTY_LOGS = Doubt(
 )
 
 
-class ReadLogs(Protocol):
-    """The part of `pipeline.silver.facts.Facts` that says what was read."""
+class ReadFiles(Protocol):
+    """The part of `pipeline.silver.facts.Facts` that says what the files hold. `read_logs` has it too."""
 
     @property
     def plan(self) -> Plan: ...
@@ -50,9 +50,16 @@ class ReadLogs(Protocol):
     @property
     def missing_pieces(self) -> list[MissingPiece]: ...
     @property
-    def coverage(self) -> log_coverage.Coverage: ...
+    def keep_from(self) -> dict[int, int]: ...
     @property
     def select(self) -> Select: ...
+
+
+class ReadLogs(ReadFiles, Protocol):
+    """The part of `pipeline.silver.facts.Facts` that says what was read, and how far."""
+
+    @property
+    def coverage(self) -> log_coverage.Coverage: ...
 
 
 class _Listed(NamedTuple):
@@ -67,7 +74,7 @@ _LISTED_OFFSETS_PARTITIONS = Query(
 )
 
 
-def list_doubts(facts: ReadLogs, of_detectors: Sequence[Doubt]) -> list[Doubt]:
+def list_doubts(facts: ReadFiles, of_detectors: Sequence[Doubt]) -> list[Doubt]:
     """Returns what the input lacks, then the doubts of the detectors, and then the files that were not read."""
     notes = fetched_copies.list_notes(facts.plan)
     topics = facts.config.selection.topics
@@ -93,7 +100,7 @@ def list_doubts(facts: ReadLogs, of_detectors: Sequence[Doubt]) -> list[Doubt]:
     return doubts if doubts or is_checked else [_EMPTY_LOGS]
 
 
-def _list_unnamed_dumps(facts: ReadLogs) -> Iterator[Doubt]:
+def _list_unnamed_dumps(facts: ReadFiles) -> Iterator[Doubt]:
     """Dumps that do not name their partition may be taken for replicas of each other, and only one is replayed."""
     unnamed = {_get_partition(log) for log in facts.plan.replicas if log.is_name_guessed}
     counts = Counter(log.key for log in facts.replicas if log.key in unnamed and log.log_end_offset)
@@ -106,11 +113,11 @@ def _list_unnamed_dumps(facts: ReadLogs) -> Iterator[Doubt]:
             yield make_doubt(DoubtKind.NEEDS_DUMP, message, topic, partition)
 
 
-def _sum_segments(facts: ReadLogs, column: str) -> int:
+def _sum_segments(facts: ReadFiles, column: str) -> int:
     return sum(getattr(segment, column) for segment in facts.segments)
 
 
-def _describe_missing(facts: ReadLogs, pieces: list[MissingPiece]) -> list[Doubt]:
+def _describe_missing(facts: ReadFiles, pieces: list[MissingPiece]) -> list[Doubt]:
     """Names what is certainly missing. An absent offsets partition matters only if a transaction lists it."""
     optional = {piece for piece in pieces if (piece.kind, piece.topic) == (ABSENT, OFFSETS_TOPIC)}
     listed = {row.partition for row in facts.select(_LISTED_OFFSETS_PARTITIONS)} if optional else ()
@@ -121,7 +128,7 @@ def _describe_missing(facts: ReadLogs, pieces: list[MissingPiece]) -> list[Doubt
     ]
 
 
-def _select_missing_pieces(facts: ReadLogs) -> list[MissingPiece]:
+def _select_missing_pieces(facts: ReadFiles) -> list[MissingPiece]:
     """Returns the missing pieces of replayed replicas, and the partitions of which no replica was copied.
 
     An input without logs and a directory with altered files are each reported once, not piece by piece.

@@ -34,8 +34,9 @@ Refuted by: Another copy of the same file that is not damaged.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
@@ -45,6 +46,7 @@ from pipeline.coverage.fetches.fetched_copies import is_fetched
 from pipeline.coverage.files.gaps import find_segment_gaps
 from pipeline.coverage.files.segments import Unreadable
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.coverage.report import ReadFiles
 from pipeline.detect.common.detector import (
     Detector,
     DetectorCoverage,
@@ -218,7 +220,7 @@ class LogFlaw(NamedTuple):
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each damaged place, and for each sidecar that does not fit its log."""
-    yield from map(_describe_damage, list_damage(facts))
+    yield from map(_describe_damage, list_damage(facts, partial(_explain_cause, facts)))
     places = find_log_places(facts)
     yield from _check_files(facts, places)
     yield from _check_snapshots(facts, places)
@@ -259,10 +261,13 @@ def _check_snapshots(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator[F
         yield replace(finding, producer_id=check.producer_id)
 
 
-def list_damage(facts: Facts) -> Iterator[LogFlaw]:
-    """Lists unreadable places, overlapping segments and missing segments."""
+def list_damage(
+    facts: ReadFiles, explain_cause: Callable[[Unreadable], str] = lambda row: ""
+) -> Iterator[LogFlaw]:
+    """Lists unreadable places, overlapping segments and missing segments. `explain_cause` adds to an explanation."""
     planned = {replica.replica_id: replica for replica in facts.plan.replicas}
-    replicas: dict[int, ReplicaFacts | Replica] = {**planned, **facts.replica_by_id}
+    described = {replica.replica_id: replica for replica in facts.replicas}
+    replicas: dict[int, ReplicaFacts | Replica] = {**planned, **described}
     bases = {segment.segment_id: segment.base_offset for segment in facts.segments}
     # A copy that was cut short, perhaps by a full disk, ends with empty files.
     newest = {
@@ -286,7 +291,7 @@ def list_damage(facts: Facts) -> Iterator[LogFlaw]:
                 replica=replicas[row.replica_id],
                 label=_classify(row, is_active),
                 file=row.file,
-                explanation=row.explanation + _explain_cause(facts, row),
+                explanation=row.explanation + explain_cause(row),
                 is_active=is_active,
                 first_offset=base if after is None else after + 1,
                 last_offset=None if next_offset is None else next_offset - 1,
@@ -481,7 +486,7 @@ def check_leader_epochs(
             return
 
 
-def _count_damage(facts: Facts) -> Iterator[Doubt]:
+def count_damage(facts: ReadFiles) -> Iterator[Doubt]:
     """Names the partitions of which a part could not be read."""
     damages = Counter(
         (damage.replica.topic, damage.replica.partition, damage.label)
@@ -515,6 +520,6 @@ DETECTOR = Detector(
     lifecycle=DetectorLifecycle(lifetime=Lifetime.FILES),
     coverage=DetectorCoverage(
         list_exceptions=_list_exceptions,
-        list_doubts=lambda facts: [*_count_damage(facts), *describe_leftovers(facts)],
+        list_doubts=lambda facts: [*count_damage(facts), *describe_leftovers(facts)],
     ),
 )

@@ -116,6 +116,8 @@ def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[Ent
     try:
         with files.open_input(task.path) as file:
             version = file.version
+            if task.has_fixed_size:
+                file.size = min(file.size, task.size)
             stats.size = file.size
             if task.is_stripped:
                 stats.size = 0  # The size of the broker's file is known only at its end.
@@ -139,7 +141,7 @@ def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[Ent
                     is_new = pc.field("base_offset") >= task.stored_offset
                     batches = map(to_entry_batch, piece.rows)
                     yield from filter(len, (rows.filter(is_new) for rows in batches))
-            if file.size != task.size or file.version != version:
+            if file.size != task.size or (not task.has_fixed_size and file.version != version):
                 note(Damage(task.start, 0, CHANGED, "changed during read"))
     except OSError as error:
         note(Damage(task.start, 0, *files.describe_error(error)))
@@ -175,8 +177,9 @@ def _decode_part(
             continue
         if task.topic == METADATA_TOPIC:
             stats.feature_levels += _read_feature_levels(piece)
-            # The checksum of a batch that holds a password would let a reader test guesses.
-            piece = piece._replace(arrays=piece.arrays._replace(crc=piece.arrays.crc * 0))
+            if not task.keeps_all_checksums:
+                # The checksum of a batch that holds a password would let a reader test guesses.
+                piece = piece._replace(arrays=piece.arrays._replace(crc=piece.arrays.crc * 0))
         rows, damages = build_chunk_rows(task, piece, stats.formats, headers_only=headers_only)
         yield DecodedChunk(piece.arrays, rows, damages)
 

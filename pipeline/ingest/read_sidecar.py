@@ -28,7 +28,7 @@ def read_sidecar_rows(task: Task) -> Iterator[EntryRows]:
     """Yields the rows of a `.snapshot` or `.txnindex`, or one row that says why it cannot be read."""
     data = None
     try:
-        data = read_bounded(task.path)
+        data = _read_bytes(task)
         entries = _decode_entries(task, data)
     except (WireError, OSError) as error:
         cause = None if data is None else find_cause_in_sidecar(data)
@@ -43,7 +43,7 @@ def read_sidecar_rows(task: Task) -> Iterator[EntryRows]:
 def read_abort_list_rows(task: Task) -> Iterator[EntryRows]:
     """Yields the rows of an `.aborts` file, or one row that says why it cannot be read."""
     try:
-        lists = abort_lists.read(read_bounded(task.path), task.noted_checksum)
+        lists = abort_lists.read(_read_bytes(task), task.noted_checksum)
     except (WireError, OSError) as error:
         reason, detail = describe_error(error)
         row = build_unreadable_row(task.name, f"sidecar_{reason}", detail, is_tail=True)
@@ -57,6 +57,11 @@ def read_abort_list_rows(task: Task) -> Iterator[EntryRows]:
     )
     while some := list(islice(rows, _ROWS_AT_ONCE)):
         yield list_details(task, "sidecar", some)
+
+
+def _read_bytes(task: Task) -> bytes:
+    data = read_bounded(task.path)
+    return data[: task.size] if task.has_fixed_size else data
 
 
 def _describe_response(task: Task, response: abort_lists.AbortList) -> Iterator[Row]:

@@ -49,6 +49,8 @@ class Task(NamedTuple):
         noted_checksum: For an `.aborts` file, the checksum that `copy.json` has.
         reader_count: So many tasks share the rate limit for `fetch_payloads`.
         was_fetched_intact: A fetch wrote this file, and noted no `FetchedLog.has_broker_damage`.
+        has_fixed_size: What was appended to the file after its first `size` bytes is ignored.
+        keeps_all_checksums: The batches of `__cluster_metadata` keep their checksums. Set it only if no row is stored.
     """
 
     path: str
@@ -71,6 +73,8 @@ class Task(NamedTuple):
     noted_checksum: int | None = None
     reader_count: int = 1
     was_fetched_intact: bool = False
+    has_fixed_size: bool = False
+    keeps_all_checksums: bool = False
 
     @property
     def cost(self) -> int:

@@ -1,6 +1,7 @@
 """The core as Spark transformations: DataFrames in, a DataFrame out. `kafka_transaction_audit.transforms` offers them.
 
     logs.py          the DataFrames of some logs, from files (`log_files.py`) or a stored run (`stored_logs.py`)
+    gaps.py          whether everything was read
     kafka_source.py  the same from the rows of Spark's Kafka source
     producers.py     producer_history, duplicates
     coordinators.py  coordinator_history, transactions

@@ -63,7 +63,7 @@ LAST_OFFSET = Field("last_offset", "bigint", "The last offset of the batch.")
 BATCHES = Layout(
     "batches",
     "Each record batch, with its header. Of `__consumer_offsets`, only the batches of transactions are here, and of "
-    "`__transaction_state` none.",
+    "`__transaction_state` none. Those of `__cluster_metadata` are here, whatever `selection.topics` says.",
     (
         COPY,
         TOPIC,
@@ -114,7 +114,8 @@ BATCHES = Layout(
         Field(
             "crc",
             "bigint",
-            "The checksum of the batch. It tells a retry from a producer that starts again at sequence 0.",
+            "The checksum of the batch. It tells a retry from a producer that starts again at sequence 0. "
+            "In a stored run, it is 0 in `__cluster_metadata`, where it could help to guess a password.",
         ),
         _HISTORY_START,
         Field(
@@ -277,6 +278,18 @@ GROUP_RECORDS = Layout(
     never_null=("copy", "offsets_partition", "offset"),
 )
 
+GAPS = Layout(
+    "gaps",
+    "Each gap in the input, and each partition that it affects. It is empty only if everything was read. These are the "
+    "gaps that an audit lists as unchecked, and one more for transactional batches without a coordinator's log.",
+    (
+        Field("kind", "string", "A code such as missing_piece, damage or missing_broker."),
+        TOPIC._replace(doc="The topic, or null if the gap is about no known partition."),
+        PARTITION,
+        Field("explanation", "string", "What was not read, in words."),
+    ),
+)
+
 UNREADABLE = Layout(
     "unreadable",
     "Each file or range of bytes that could not be used. The other DataFrames lack what it held.",
@@ -321,7 +334,11 @@ REPLICAS = Layout(
             "read_until_ms",
             TIME,
         ),
-        Field("is_complete", "boolean", "Whether the log is complete from offset 0 to its end."),
+        Field(
+            "is_complete",
+            "boolean",
+            "Whether the log is complete from offset 0 to its end. One that ends below its high watermark is not.",
+        ),
         Field(
             "is_damaged",
             "boolean",

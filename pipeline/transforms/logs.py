@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 from operator import attrgetter
 from typing import Any, Protocol
 
 from pyspark.sql import DataFrame, SparkSession
 
+from pipeline.coverage.doubts import Doubt
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Select, format_list
+from pipeline.model.text import sanitise
 from pipeline.silver.facts import Facts
 from pipeline.storage.arrow import parse_ddl
 from pipeline.tables.spark_reader import make_local_frame
@@ -29,24 +32,45 @@ _REPLICAS = (
     "history_start_offset bigint, log_end_offset bigint, high_watermark bigint, read_until_ms bigint, "
     "is_complete boolean, is_damaged boolean"
 )
+_GAPS = "kind string, topic string, partition int, explanation string"
+
+
+def list_chosen(replicas: Iterable[ReplicaFacts], *, is_edited: bool) -> list[tuple[Any, ...]]:
+    """Takes replicas, and whether a dump text of the input was edited. Returns the rows of `CHOSEN`."""
+    return [
+        (
+            replica.replica_id,
+            *replica.key,
+            replica.history_start_offset,
+            replica.max_leader_epoch is not None and not is_edited,
+        )
+        for replica in replicas
+        if replica.is_replayed
+    ]
 
 
 class LogSource(Protocol):
-    """Has the bronze rows of some logs.
-
-    Attributes:
-        is_edited: Somebody has changed a dump text of the input.
-    """
+    """Has the bronze rows of some logs."""
 
     spark: SparkSession
-    replicas: Sequence[ReplicaFacts]
-    is_edited: bool
+
+    def list_partitions(self) -> list[PartitionKey]:
+        """Returns the partition of each replica, without reading a log."""
+
+    def list_replicas(self) -> Sequence[ReplicaFacts]:
+        """Returns all replicas that could be used."""
+
+    def find_cut_replicas(self) -> set[int]:
+        """Returns what `gaps.find_cut_replicas` does."""
+
+    def list_gaps(self) -> list[Doubt]:
+        """Returns all that was not read."""
 
     def read(self, table: Table) -> DataFrame:
         """Returns a bronze table, with each offset of a replica once."""
 
-    def read_chosen(self, table: Table, chosen: Sequence[tuple[Any, ...]]) -> DataFrame:
-        """Does the same for the replicas in some rows of `CHOSEN`, and adds the columns of these rows."""
+    def read_chosen(self, table: Table) -> DataFrame:
+        """Does the same for the chosen replicas, and adds the columns of `CHOSEN`."""
 
     def read_unreadable(self) -> DataFrame:
         """Returns `bronze.unreadable`."""
@@ -99,6 +123,16 @@ class Logs:
         )
 
     @cached_property
+    def gaps(self) -> DataFrame:
+        """What the input lacks, or what could not be read. It is empty only if everything was read."""
+        rows = [
+            (gap.kind.value, *partition, sanitise(gap.message))
+            for gap in dict.fromkeys(self._source.list_gaps())
+            for partition in sorted(gap.partitions) or [(None, None)]
+        ]
+        return columns.GAPS.show(make_local_frame(self._source.spark, rows, _GAPS))
+
+    @cached_property
     def unreadable(self) -> DataFrame:
         """The files and bytes that could not be used, of all replicas."""
         rows = self._source.read_unreadable()
@@ -123,24 +157,21 @@ class Logs:
 
     def _read(self, table: Table, *added: str) -> DataFrame:
         """Returns the rows of the chosen replicas with the columns of `CHOSEN`, and with some SQL expressions."""
-        source = self._source
-        chosen = [
-            (
-                replica.replica_id,
-                *replica.key,
-                replica.history_start_offset,
-                replica.max_leader_epoch is not None and not source.is_edited,
-            )
-            for replica in source.replicas
-            if replica.is_replayed
-        ]
-        return source.read_chosen(table, chosen).selectExpr("*", *added)
+        return self._source.read_chosen(table).selectExpr("*", *added)
 
     def _list_replicas(self) -> DataFrame:
-        rows = list(map(attrgetter(*parse_ddl(_REPLICAS).names), self._source.replicas))
+        """The rules take `is_complete` to be about the history up to the last batch. People also mean the end."""
+        cut_ids = self._source.find_cut_replicas()
+        replicas = (
+            replica._replace(is_complete=False)
+            if replica.replica_id in cut_ids
+            or replica.log_end_offset < (replica.high_watermark or 0)
+            else replica
+            for replica in self._source.list_replicas()
+        )
+        rows = list(map(attrgetter(*parse_ddl(_REPLICAS).names), replicas))
         return make_local_frame(self._source.spark, rows, _REPLICAS)
 
     def __repr__(self) -> str:
-        replicas = self._source.replicas
-        partition_count = sum(replica.is_replayed for replica in replicas)
-        return f"Logs(partitions={partition_count}, replicas={len(replicas)})"
+        partitions = self._source.list_partitions()
+        return f"Logs(partitions={len(set(partitions))}, replicas={len(partitions)})"

@@ -4,24 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from operator import attrgetter
-from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.coverage.certainty_limits import CHANGED_TEXTS
+from pipeline.coverage.doubts import Doubt, read_doubts
 from pipeline.coverage.files.segments import Segment
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.ingest.segment_stats import resolve_overlaps
+from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Select
+from pipeline.model.summary import parse_summary
 from pipeline.run.steps import handover
 from pipeline.silver import views
 from pipeline.silver.facts import Facts
 from pipeline.silver.producers.sequence_events import OVERLAPS
+from pipeline.tables import stored
 from pipeline.tables.run_tables import RunTables
 from pipeline.tables.spark_reader import make_local_frame
+from pipeline.transforms import gaps
 from pipeline.transforms.log_files import list_unstored_flaws, make_unreadable_frame
-from pipeline.transforms.logs import CHOSEN
-from schemas import bronze, silver
+from pipeline.transforms.logs import CHOSEN, list_chosen
+from schemas import bronze, gold, silver
 from schemas.table import Table
 
 
@@ -32,14 +36,39 @@ class StoredRunLogs:
         self.spark = spark
         self._tables = tables
         rows = tables.read(silver.REPLICA).to_pylist()
-        self.replicas: Sequence[ReplicaFacts] = list(map(ReplicaFacts.from_row, rows))
+        self._replicas = list(map(ReplicaFacts.from_row, rows))
         self._ingest = handover.find_ingest(tables.output, tables.run_id)
         state = self._ingest.state if self._ingest else None
         self._flaws = list_unstored_flaws(state.plan, state.ingested) if state else []
         reasons = tables.read(bronze.UNREADABLE, ["reason"])["reason"].to_pylist()
         reasons += [flaw["reason"] for flaw in self._flaws]
-        self.is_edited = any(reason in CHANGED_TEXTS for reason in reasons)
+        self._is_edited = any(reason in CHANGED_TEXTS for reason in reasons)
         self._keep_from = _find_overlaps(tables)
+
+    def list_partitions(self) -> list[PartitionKey]:
+        """See `LogSource`."""
+        return [replica.key for replica in self._replicas]
+
+    def list_replicas(self) -> Sequence[ReplicaFacts]:
+        """See `LogSource`."""
+        return self._replicas
+
+    def find_cut_replicas(self) -> set[int]:
+        """See `LogSource`. Only the run's folder in `steps` has the checkpoints and the names of the files."""
+        if self._ingest is None:
+            return set()
+        state = self._ingest.state
+        return gaps.find_cut_replicas(state.plan, state.ingested.segments)
+
+    def list_gaps(self) -> list[Doubt]:
+        """See `LogSource`."""
+        (run,) = stored.read_small_table(gold.RUN, self._tables.output, self._tables.run_id)
+        doubts = read_doubts(parse_summary(run["summary"]))
+        doubts = [doubt for doubt in doubts if doubt.kind in gaps.GAP_KINDS]
+        copies = {replica.copy for replica in self._replicas}
+        return doubts + gaps.list_absent_coordinators(
+            copies, self._replicas, doubts, lambda: self.read_chosen(bronze.BATCH)
+        )
 
     def read(self, table: Table) -> DataFrame:
         """See `LogSource`."""
@@ -50,8 +79,9 @@ class StoredRunLogs:
             rows = rows.where("keep_from IS NULL OR base_offset >= keep_from")
         return rows.select(*table.names)
 
-    def read_chosen(self, table: Table, chosen: Sequence[tuple[Any, ...]]) -> DataFrame:
+    def read_chosen(self, table: Table) -> DataFrame:
         """See `LogSource`."""
+        chosen = list_chosen(self._replicas, is_edited=self._is_edited)
         logs = make_local_frame(self.spark, chosen, CHOSEN)
         return self.read(table).join(logs.hint("broadcast"), "replica_id")
 

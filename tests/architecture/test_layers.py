@@ -70,7 +70,7 @@ def test_only_publishing_imports_delta_spark() -> None:
     imports = re.compile(r"\b(from|import) delta\b(?!\.`)")  # SQL names a table as delta.`PATH`.
     assert {
         str(file.relative_to(ROOT)) for file in files if imports.search(file.read_text())
-    } == PUBLISHERS | {"docs/examples/four-faults/four_faults.py"}
+    } == PUBLISHERS
 
 
 def test_every_package_can_be_imported_from_an_archive() -> None:

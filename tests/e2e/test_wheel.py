@@ -376,6 +376,7 @@ def test_the_example_job_writes_the_four_faults_on_a_cluster(command: Path, tmp_
         "zombie_writes 1",
         "hanging_transactions 1",
         "offset_races 4",
+        "gaps 0",
         "unreadable 0",
     }
     assert counts <= set(printed.splitlines())

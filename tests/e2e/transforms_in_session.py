@@ -38,7 +38,7 @@ frames = {
 }
 results = {name: sorted(map(repr, rows.collect())) for name, rows in frames.items()}
 
-assert logs.unreadable.count() == 0
+assert logs.unreadable.count() == logs.gaps.count() == 0
 assert spark.sql("SET").collect() == settings
 assert spark.sql("SHOW VIEWS").collect() == []
 Path(sys.argv[1]).write_text(json.dumps({"spark": spark.version, "rows": results}))

@@ -1,9 +1,11 @@
 """The functions name the same records as an audit, and a stored run offers the same DataFrames as its input."""
 
 import pytest
+from pyspark.sql import functions as F
 
 import kafka_transaction_audit as kta
 from kafka_transaction_audit import transforms
+from schemas.codes import METADATA_TOPIC
 from tests.support import harness
 from tests.support.recordings import all_recordings, recording
 from tests.support.shared_fixtures import shared_fixture
@@ -12,7 +14,7 @@ from tests.transforms.faults import find_faults, list_audited
 pytestmark = [
     pytest.mark.spark,
     pytest.mark.slow,
-    pytest.mark.filterwarnings("ignore:.*could not be read"),
+    pytest.mark.filterwarnings("ignore:.*The DataFrame (gaps|unreadable)"),
 ]
 
 IN_CI = {
@@ -27,6 +29,7 @@ FRAMES = (
     "transaction_state",
     "offset_commits",
     "group_records",
+    "gaps",
     "unreadable",
     "replicas",
 )
@@ -67,9 +70,13 @@ def run(spark, hanging_output):
 
 def test_a_stored_run_has_the_dataframes_of_its_input(spark, run):
     logs = kta.read_logs(recording("06") / "logs", spark=spark)
-    for name in FRAMES:
-        assert getattr(run.logs, name).dtypes == getattr(logs, name).dtypes
-        assert collect(getattr(run.logs, name)) == collect(getattr(logs, name)), name
+    frames = {name: getattr(logs, name) for name in FRAMES}
+    # An output must not help to guess the passwords in the metadata log.
+    stored_crc = F.when(F.col("topic") == METADATA_TOPIC, 0).otherwise(F.col("crc"))
+    frames["batches"] = logs.batches.withColumn("crc", stored_crc)
+    for name, rows in frames.items():
+        assert getattr(run.logs, name).dtypes == rows.dtypes
+        assert collect(getattr(run.logs, name)) == collect(rows), name
     assert run.logs.extent.partitions == logs.extent.partitions
 
 

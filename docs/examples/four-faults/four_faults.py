@@ -2,7 +2,6 @@
 
 import sys
 
-from delta.tables import DeltaTable
 from pyspark.sql import SparkSession
 
 import kafka_transaction_audit as kta
@@ -28,9 +27,10 @@ tables = {
     "offset_races": transforms.offset_races(
         logs.offset_commits, batches, logs.group_records, extent
     ),
-    # Faults in these bytes are in none of the other tables.
+    # Unless this table is empty, the tables above can lack faults.
+    "gaps": logs.gaps,
     "unreadable": logs.unreadable,
 }
 for name, rows in tables.items():
     rows.write.format("delta").mode("overwrite").save(f"{lake}/{name}")
-    print(name, DeltaTable.forPath(spark, f"{lake}/{name}").toDF().count())
+    print(name, spark.read.format("delta").load(f"{lake}/{name}").count())
