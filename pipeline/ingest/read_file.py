@@ -180,7 +180,13 @@ def _decode_part(
             if not task.keeps_all_checksums:
                 # The checksum of a batch that holds a password would let a reader test guesses.
                 piece = piece._replace(arrays=piece.arrays._replace(crc=piece.arrays.crc * 0))
-        rows, damages = build_chunk_rows(task, piece, stats.formats, headers_only=headers_only)
+        rows, damages = build_chunk_rows(
+            task,
+            piece,
+            stats.formats,
+            [] if task.skips_records else None,
+            headers_only=headers_only,
+        )
         yield DecodedChunk(piece.arrays, rows, damages)
 
 

@@ -51,6 +51,7 @@ class Task(NamedTuple):
         was_fetched_intact: A fetch wrote this file, and noted no `FetchedLog.has_broker_damage`.
         has_fixed_size: What was appended to the file after its first `size` bytes is ignored.
         keeps_all_checksums: The batches of `__cluster_metadata` keep their checksums. Set it only if no row is stored.
+        skips_records: Only the rows of `bronze.batch` are needed, so the records of a log file are not decoded.
     """
 
     path: str
@@ -75,6 +76,7 @@ class Task(NamedTuple):
     was_fetched_intact: bool = False
     has_fixed_size: bool = False
     keeps_all_checksums: bool = False
+    skips_records: bool = False
 
     @property
     def cost(self) -> int:

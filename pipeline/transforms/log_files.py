@@ -33,14 +33,14 @@ from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import UsageError
 from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Select
-from pipeline.model.text import format_count, sanitise
+from pipeline.model.text import sanitise
 from pipeline.run.start import filter_plan_by_topics
 from pipeline.run.topic_scope import adopt_scope
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.spark.executors import use_for_tasks
-from pipeline.spark.tasks import SparkTasks
 from pipeline.stages.coverage import measure_logs
+from pipeline.storage import workers
 from pipeline.storage.arrow import parse_ddl
 from pipeline.tables.spark_reader import make_local_frame
 from pipeline.transforms import gaps
@@ -94,8 +94,10 @@ class LogFiles:
         exports = {replica.replica_id for replica in plan.replicas if replica.source == EXPORT}
         first_ids = exports or _find_smallest_log(self._logs)
         self._first_logs = [file for file in self._logs if file.replica_id in first_ids]
-        if not self._survey_files(self._first_logs).replicas and not self._survey(None).replicas:
-            raise UsageError(sanitise(self._explain_no_log()))
+        if not self._survey_files(self._first_logs).replicas:
+            self._first_logs = []
+            if not self._survey(None).replicas:
+                raise UsageError(sanitise(self._explain_no_log()))
 
     def _explain_no_log(self) -> str:
         if not (unreadable := self._survey(None).unreadable):
@@ -131,10 +133,10 @@ class LogFiles:
         added = {task.replica_id: () for task, _ in survey.parts}
         return self._decode(table, survey, added, table.ddl())
 
-    def read_chosen(self, table: Table) -> DataFrame:
+    def read_chosen(self, table: Table, names: Collection[str]) -> DataFrame:
         """See `LogSource`."""
         self._survey_and_warn(self._select_topics(table))
-        return self._decode_chosen(table)
+        return self._decode_chosen(table, names)
 
     def read_unreadable(self) -> DataFrame:
         """See `LogSource`."""
@@ -159,7 +161,7 @@ class LogFiles:
         return {file.topic for file in self._logs}
 
     def _survey(self, topics: _Topics) -> _Survey:
-        """Returns the survey of some topics. It includes the first logs, so it has a replica if those are readable."""
+        """Returns the survey of some topics. Without the first logs, the rules could take the input for empty."""
         if topics not in self._surveys:
             files = self._files
             if topics is not None:
@@ -203,15 +205,16 @@ class LogFiles:
         of_replicas = tuple(file for file in self._plan.files if file.replica_id in replica_ids)
         with use_for_tasks(self.spark):
             tasks = list_tasks(replace(self._plan, files=of_replicas), whole=whole)
-        shares = _divide(
-            [
+            tasks = [
                 task._replace(has_fixed_size=True, keeps_all_checksums=True)
                 for task in tasks
                 if task.segment_id in due
             ]
-        )
-        marked = [[(task, self._marks.get(task.segment_id)) for task in share] for share in shares]
-        results = SparkTasks(self.spark).map(survey_share, marked)
+            shares = _divide(tasks)
+            marked = [
+                [(task, self._marks.get(task.segment_id)) for task in share] for share in shares
+            ]
+            results = workers.collect_tasks(survey_share, marked)
         parts = defaultdict(list)
         for task, part in zip(chain(*shares), chain(*results), strict=True):
             parts[task.segment_id].append((task, part))
@@ -223,11 +226,8 @@ class LogFiles:
         Some unreadable bytes are no gap, such as the half-written last batch of a running broker.
         """
         survey = self._survey(topics)
-        if messages := list(dict.fromkeys(gap.message for gap in self._find_gaps(topics))):
-            subject = (
-                f"The input has {format_count(len(messages), 'gap')}, so faults can be missing"
-            )
-            self._warn_once(messages, subject, "gaps")
+        if messages := [gap.message for gap in self._find_gaps(topics)]:
+            self._warn_once(messages, "The input has a gap, so faults can be missing", "gaps")
             return survey
         ids = {replica.replica_id for replica in survey.replicas if replica.topic in (topics or ())}
         places = [
@@ -235,14 +235,15 @@ class LogFiles:
             for row in survey.unreadable
             if topics is None or row["replica_id"] in ids
         ]
-        subject = f"{format_count(len(places), 'place')} of the input could not be read"
-        self._warn_once(places, subject, "unreadable")
+        self._warn_once(places, "Some bytes of the input could not be read", "unreadable")
         return survey
 
     def _warn_once(self, details: Sequence[str], subject: str, frame: str) -> None:
         if new := [detail for detail in details if detail not in self._warned]:
             example = new[0].removesuffix(".")
-            self._warn(sanitise(f"{subject}: {example}. The DataFrame {frame} lists them all."))
+            self._warn(
+                sanitise(f"{subject}: {example}. The DataFrame {frame} lists all such places.")
+            )
             self._warned.update(new)
 
     def _find_gaps(self, topics: _Topics) -> list[Doubt]:
@@ -270,7 +271,7 @@ class LogFiles:
             doubts = self._find_gaps(None)  # Only the whole input shows that it has no batch.
         elif topics is None or TXN_TOPIC in topics:
             copies = {key.copy for key in self.list_partitions()}
-            read_batches = partial(self._decode_chosen, bronze.BATCH)
+            read_batches = partial(self._decode_chosen, bronze.BATCH, ["is_transactional"])
             doubts += gaps.list_absent_coordinators(copies, survey.replicas, doubts, read_batches)
         return [doubt for doubt in doubts if self._is_affected(topics, doubt)]
 
@@ -288,16 +289,23 @@ class LogFiles:
         assert table is silver.TRANSACTION_PARTITION
         (partitions,) = TRANSACTION_STATE.pick("partitions")
         listed = partitions.coding.show.format(partitions.stored_name)
-        return self._decode_chosen(bronze.TXN_STATE).selectExpr("copy", f"inline({listed})")
+        return self._decode_chosen(bronze.TXN_STATE, [partitions.stored_name]).selectExpr(
+            "copy", f"inline({listed})"
+        )
 
-    def _decode_chosen(self, table: Table) -> DataFrame:
+    def _decode_chosen(self, table: Table, names: Collection[str]) -> DataFrame:
         """Does what `read_chosen` does, without a warning. The tasks add the columns, which saves each query a join."""
         topics = self._select_topics(table)
         survey = self._survey(topics)
         is_edited = any(row["reason"] in CHANGED_TEXTS for row in survey.unreadable)
         replicas = [replica for replica in survey.replicas if replica.topic in topics]
         added = {row[0]: row[1:] for row in list_chosen(replicas, is_edited=is_edited)}
-        return self._decode(table, survey, added, f"{table.ddl()}, {CHOSEN.partition(', ')[2]}")
+        # Spark cannot leave out the columns of a task's result that a query does not need.
+        needed = table._replace(
+            columns=tuple(column for column in table.columns if column.name in names)
+        )
+        ddl = f"{needed.ddl()}, {CHOSEN.partition(', ')[2]}"
+        return self._decode(table, survey, added, ddl)
 
     def _decode(
         self, table: Table, survey: _Survey, added: Mapping[int, tuple[Any, ...]], ddl: str

@@ -103,12 +103,16 @@ def decode_shares(
     keep_from: Mapping[int, int],
     numbers: Iterator[pa.RecordBatch],
 ) -> Iterator[pa.RecordBatch]:
-    """Takes the numbers of some shares, each a pickled list of `PartToDecode`, and yields their rows."""
-    added_types = schema.types[len(table.names) :]
+    """Takes the numbers of some shares, each a pickled list of `PartToDecode`, and yields their rows.
+
+    `schema` has some columns of the table, and then those of the added values.
+    """
+    names = [name for name in schema.names if name in table.names]
+    added_types = schema.types[len(names) :]
     for number in (number for piece in numbers for number in piece["share"].to_pylist()):
         for part in unpickle_share(shares[number]):
             for decoded in _decode_as_surveyed(table, part):
-                rows = drop_overlaps(pa.table(decoded), keep_from)
+                rows = drop_overlaps(pa.table(decoded), keep_from).select(names)
                 added = (
                     pa.repeat(pa.scalar(*pair), len(rows))
                     for pair in zip(part.added_values, added_types)
@@ -119,7 +123,7 @@ def decode_shares(
 def _decode_as_surveyed(table: Table, part: PartToDecode) -> Iterator[pa.RecordBatch]:
     """Yields the rows that the survey saw. A preallocated segment can gain more of them without growing."""
     row_count = 0
-    for kind, entries in _read_by_kind(part.task):
+    for kind, entries in _read_by_kind(part.task._replace(skips_records=table is bronze.BATCH)):
         if kind == table.name:
             rows = to_logical_schema(to_entry_batch(entries), table)
             if "base_offset" in table.names:

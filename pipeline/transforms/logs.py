@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 from operator import attrgetter
 from typing import Any, Protocol
@@ -19,6 +19,7 @@ from pipeline.storage.arrow import parse_ddl
 from pipeline.tables.spark_reader import make_local_frame
 from pipeline.transforms import columns
 from pipeline.transforms.extent import Extent, FrameQueries, measure_extent
+from pipeline.transforms.layout import Layout
 from schemas import bronze
 from schemas.codes import GROUP_RECORDS
 from schemas.table import Table
@@ -69,8 +70,8 @@ class LogSource(Protocol):
     def read(self, table: Table) -> DataFrame:
         """Returns a bronze table, with each offset of a replica once."""
 
-    def read_chosen(self, table: Table) -> DataFrame:
-        """Does the same for the chosen replicas, and adds the columns of `CHOSEN`."""
+    def read_chosen(self, table: Table, names: Collection[str]) -> DataFrame:
+        """Does the same for the chosen replicas. Its columns are those of `CHOSEN`, and at least those in `names`."""
 
     def read_unreadable(self) -> DataFrame:
         """Returns `bronze.unreadable`."""
@@ -92,34 +93,33 @@ class Logs:
     @cached_property
     def batches(self) -> DataFrame:
         """The header of each record batch, including the markers."""
-        return columns.BATCHES.show(
-            self._read(bronze.BATCH, "log_topic AS topic", "log_partition AS partition")
+        return self._read(
+            columns.BATCHES, bronze.BATCH, "log_topic AS topic", "log_partition AS partition"
         )
 
     @cached_property
     def transaction_state(self) -> DataFrame:
         """The records of `__transaction_state`."""
-        return columns.TRANSACTION_STATE.show(
-            self._read(bronze.TXN_STATE, "log_partition AS coordinator_partition")
+        return self._read(
+            columns.TRANSACTION_STATE, bronze.TXN_STATE, "log_partition AS coordinator_partition"
         )
 
     @cached_property
     def offset_commits(self) -> DataFrame:
         """The offset commits in `__consumer_offsets`."""
-        return columns.OFFSET_COMMITS.show(
-            self._read(bronze.OFFSET_COMMIT, "log_partition AS offsets_partition")
+        return self._read(
+            columns.OFFSET_COMMITS, bronze.OFFSET_COMMIT, "log_partition AS offsets_partition"
         )
 
     @cached_property
     def group_records(self) -> DataFrame:
         """The other records of `__consumer_offsets`, which are about groups and their members."""
-        return columns.GROUP_RECORDS.show(
-            self._read(
-                bronze.GROUP_METADATA,
-                "log_partition AS offsets_partition",
-                f"record_type IN {format_list(GROUP_RECORDS)} AS is_group",
-                "value_version IS NULL AND group_id IS NOT NULL AS is_tombstone",
-            )
+        return self._read(
+            columns.GROUP_RECORDS,
+            bronze.GROUP_METADATA,
+            "log_partition AS offsets_partition",
+            f"record_type IN {format_list(GROUP_RECORDS)} AS is_group",
+            "value_version IS NULL AND group_id IS NOT NULL AS is_tombstone",
         )
 
     @cached_property
@@ -155,9 +155,11 @@ class Logs:
             return None
         return measure_extent(facts, self.batches, self.transaction_state)
 
-    def _read(self, table: Table, *added: str) -> DataFrame:
-        """Returns the rows of the chosen replicas with the columns of `CHOSEN`, and with some SQL expressions."""
-        return self._source.read_chosen(table).selectExpr("*", *added)
+    def _read(self, layout: Layout, table: Table, *added: str) -> DataFrame:
+        """Returns the public rows of the chosen replicas. `added` has the SQL for the columns that the table lacks."""
+        # A tombstone is a record without a version.
+        names = {"value_version", *(field.stored_name for field in layout.fields)}
+        return layout.show(self._source.read_chosen(table, names).selectExpr("*", *added))
 
     def _list_replicas(self) -> DataFrame:
         """The rules take `is_complete` to be about the history up to the last batch. People also mean the end."""

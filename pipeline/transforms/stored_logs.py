@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from operator import attrgetter
 
 from pyspark.sql import DataFrame, SparkSession
@@ -67,7 +67,10 @@ class StoredRunLogs:
         doubts = [doubt for doubt in doubts if doubt.kind in gaps.GAP_KINDS]
         copies = {replica.copy for replica in self._replicas}
         return doubts + gaps.list_absent_coordinators(
-            copies, self._replicas, doubts, lambda: self.read_chosen(bronze.BATCH)
+            copies,
+            self._replicas,
+            doubts,
+            lambda: self.read_chosen(bronze.BATCH, ["is_transactional"]),
         )
 
     def read(self, table: Table) -> DataFrame:
@@ -79,8 +82,8 @@ class StoredRunLogs:
             rows = rows.where("keep_from IS NULL OR base_offset >= keep_from")
         return rows.select(*table.names)
 
-    def read_chosen(self, table: Table) -> DataFrame:
-        """See `LogSource`."""
+    def read_chosen(self, table: Table, names: Collection[str]) -> DataFrame:
+        """See `LogSource`. Spark itself leaves out the columns that a query does not need."""
         chosen = list_chosen(self._replicas, is_edited=self._is_edited)
         logs = make_local_frame(self.spark, chosen, CHOSEN)
         return self.read(table).join(logs.hint("broadcast"), "replica_id")
