@@ -34,6 +34,7 @@ _REPLICAS = (
     "is_complete boolean, is_damaged boolean"
 )
 _GAPS = "kind string, topic string, partition int, explanation string"
+_NO_PARTITION: list[tuple[str | None, int | None]] = [(None, None)]
 
 
 def list_chosen(replicas: Iterable[ReplicaFacts], *, is_edited: bool) -> list[tuple[Any, ...]]:
@@ -128,7 +129,7 @@ class Logs:
         rows = [
             (gap.kind.value, *partition, sanitise(gap.message))
             for gap in dict.fromkeys(self._source.list_gaps())
-            for partition in sorted(gap.partitions) or [(None, None)]
+            for partition in sorted(gap.partitions) or _NO_PARTITION
         ]
         return columns.GAPS.show(make_local_frame(self._source.spark, rows, _GAPS))
 
