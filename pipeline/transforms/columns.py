@@ -280,8 +280,9 @@ GROUP_RECORDS = Layout(
 
 GAPS = Layout(
     "gaps",
-    "Each gap in the input, and each partition that it affects. It is empty only if everything was read. These are the "
-    "gaps that an audit lists as unchecked, and one more for transactional batches without a coordinator's log.",
+    "Each gap in the input, and each partition that it affects. It tells whether everything was read. These are the "
+    "gaps that an audit lists as unchecked, and one more for transactional batches without a coordinator's log. What a "
+    "running broker wrote during the copy is no gap, nor is an absent offsets partition that no transaction lists.",
     (
         Field("kind", "string", "A code such as missing_piece, damage or missing_broker."),
         TOPIC._replace(doc="The topic, or null if the gap is about no known partition."),

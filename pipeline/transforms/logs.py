@@ -125,7 +125,7 @@ class Logs:
 
     @cached_property
     def gaps(self) -> DataFrame:
-        """What the input lacks, or what could not be read. It is empty only if everything was read."""
+        """What the input lacks, or what could not be read. It is empty if the audit's rules find no gap."""
         rows = [
             (gap.kind.value, *partition, sanitise(gap.message))
             for gap in dict.fromkeys(self._source.list_gaps())
