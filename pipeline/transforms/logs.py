@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 from operator import attrgetter
 from typing import Any, Protocol
 
 from pyspark.sql import DataFrame, SparkSession
 
+from pipeline.coverage.doubts import Doubt
 from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Select, format_list
+from pipeline.model.text import sanitise
 from pipeline.silver.facts import Facts
 from pipeline.storage.arrow import parse_ddl
 from pipeline.tables.spark_reader import make_local_frame
 from pipeline.transforms import columns
 from pipeline.transforms.extent import Extent, FrameQueries, measure_extent
+from pipeline.transforms.layout import Layout
 from schemas import bronze
 from schemas.codes import GROUP_RECORDS
 from schemas.table import Table
@@ -29,24 +33,46 @@ _REPLICAS = (
     "history_start_offset bigint, log_end_offset bigint, high_watermark bigint, read_until_ms bigint, "
     "is_complete boolean, is_damaged boolean"
 )
+_GAPS = "kind string, topic string, partition int, explanation string"
+_NO_PARTITION: list[tuple[str | None, int | None]] = [(None, None)]
+
+
+def list_chosen(replicas: Iterable[ReplicaFacts], *, is_edited: bool) -> list[tuple[Any, ...]]:
+    """Takes replicas, and whether a dump text of the input was edited. Returns the rows of `CHOSEN`."""
+    return [
+        (
+            replica.replica_id,
+            *replica.key,
+            replica.history_start_offset,
+            replica.max_leader_epoch is not None and not is_edited,
+        )
+        for replica in replicas
+        if replica.is_replayed
+    ]
 
 
 class LogSource(Protocol):
-    """Has the bronze rows of some logs.
-
-    Attributes:
-        is_edited: Somebody has changed a dump text of the input.
-    """
+    """Has the bronze rows of some logs."""
 
     spark: SparkSession
-    replicas: Sequence[ReplicaFacts]
-    is_edited: bool
+
+    def list_partitions(self) -> list[PartitionKey]:
+        """Returns the partition of each replica, without reading a log."""
+
+    def list_replicas(self) -> Sequence[ReplicaFacts]:
+        """Returns all replicas that could be used."""
+
+    def find_cut_replicas(self) -> set[int]:
+        """Returns what `gaps.find_cut_replicas` does."""
+
+    def list_gaps(self) -> list[Doubt]:
+        """Returns all that was not read."""
 
     def read(self, table: Table) -> DataFrame:
         """Returns a bronze table, with each offset of a replica once."""
 
-    def read_chosen(self, table: Table, chosen: Sequence[tuple[Any, ...]]) -> DataFrame:
-        """Does the same for the replicas in some rows of `CHOSEN`, and adds the columns of these rows."""
+    def read_chosen(self, table: Table, names: Collection[str]) -> DataFrame:
+        """Does the same for the chosen replicas. Its columns are those of `CHOSEN`, and at least those in `names`."""
 
     def read_unreadable(self) -> DataFrame:
         """Returns `bronze.unreadable`."""
@@ -68,35 +94,44 @@ class Logs:
     @cached_property
     def batches(self) -> DataFrame:
         """The header of each record batch, including the markers."""
-        return columns.BATCHES.show(
-            self._read(bronze.BATCH, "log_topic AS topic", "log_partition AS partition")
+        return self._read(
+            columns.BATCHES, bronze.BATCH, "log_topic AS topic", "log_partition AS partition"
         )
 
     @cached_property
     def transaction_state(self) -> DataFrame:
         """The records of `__transaction_state`."""
-        return columns.TRANSACTION_STATE.show(
-            self._read(bronze.TXN_STATE, "log_partition AS coordinator_partition")
+        return self._read(
+            columns.TRANSACTION_STATE, bronze.TXN_STATE, "log_partition AS coordinator_partition"
         )
 
     @cached_property
     def offset_commits(self) -> DataFrame:
         """The offset commits in `__consumer_offsets`."""
-        return columns.OFFSET_COMMITS.show(
-            self._read(bronze.OFFSET_COMMIT, "log_partition AS offsets_partition")
+        return self._read(
+            columns.OFFSET_COMMITS, bronze.OFFSET_COMMIT, "log_partition AS offsets_partition"
         )
 
     @cached_property
     def group_records(self) -> DataFrame:
         """The other records of `__consumer_offsets`, which are about groups and their members."""
-        return columns.GROUP_RECORDS.show(
-            self._read(
-                bronze.GROUP_METADATA,
-                "log_partition AS offsets_partition",
-                f"record_type IN {format_list(GROUP_RECORDS)} AS is_group",
-                "value_version IS NULL AND group_id IS NOT NULL AS is_tombstone",
-            )
+        return self._read(
+            columns.GROUP_RECORDS,
+            bronze.GROUP_METADATA,
+            "log_partition AS offsets_partition",
+            f"record_type IN {format_list(GROUP_RECORDS)} AS is_group",
+            "value_version IS NULL AND group_id IS NOT NULL AS is_tombstone",
         )
+
+    @cached_property
+    def gaps(self) -> DataFrame:
+        """What the input lacks, or what could not be read. It is empty if the audit's rules find no gap."""
+        rows = [
+            (gap.kind.value, *partition, sanitise(gap.message))
+            for gap in dict.fromkeys(self._source.list_gaps())
+            for partition in sorted(gap.partitions) or _NO_PARTITION
+        ]
+        return columns.GAPS.show(make_local_frame(self._source.spark, rows, _GAPS))
 
     @cached_property
     def unreadable(self) -> DataFrame:
@@ -121,26 +156,25 @@ class Logs:
             return None
         return measure_extent(facts, self.batches, self.transaction_state)
 
-    def _read(self, table: Table, *added: str) -> DataFrame:
-        """Returns the rows of the chosen replicas with the columns of `CHOSEN`, and with some SQL expressions."""
-        source = self._source
-        chosen = [
-            (
-                replica.replica_id,
-                *replica.key,
-                replica.history_start_offset,
-                replica.max_leader_epoch is not None and not source.is_edited,
-            )
-            for replica in source.replicas
-            if replica.is_replayed
-        ]
-        return source.read_chosen(table, chosen).selectExpr("*", *added)
+    def _read(self, layout: Layout, table: Table, *added: str) -> DataFrame:
+        """Returns the public rows of the chosen replicas. `added` has the SQL for the columns that the table lacks."""
+        # A tombstone is a record without a version.
+        names = {"value_version", *(field.stored_name for field in layout.fields)}
+        return layout.show(self._source.read_chosen(table, names).selectExpr("*", *added))
 
     def _list_replicas(self) -> DataFrame:
-        rows = list(map(attrgetter(*parse_ddl(_REPLICAS).names), self._source.replicas))
+        """The rules take `is_complete` to be about the history up to the last batch. People also mean the end."""
+        cut_ids = self._source.find_cut_replicas()
+        replicas = (
+            replica._replace(is_complete=False)
+            if replica.replica_id in cut_ids
+            or replica.log_end_offset < (replica.high_watermark or 0)
+            else replica
+            for replica in self._source.list_replicas()
+        )
+        rows = list(map(attrgetter(*parse_ddl(_REPLICAS).names), replicas))
         return make_local_frame(self._source.spark, rows, _REPLICAS)
 
     def __repr__(self) -> str:
-        replicas = self._source.replicas
-        partition_count = sum(replica.is_replayed for replica in replicas)
-        return f"Logs(partitions={partition_count}, replicas={len(replicas)})"
+        partitions = self._source.list_partitions()
+        return f"Logs(partitions={len(set(partitions))}, replicas={len(partitions)})"
