@@ -176,16 +176,17 @@ def find_regressed_batches(batches: DataFrame) -> DataFrame:
 def _select_suspects(batches: DataFrame) -> DataFrame:
     """Returns the batches of the producers that may have an irregular step, with `unbroken_from`.
 
-    `find_steps` sorts its rows many times. So one sort comes first, after which the healthy logs are dropped. Of the
-    other logs, all producers are needed once more, to find the holes.
+    `find_steps` sorts its rows many times. So one sort of a few columns comes first, and finds the logs that are not
+    healthy. Only if there are any, the batches are read again. All producers of such a log are needed for its holes.
     """
-    rows = read_batches(batches).repartition(_LOG)
+    rows = read_batches(batches)
+    suspect_logs = _add_previous(rows).where("is_suspect").select(_LOG).distinct()
+    rows = rows.join(suspect_logs.hint("broadcast"), _LOG, "left_semi").repartition(_LOG)
     flagged = _add_previous(rows).selectExpr(
         *(f"`{name}`" for name in rows.columns),
-        f"any(is_suspect) OVER (PARTITION BY {_LOG}) AS is_suspect_log",
         f"any(is_suspect) OVER (PARTITION BY {_PRODUCER}) AS is_suspect_producer",
     )
-    logs = keep_one_replica(flagged.where("is_suspect_log"), BATCH_LOGS)
+    logs = keep_one_replica(flagged, BATCH_LOGS)
     return add_unbroken_from(logs, _LOG, _KNOWN_LAST_OFFSET).where("is_suspect_producer")
 
 
