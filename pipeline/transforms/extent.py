@@ -23,12 +23,13 @@ from pipeline.spark_compat import collect_arrow, create_frame
 from pipeline.tables import queries
 from pipeline.tables.spark_reader import make_local_frame
 from pipeline.transforms.columns import BATCHES, TRANSACTION_STATE
+from pipeline.transforms.gaps import find_cut_replicas
 from schemas.codes import TXN_TOPIC
 from schemas.table import Table
 
 LOG = ["copy", "topic", "partition"]
 _DIGESTS = "copy int, topic string, partition int, row_count bigint, content_hash bigint"
-_LOGS = "copy int, topic string, partition int, is_certain boolean"
+_LOGS = "copy int, topic string, partition int, is_certain boolean, is_cut boolean"
 
 
 @dataclass(frozen=True, repr=False)
@@ -49,6 +50,7 @@ class Extent:
         * `is_whole`: The DataFrames have exactly the rows that were read of it, and of all coordinators.
         * `has_all_logs`: They have exactly the rows of all partitions of its copy.
         * `is_certain`: The kind of input allows a proof. An export, or a text that was edited or has no name, does not.
+        * `is_cut`: Its log, or that of a coordinator, ends earlier than another file says.
         """
         given = _digest_logs(batches, transaction_state)
         read = self.digests.toDF(*LOG, "read_count", "read_hash")
@@ -61,14 +63,16 @@ class Extent:
             f"{is_same} AND {has_coordinators} AS is_whole",
             f"every({is_same}) OVER (PARTITION BY copy) AS has_all_logs",
             "is_certain IS TRUE AS is_certain",
+            f"is_cut OR any(is_cut AND topic = '{TXN_TOPIC}') OVER (PARTITION BY copy) AS is_cut",
         )
 
     def _list_logs(self) -> DataFrame:
         plan = self.facts.plan
         uncertain_copies = find_unreliable_copies(plan)
         unnamed = {replica.replica_id for replica in plan.replicas if replica.is_name_guessed}
+        cut = find_cut_replicas(plan, self.facts.segments)
         rows = [
-            (*key, key[0] not in uncertain_copies and replica_id not in unnamed)
+            (*key, key[0] not in uncertain_copies and replica_id not in unnamed, replica_id in cut)
             for replica_id, key in self.partitions.keys.items()
         ]
         return make_local_frame(self.digests.sparkSession, rows, _LOGS)

@@ -56,6 +56,7 @@ from schemas import silver
 
 NO_EXTENT = "without extent, a marker or a record of the coordinator may be missing from the rows"
 NOT_WHOLE = "the rows of its partition or of __transaction_state are not those that were read"
+IS_CUT = "the log of its partition or of a coordinator is cut short, so it may have ended since"
 NOT_CERTAIN = "the input is a dump text or an export, which may be cut or incomplete"
 MAY_LAG = "the replica may have been copied just before it received the marker"
 CLOCKS_DIFFER = "the clocks of the brokers seem to differ by more than clock_skew_ms"
@@ -110,10 +111,14 @@ def _rate_open(row: dict[str, Any]) -> Iterator[tuple[str, str | None, str | Non
         return
     signs = _read_signs(row)
     decision = _decide_open(txn, signs)
-    if decision.is_proven:
-        yield "hanging" if txn.judgement in HANGING else "running", kind, txn.reason
-    else:
+    if not decision.is_proven:
         yield "unknown", kind, _explain_unproven(decision, signs)
+    elif txn.judgement in HANGING:
+        yield "hanging", kind, txn.reason
+    elif row["is_cut"]:
+        yield "unknown", kind, IS_CUT
+    else:
+        yield "running", kind, txn.reason
 
 
 def _read_signs(row: dict[str, Any]) -> set[Sign]:
@@ -266,7 +271,10 @@ def _add_log_checks(
     if extent is None:
         return rows.selectExpr(
             "*",
-            *(f"boolean(NULL) AS {name}" for name in ("is_whole", "has_all_logs", "is_certain")),
+            *(
+                f"boolean(NULL) AS {name}"
+                for name in ("is_whole", "has_all_logs", "is_certain", "is_cut")
+            ),
         )
     logs = extent.check_logs(
         BATCHES.drop_repeats(batches), TRANSACTION_STATE.drop_repeats(transaction_state)

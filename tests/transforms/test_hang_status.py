@@ -15,6 +15,7 @@ HANG = PartitionTxnRow(
 )._asdict() | {
     "is_whole": True,
     "is_certain": True,
+    "is_cut": False,
     "is_text": False,
     "may_lag": False,
     "is_running_copy": True,
@@ -30,6 +31,7 @@ HANG = PartitionTxnRow(
     [
         ({}, "hanging"),
         ({"judgement": "open"}, "running"),
+        ({"judgement": "open", "is_cut": True}, "unknown"),
         ({"judgement": "unaccounted"}, "unknown"),
         ({"is_whole": None}, "unknown"),
         ({"is_certain": False}, "unknown"),

@@ -7,6 +7,7 @@ import warnings
 import pytest
 
 import kafka_transaction_audit as kta
+from kafka_transaction_audit import transforms
 from pipeline.coverage.doubts import DoubtKind
 from pipeline.coverage.open_questions import list_questions
 from pipeline.registry.extents import list_doubts
@@ -135,6 +136,22 @@ def test_a_cut_log_is_not_complete_and_warns_once_where_it_matters(
     assert f"{topic}-0" in str(warning.message)
     assert warning.filename == __file__
     assert [row.topic for row in logs.replicas.where("NOT is_complete").collect()] == [topic]
+
+
+def test_a_transaction_whose_marker_was_cut_off_is_not_called_running(spark, tmp_path):
+    shutil.copytree(kta.SAMPLES["shop"], tmp_path / "logs")
+    whole = kta.read_logs(tmp_path / "logs", spark=spark).batches
+    marker = whole.where("topic = 'payments' AND partition = 0").orderBy("offset").tail(1)[0]
+    assert marker.is_control
+    segment = max(tmp_path.glob("logs/*/payments-0/*.log"))
+    os.truncate(segment, segment.stat().st_size - marker.size_bytes)
+    logs = kta.read_logs(tmp_path / "logs", spark=spark)
+    with pytest.warns(UserWarning, match="payments-0"):
+        rows = transforms.open_transactions(logs.batches, logs.transaction_state, logs.extent)
+    (row,) = rows.where(
+        f"topic = 'payments' AND partition = 0 AND last_offset = {marker.offset - 1}"
+    ).collect()
+    assert row.status == "unknown"
 
 
 @pytest.mark.parametrize("is_transactional", [True, False])
