@@ -50,7 +50,8 @@ TERMS = {
 _MAX_NAME_WORDS = 2
 """A longer text is no mistyped name."""
 LINK = re.compile(r"\[([^\[\]]+)\]\(\S+?\)")
-_PAGE_ADDRESS = re.compile(r"[\w./-]{1,200}\.md(#[\w-]*)?")
+_PAGE_ADDRESS = re.compile(r"[\w./-]{1,200}\.md(#[\w-]*)?|(docs|\.\.)/examples/[\w./-]{1,200}")
+"""A tool such as kafka-transactions.sh is no page, so an example needs its folder."""
 _ITEM = re.compile(r"\n(?=\* |\d\. )")
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from pipeline.model.installation import DOCS, HAS_COMMAND, LAUNCHER
 
+_PAGE_SUFFIXES = (".md", ".py", ".sh", ".yaml", ".conf", ".xml", ".properties")
 _MOVED_PAGES = {
     "cluster.md": "guides/cluster.md",
     "copy-format.md": "reference/copy-format.md",
@@ -32,8 +33,9 @@ def cite_page(address: str) -> str:
 
 
 def list_pages() -> dict[str, Path]:
-    """Returns the file of each page, by its address below `docs`."""
-    return {file.relative_to(DOCS).as_posix(): file for file in sorted(DOCS.rglob("*.md"))}
+    """Returns the file of each page and of each example, by its address below `docs`."""
+    files = (file for file in sorted(DOCS.rglob("*")) if file.suffix in _PAGE_SUFFIXES)
+    return {file.relative_to(DOCS).as_posix(): file for file in files}
 
 
 def find_page(address: str) -> Path | None:

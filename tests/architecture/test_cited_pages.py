@@ -58,6 +58,11 @@ def test_explain_prints_a_page(address, capsys):
     assert capsys.readouterr().out.startswith((DOCS / "guides/abort.md").read_text())
 
 
+def test_explain_prints_an_example_that_a_guide_links_to(capsys):
+    assert cli.run(["explain", "../examples/four-faults/four_faults.py"]) == 0
+    assert "read_logs" in capsys.readouterr().out
+
+
 @pytest.mark.parametrize("address", ["docs/guides/abrt.md", "docs/../CHANGELOG.md", "mirror.md"])
 def test_explain_refuses_what_is_not_one_page_of_the_manual(address, capsys):
     assert cli.run(["explain", address]) == 2

@@ -140,6 +140,7 @@ def test_the_filter_prevents_all_duplicates(lab, spark, tmp_path, run_job, has_l
     assert answer.facts[0].kind == "will_repeat"
     assert answer.explanations[0].is_proven != has_lost_offsets
     (condition,) = (step.command for step in answer.steps if step.kind == "filter_repeats")
+    assert (answer.steps[-1].kind == "check_open_records") != has_lost_offsets
 
     assert run_job(topic, write, options, condition)
     slow.commit_transaction()

@@ -10,6 +10,7 @@ from pipeline.answers.copy_tables import CopyTables
 from pipeline.applications.spark_jobs.job_positions import JobPosition
 from pipeline.applications.spark_jobs.micro_batches import BatchStep
 from pipeline.applications.spark_jobs.rewinds import advise_against_repeats
+from pipeline.model.advice import Step
 from pipeline.model.query import build_row
 from pipeline.model.text import format_count, format_offsets
 from pipeline.report.words import MAX_NAMED, Row, join_some
@@ -42,10 +43,16 @@ _LOWER_OFFSET_CAUSES: tuple[Cause[_Rewind], ...] = (
     Cause("other_log", "The log was truncated or created again, and has grown since."),
     Cause("edited", "Someone edited the checkpoint, or renamed the source of the query."),
 )
+_CHECK_OPEN_RECORDS = Step(
+    "The job has already read records of the open transaction. If that transaction is aborted, they are wrongly in "
+    "the job's output. So when it has ended, audit again with that output in the declaration.",
+    kind="check_open_records",
+)
 _NO_OFFSET_CAUSES: tuple[Cause[_Rewind], ...] = (
     Cause(
         "no_partitions",
-        "Kafka gave Spark no partitions for a moment, and Spark recorded that as the end of the batch (SPARK-41375).",
+        "Kafka gave Spark no partitions for a moment, and Spark recorded that as the end of the batch. Spark's issue "
+        "tracker has this defect as SPARK-41375.",
     ),
     Cause("unsubscribed", "The job's subscription did not include the partition at that time."),
     Cause("other_log", "The topic was deleted and created again."),
@@ -71,6 +78,8 @@ def describe_job_rewinds(copy: CopyTables, rows: Sequence[Row]) -> Iterator[Part
         yield Fact(Word.WARNING, text)
     if behind := [position for position in positions if position.reached_offset]:
         yield from advise_against_repeats(behind)
+    if any(rewind.is_at_stable_offset for rewind in rewinds):
+        yield _CHECK_OPEN_RECORDS
 
 
 def _is_stable_offset(copy: CopyTables, position: JobPosition, step: BatchStep) -> bool:

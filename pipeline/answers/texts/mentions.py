@@ -77,7 +77,8 @@ _SPARK_PLACE = re.compile(
 )
 
 # `offset 12k` or `offset 1,20`. It also matches what cannot be read as a number.
-_ANY_OFFSET = re.compile(r"(?i)offsets?[ =:\"'#]{1,4}(\d(?:[\w,.']| (?=\d{3}\b)){0,30})")
+_ANY_OFFSET = re.compile(r"(?i)offsets?(?!#\d+L\b)[ =:\"'#]{1,4}(\d(?:[\w,.']| (?=\d{3}\b)){0,30})")
+"""It leaves out `offset#11L`, which is a column in a plan of Spark."""
 
 # `12 to 20`, `12-20` or `12..20`
 _RANGE = re.compile(r"(\d{1,18})(?: to | ?- ?|\.\.)(\d{1,18})\b", re.ASCII)

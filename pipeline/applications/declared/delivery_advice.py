@@ -62,8 +62,8 @@ _LOST_COMMIT = Step.for_release(
     Role.NOTE,
 )
 FIND_REWIND_CAUSE = (
-    "Find out why the job's offset went back. Ask `show` for its checkpoint: the answer lists the possible causes, and "
-    "says whether more duplicates are still to come."
+    "Find out why the job's offset went back. The command `show` with the path of its checkpoint lists the possible "
+    "causes. If more duplicates are still to come, it also names their offsets."
 )
 _FORMER_TOPIC = (
     "The present topic has other records at these offsets, so do not read them from Kafka. If you need the records, "

@@ -35,7 +35,7 @@ def list_rewind_doubts(config: Config, rows: Sequence[JobPosition]) -> Iterator[
         more = f" (and {len(of_job) - 1:,} more)" if of_job[1:] else ""
         message = (
             f"the Spark job {name} {fact}{more}, and may be about to repeat records. "
-            "Ask `show` for its checkpoint"
+            "The command `show` with that path has the steps"
         )
         yield Doubt(DoubtKind.UNCOUNTED_APPLICATION, sanitise(message), group_id=sanitise(name))
 

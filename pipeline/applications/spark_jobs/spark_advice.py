@@ -60,15 +60,15 @@ AFTER_OTHER_LOG = (CHECK_LOG, START_NEW_CHECKPOINT)
 """For a job whose offset is known not to fit the log."""
 
 _REMOVE_BATCH = (
-    "Remove the planned batch that failed, because Spark runs it again at every restart. It is the newest file in the "
-    "checkpoint's folder offsets/. Check that {is_wrong}, that the folder commits/ has no file of that name, and "
-    "that the job has not run it with failOnDataLoss=false. If all that holds, make a backup of the checkpoint, and "
-    "delete the file together with its hidden .crc file, if there is one. Otherwise delete nothing, because the batch "
-    "may have written output."
+    "Spark runs the planned batch that failed again at every restart. It is the newest file in the checkpoint's folder "
+    "offsets/. Check that {is_wrong}, that the folder commits/ has no file of that name, and that the job has not run "
+    "it with failOnDataLoss=false. If all that holds, make a backup of the checkpoint, and delete the file together "
+    "with its hidden .crc file, if there is one. Otherwise delete nothing, because the batch may have written output."
 )
 REMOVE_BACKWARD_BATCH = Step(
     _REMOVE_BATCH.format(is_wrong="it has an offset below the one that the job had reached")
-    + " If the job has gone back with failOnDataLoss=false, it reads the records from there a second time."
+    + " If the job has gone back with failOnDataLoss=false, stop here, because a restart would repeat records. "
+    "Declare its checkpoint, audit again, and give that path to `show`, which prints a filter for those records."
 )
 REMOVE_PARTIAL_BATCH = Step(_REMOVE_BATCH.format(is_wrong="it lacks those partitions"))
 RESTART = Step(
