@@ -50,7 +50,7 @@ TERMS = {
 _MAX_NAME_WORDS = 2
 """A longer text is no mistyped name."""
 LINK = re.compile(r"\[([^\[\]]+)\]\(\S+?\)")
-_PAGE_ADDRESS = re.compile(r"[\w./-]{1,200}\.md(#[\w-]*)?|(docs|\.\.)/examples/[\w./-]{1,200}")
+_PAGE_ADDRESS = re.compile(r"[\w./-]{1,200}\.md(#[\w-]*)?|(docs|\.\./examples)/[\w./-]{0,200}")
 """A tool such as kafka-transactions.sh is no page, so an example needs its folder."""
 _ITEM = re.compile(r"\n(?=\* |\d\. )")
 
@@ -65,7 +65,7 @@ def run(name: str | None) -> int:
         _list_detectors()
         return 0
     if _PAGE_ADDRESS.fullmatch(name.strip()):
-        _print_manual_page(name.strip())
+        _print_manual_page(name.strip().removesuffix("."))
         return 0
     word, _, label = name.strip().lower().partition("/")
     if word not in PAGES:

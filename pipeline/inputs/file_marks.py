@@ -33,6 +33,11 @@ class FileMark(NamedTuple):
     size: int | None
     end: tuple[int, bytes] | None
 
+    @property
+    def is_preallocated(self) -> bool:
+        """Whether it ends in zeros, which a broker can fill without changing the length (`log.preallocate`)."""
+        return self.end is not None and self.end[1] == bytes(_COMPARED_BYTES)
+
 
 def mark_files(files: Iterable[SourceFile]) -> dict[int, FileMark]:
     """Returns the marks of some files by segment id. An export is a folder, and has none."""

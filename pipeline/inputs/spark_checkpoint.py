@@ -183,6 +183,16 @@ def _merge_sources(lines: Sequence[str], file: str, source_count: int) -> Offset
     return merged
 
 
+def _has_invalid_offset(lines: Sequence[str], starts: Sequence[str], file: str) -> bool:
+    """Whether a line has partitions of a topic at which a Kafka source began, but not Kafka's offsets for them."""
+    sources = (_decode(line, file) for line in lines if line != "-")
+    others = [value for value in sources if isinstance(value, dict) and not parse_offsets(value)]
+    topics = (topic for line in starts if others for topic in _decode(line, _START_FILES))
+    return any(
+        isinstance(value.get(topic), dict) and value[topic] for topic in topics for value in others
+    )
+
+
 def _merge_starts(lines: Sequence[str], *, has_batches: bool) -> Offsets:
     """A renamed source leaves its folder behind. Only a batch shows that the two never ran side by side."""
     if not has_batches:
@@ -221,15 +231,16 @@ class _Folder:
         starts = self._read_starts()
         with ThreadPoolExecutor(8) as pool:
             files = pool.map(
-                lambda number: self._read_batch(number, offset_times[number], len(starts)), ids
+                lambda number: self._read_batch(number, offset_times[number], starts), ids
             )
             batches = {batch.batch_id: batch for batch in files if batch}
         if commit_times and last_id not in batches:
             raise UnreadableCheckpoint(CheckpointProblem.INCOMPLETE, f"offsets/{last_id}")
         committed = []
-        for number in sorted(batches.keys() & commit_times.keys()):
+        # A batch before the last commit has finished, even if its own commit is missing.
+        for number in sorted(batches.keys() - {last_id + 1}):
             # A copied file has a later time, but the next batch was planned after this commit.
-            time_ms = commit_times[number]
+            time_ms = commit_times.get(number, commit_times[last_id])
             if number + 1 in batches:
                 time_ms = min(time_ms, batches[number + 1].planned_ms)
             batch = batches[number]
@@ -277,9 +288,9 @@ class _Folder:
         return last_id
 
     def _read_batch(
-        self, batch_id: int, written_ms: int, kafka_source_count: int
+        self, batch_id: int, written_ms: int, starts: Sequence[str]
     ) -> MicroBatch | None:
-        """Returns None if Spark has just removed the batch."""
+        """Takes the start lines of the Kafka sources too. Returns None if Spark has just removed the batch."""
         file = f"offsets/{batch_id}"
         lines = self._read_lines(file)
         if lines is None:
@@ -287,16 +298,18 @@ class _Folder:
         header, *sources = _remove_version(lines, _OFFSET_VERSIONS, file)
         metadata = _decode(header or "{}", file)
         # Only in v2 can a query drop a source.
-        is_cut = lines[0] == "v1" and len(sources) < kafka_source_count
+        is_cut = lines[0] == "v1" and len(sources) < len(starts)
         if is_cut or not sources or not isinstance(metadata, dict):
             raise UnreadableCheckpoint(CheckpointProblem.INCOMPLETE, file)
         if lines[0] == "v2":
             sources = [line.partition(":")[2] for line in dict.fromkeys(sources)]
+        if _has_invalid_offset(sources, starts, file):
+            raise UnreadableCheckpoint(CheckpointProblem.INCOMPLETE, file)
         time_ms = metadata.get("batchTimestampMs", 0)
         planned_ms = time_ms if _is_long(time_ms) and time_ms else written_ms
         return MicroBatch(
             batch_id,
-            _merge_sources(sources, file, kafka_source_count),
+            _merge_sources(sources, file, len(starts)),
             planned_ms,
             reached_ms=max(planned_ms, written_ms),
             committed_ms=None,

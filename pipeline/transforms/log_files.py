@@ -98,6 +98,9 @@ class LogFiles:
             self._first_logs = []
             if not self._survey(None).replicas:
                 raise UsageError(sanitise(self._explain_no_log()))
+        # The length of a preallocated segment does not fix its end either.
+        preallocated = {key for key, mark in self._marks.items() if mark.is_preallocated}
+        self._read_new_files([file for file in self._logs if file.segment_id in preallocated], ())
 
     def _explain_no_log(self) -> str:
         if not (unreadable := self._survey(None).unreadable):

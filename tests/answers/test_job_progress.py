@@ -29,6 +29,7 @@ LOGGED = "27/01/04 14:55:20 INFO MicroBatchExecution: Streaming query made progr
 )
 FORMS = {
     "json": json.dumps(REPORT),
+    "sorted keys": json.dumps([REPORT, REPORT], sort_keys=True),
     "indented": json.dumps(REPORT, indent=4),
     "recent": json.dumps([REPORT, REPORT]),
     "listener": json.dumps({"event": "QueryProgressEvent", "progress": REPORT}),
@@ -48,6 +49,30 @@ def test_only_the_offsets_of_the_kafka_source_are_used(form):
     mentions = find_mentions(paste, {"orders-0", "orders-1", "orders-2"})
     assert mentions.list_subjects() == ["orders-1@10", "orders-2@3", "orders-0@7"]
     assert not mentions.unused
+    assert not paste.has_incomplete_report
+
+
+@pytest.mark.parametrize("sort_keys", [False, True])
+def test_a_report_whose_beginning_is_cut_off_gives_nothing_to_the_next(sort_keys):
+    reports = [build_report({"orders": {"0": at}}, {"orders": {"0": at + 5}}) for at in (0, 10)]
+    text = json.dumps([report["sources"][-1] for report in reports], sort_keys=sort_keys)
+    rest = text[text.index("}}") + 2 :]
+    assert read_paste(rest).batches[0] == ("orders", 0, 10, 15)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        json.dumps(build_report(START, {})),
+        json.dumps(build_report(None, {"orders": {"0": -2}})),
+        json.dumps(build_report(None, {"orders": {"0": 2**63 - 1}})),
+        json.dumps(build_report(None, END)).partition('"2"')[0],
+        json.dumps(REPORT).rpartition('"endOffset"')[0],
+    ],
+    ids=["no end", "negative", "huge", "cut in the end", "cut before the end"],
+)
+def test_a_report_whose_offsets_cannot_be_used_is_noticed(text):
+    assert read_paste(text).has_incomplete_report
 
 
 def test_the_first_batch_has_no_start():

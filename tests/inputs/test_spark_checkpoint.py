@@ -85,6 +85,20 @@ def test_unknown_progress_is_not_checked(folder, name, text, problem):
     assert find_problem(folder) is problem
 
 
+@pytest.mark.parametrize("offset", ["-2", "20.0", str(2**63)])
+@pytest.mark.parametrize("batch_id", [1, 2, 3])
+def test_an_invalid_offset_is_damage_and_not_another_kind_of_source(folder, batch_id, offset):
+    (folder / f"offsets/{batch_id}").write_text(f'v1\n{{}}\n{{"orders":{{"0":{offset}}}}}')
+    with pytest.raises(UnreadableCheckpoint, match=f"offsets/{batch_id}"):
+        read_checkpoint(str(folder))
+
+
+def test_a_batch_before_the_last_commit_counts_without_its_own(folder):
+    (folder / "commits/0").unlink()
+    ends = [batch.end_offsets[ORDERS] for batch in read_checkpoint(str(folder)).committed]
+    assert ends == [10, 20, 30]
+
+
 def test_a_file_that_is_cut_between_two_sources_is_not_checked(folder):
     (folder / "sources/1").mkdir()
     (folder / "sources/1/0").write_text('\0v1\n{"refunds":{"0":0}}')

@@ -120,6 +120,15 @@ def test_a_file_that_changes_before_its_first_use_is_refused(spark, tmp_path, co
         logs.batches.count()
 
 
+def test_a_preallocated_segment_ends_where_it_did_at_the_call(spark, tmp_path):
+    orders, _ = write_three_logs(tmp_path)
+    content = orders.read_bytes()
+    orders.write_bytes(content + bytes(4096))
+    logs = kta.read_logs(tmp_path, spark=spark)
+    orders.write_bytes((content + batch(2)).ljust(len(content) + 4096, b"\0"))
+    assert list_offsets(logs) == [0, 0, 1]
+
+
 def test_an_archive_that_is_replaced_is_refused(spark, tmp_path):
     orders, _ = write_three_logs(tmp_path / "logs")
     archive = shutil.make_archive(tmp_path / "copy", "gztar", tmp_path / "logs")

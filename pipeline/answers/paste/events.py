@@ -83,12 +83,14 @@ class Paste:
         rows: The rows of tables of Kafka's tools.
         dump_lines: The lines of kafka-dump-log.sh.
         batches: The offsets in the progress reports of Spark jobs. The events no longer have them.
+        has_incomplete_report: Some offsets of such a report could not be read.
     """
 
     events: Sequence[LogEvent]
     rows: Sequence[Cells] = ()
     dump_lines: Sequence[str] = ()
     batches: Sequence[ReportedBatch] = ()
+    has_incomplete_report: bool = False
 
     @cached_property
     def lines(self) -> list[str]:
@@ -114,7 +116,7 @@ def list_words(text: str) -> list[str]:
 
 def read_paste(text: str) -> Paste:
     """Reads a log, a ticket or the output of a tool, in any of the forms of `docs/reference/answers.md`."""
-    text, batches = take_progress(text)
+    text, progress = take_progress(text)
     lines = list(_clean_lines(unpack_exports(split_lines(text))))
     rows = read_rows(line.text for line in lines)
     dump_lines = []
@@ -125,7 +127,7 @@ def read_paste(text: str) -> Paste:
         elif index not in rows:
             log_lines.append(line)
     events = map(_build_event, _group_lines(log_lines))
-    return Paste(_sort_events(events), list(rows.values()), dump_lines, batches)
+    return Paste(_sort_events(events), list(rows.values()), dump_lines, *progress)
 
 
 def _clean_lines(lines: Iterable[Line]) -> Iterator[Line]:

@@ -10,6 +10,13 @@ from pipeline.answers.logs.contents import Content, count_contents, describe_con
 from pipeline.answers.logs.partitions import MAX_PARTITIONS, find_stable_range, is_partly_read
 from pipeline.answers.paste.progress import ReportedBatch
 
+INCOMPLETE_REPORT = Fact(
+    Word.UNKNOWN,
+    "In the progress report, an offset is cut off or is no valid number, or a partition has a startOffset but no "
+    "endOffset. Paste the whole report, or declare the job's checkpoint.",
+    "incomplete_report",
+)
+
 
 def describe_batches(copy: CopyTables, batches: Sequence[ReportedBatch]) -> Iterator[Fact]:
     """Yields a fact for each batch in a copied partition."""

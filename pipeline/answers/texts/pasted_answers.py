@@ -20,7 +20,7 @@ from pipeline.answers.producers.failed_transactions import answer_failures
 from pipeline.answers.producers.id_history import trace_writer
 from pipeline.answers.texts.absent_names import answer_absent
 from pipeline.answers.texts.failures import find_failures
-from pipeline.answers.texts.job_progress import describe_batches
+from pipeline.answers.texts.job_progress import INCOMPLETE_REPORT, describe_batches
 from pipeline.answers.texts.mentions import Mentions, find_mentions, parse_place, parse_writer
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.answers.texts.refusals import (
@@ -58,6 +58,8 @@ def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[SubjectAnswe
         for subject in subjects[:MAX_QUESTIONS]
     }
     job = _answer_spark_job(copies[0], paste)
+    if paste.has_incomplete_report:
+        job.add([INCOMPLETE_REPORT])
     if not job and not any(answers.values()):
         return []
     _add_findings(copies[0], answers)
