@@ -14,6 +14,7 @@ from jobs import run as audit_job
 from jobs import sql as sql_job
 from kafka_transaction_audit.runs import Place, resolve_place
 from pipeline.model.errors import UsageError
+from pipeline.model.installation import qualify_module
 from pipeline.model.text import sanitise
 from pipeline.transforms.log_files import LogFiles
 from pipeline.transforms.logs import Logs
@@ -36,7 +37,7 @@ _SETTINGS = (
     "transaction_state_partitions",
 )
 """The settings that have an effect."""
-_OWN_MODULES = ("kafka_transaction_audit.", "pipeline.", "functools")
+_OWN_MODULES = ("kafka_transaction_audit.", qualify_module("pipeline."), "functools")
 
 
 def read_logs(

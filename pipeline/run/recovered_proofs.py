@@ -30,7 +30,14 @@ from schemas import gold, silver
 
 _FIRST_TRUSTED = (1, 2)
 """Later releases have corrected too many of the rules before this one."""
-_RULE_VERSIONS: dict[tuple[int, ...], int] = {(1, 3): 1, (1, 4): 2, (1, 5): 3, (1, 6): 4, (1, 7): 4}
+_RULE_VERSIONS: dict[tuple[int, ...], int] = {
+    (1, 3): 1,
+    (1, 4): 2,
+    (1, 5): 3,
+    (1, 6): 4,
+    (1, 7): 4,
+    (1, 8): 5,
+}
 """The `RULE_VERSION` of each earlier release that stored proofs."""
 _PLACE = ("topic", "partition", "producer_id", "first_offset")
 

@@ -74,8 +74,11 @@ def test_a_plot_over_offsets_has_whole_numbers_and_one_over_times_has_times():
 
 
 def test_tab_offers_only_public_names():
-    for module in (kta, kta.pictures, kta.transforms):
-        assert {name for name in dir(module) if not name.startswith("_")} == set(module.__all__)
+    """The package leaves out its classes, whose methods would fill `help(kta)`."""
+    classes = {name for name in kta.__all__ if isinstance(getattr(kta, name), type)}
+    for module, left_out in ((kta, classes), (kta.pictures, set()), (kta.transforms, set())):
+        offered = {name for name in dir(module) if not name.startswith("_")}
+        assert offered == set(module.__all__) - left_out
 
 
 def test_ids_beside_nulls_keep_all_digits():

@@ -121,8 +121,10 @@ def damaged_logs(spark, tmp_path):
     content = bytearray(segment.read_bytes())
     content[-10] ^= 0xFF
     segment.write_bytes(content)
-    with pytest.warns(UserWarning, match="unreadable"):
-        return kta.read_logs(tmp_path / "logs", spark=spark)
+    logs = kta.read_logs(tmp_path / "logs", spark=spark)
+    with pytest.warns(UserWarning, match="payments-0"):
+        assert logs.unreadable.count() == 1
+    return logs
 
 
 def test_a_picture_says_that_bytes_are_unreadable(damaged_logs):

@@ -101,8 +101,12 @@ def advise(
         return Advice(
             "The declaration allows this. Readers of the output must tolerate duplicates."
         )
+    notes = _list_notes(entry, label, has_history=has_history)
     if aborted and aborted.explains_all:
-        return Advice(*map(Step, [*aborted.list_steps(entry), _describe_write(entry, causes)]))
+        # A defect of the client can be the reason why the aborted records were not processed again.
+        return Advice(
+            *map(Step, [*aborted.list_steps(entry), _describe_write(entry, causes)]), *notes
+        )
 
     steps = list(_list_steps(entry, label, causes, has_new_checkpoint=has_new_checkpoint))
     if aborted:
@@ -113,9 +117,7 @@ def advise(
         steps.insert(1, _READ_ADDED_PARTITIONS)
     if _lacks_rows(entry, label) and has_merged_updates and not entry.upserts:
         steps.insert(0, DECLARE_UPSERTS)
-    return Advice(
-        warnings, *map(_make_step, steps), *_list_notes(entry, label, has_history=has_history)
-    )
+    return Advice(warnings, *map(_make_step, steps), *notes)
 
 
 def _make_step(text: str | Step) -> Step:

@@ -68,7 +68,8 @@ _REMOVE_BATCH = (
 REMOVE_BACKWARD_BATCH = Step(
     _REMOVE_BATCH.format(is_wrong="it has an offset below the one that the job had reached")
     + " If the job has gone back with failOnDataLoss=false, stop here, because a restart would repeat records. "
-    "Declare its checkpoint, audit again, and give that path to `show`, which prints a filter for those records."
+    "Declare its checkpoint, audit again, and give that path to the command show. It prints a filter for those "
+    "records."
 )
 REMOVE_PARTIAL_BATCH = Step(_REMOVE_BATCH.format(is_wrong="it lacks those partitions"))
 RESTART = Step(
