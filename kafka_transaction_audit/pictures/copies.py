@@ -23,6 +23,7 @@ class OneCopy(NamedTuple):
     group_records: DataFrame
     whole: Logs
     notes: list[str]
+    has_unreadable: bool
 
     @property
     def extent(self) -> Extent | None:
@@ -63,4 +64,5 @@ def keep_copy(logs: Logs, rows: DataFrame, name: str, copy: int | None) -> OneCo
         group_records=logs.group_records.where(is_chosen),
         whole=logs,
         notes=notes,
+        has_unreadable=unreadable_count > 0,
     )

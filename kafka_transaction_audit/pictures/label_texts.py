@@ -51,6 +51,7 @@ BY_CLASS = {
         "owner_not_copied",
     ): "open transaction: its coordinator's records are missing",
     ("hanging_transaction", "cannot_be_judged"): "open transaction: it may be hanging",
+    ("hanging_transaction", "marker_not_read"): "open transaction: its marker may be unreadable",
     ("duplicate_batch", "overlap"): "a part of this batch was written twice",
     ("zombie_write", "epoch_regressed"): "zombie write: a later epoch came before it",
     ("zombie_write", "stale_coordinator"): "a marker of a replaced coordinator",

@@ -106,10 +106,11 @@ def find_marks(logs: OneCopy, history: DataFrame) -> list[Mark]:
     faults = {}
     if not history.where("is_transactional AND NOT is_control AND marker_offset IS NULL").isEmpty():
         still_open = transforms.open_transactions(batches, states, logs.extent)
+        undecided = "marker_not_read" if logs.has_unreadable else "cannot_be_judged"
         faults[hanging_transaction.CODE] = still_open.where("status != 'running'").withColumns(
             {
                 "is_proven": F.col("status") == "hanging",
-                "kind": F.coalesce("kind", F.lit("cannot_be_judged")),
+                "kind": F.coalesce("kind", F.lit(undecided)),
             }
         )
     faults[zombie_write.CODE] = transforms.zombie_writes(batches, states, logs.extent)

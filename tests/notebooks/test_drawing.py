@@ -235,7 +235,10 @@ def test_a_finding_with_a_range_is_marked_even_if_only_its_partition_is_known(mo
 
 def test_each_label_belongs_to_a_class():
     classes = {(detector.code, entry.name) for detector in DETECTORS for entry in detector.classes}
-    assert BY_CLASS.keys() - classes == {("hanging_transaction", "cannot_be_judged")}
+    assert BY_CLASS.keys() - classes == {
+        ("hanging_transaction", "cannot_be_judged"),
+        ("hanging_transaction", "marker_not_read"),
+    }
 
 
 @pytest.mark.parametrize(

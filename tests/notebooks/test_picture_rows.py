@@ -109,7 +109,8 @@ def test_a_redacted_run_draws_each_problem_without_its_names(spark):
     assert len(run.problems) == 4
     for problem in run.problems.itertuples():
         figure = run.draw(problem.finding_id)
-        assert style.is_marked(figure, problem.finding_id)
+        (whole_id,) = (id_ for id_ in run.findings.finding_id if id_.startswith(problem.finding_id))
+        assert style.is_marked(figure, whole_id)
         assert "torn-id" not in figure.to_json()
 
 
