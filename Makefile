@@ -4,7 +4,7 @@
 # make test-full   the tests that CI leaves out, in the parts of tests/support/parts.py; PARTS="nights stores" chooses some
 # make fuzz        coverage-guided inputs of every decoder, RUNS each (Linux; installs atheris)
 # make reliability the larger counts of docs/reference/tested.md, on demand: hours on 2 cores
-# make notebooks   notebooks/*.ipynb from notebooks/*.py
+# make notebooks   the notebooks/*.ipynb that are missing, from notebooks/*.py
 # make docs        the pages of docs as a site in build/site
 # make lint        format, style, types, layers
 SHELL := bash
@@ -67,7 +67,6 @@ format: setup
 	$(PYTHON) -m ruff format .
 
 notebooks: setup
-	rm -f $(patsubst %.py,%.ipynb,$(wildcard notebooks/*.py))
 	$(PYTHON) -m jobs notebooks notebooks
 
 docs: setup

@@ -11,12 +11,8 @@ exclude_docs: |
   !/examples/four-faults/*.py
   !/examples/table-jobs/*.py
   __pycache__/
-# These pages are published, but are neither in the navigation nor in the search. reference/tables.md links to the two
-# appendices. The others only lead from an address of an earlier release to its present page.
+# These pages are published, but are neither in the navigation nor in the search. reference/tables.md links to them.
 not_in_nav: |
-  /concepts/clocks.md
-  /reference/counts.md
-  /reference/groups.md
   /reference/silver-tables.md
   /reference/bronze-tables.md
 theme:
@@ -55,7 +51,9 @@ nav:
       - guides/troubleshooting.md
   - Further checks:
       - guides/my-data.md
+      - guides/trace.md
       - guides/applications.md
+      - guides/producers.md
       - guides/declared-applications.md
       - guides/lake-tables.md
       - guides/connect.md
@@ -98,6 +96,7 @@ nav:
       - Checks of applications:
           - reference/pipelines.md
           - reference/pipeline-tables.md
+          - reference/producers.md
           - reference/streams.md
           - reference/application-checks.md
           - reference/record-rules.md

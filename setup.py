@@ -13,7 +13,6 @@ from setuptools.command.editable_wheel import editable_wheel
 
 PACKAGE = "kafka_transaction_audit"
 MOVED = ("jobs", "pipeline", "schemas")
-FINDER = f"_{PACKAGE}_names"
 EDITABLE_LINKS = Path(".editable")
 
 
@@ -52,8 +51,6 @@ class BuildBelowPackage(build_py):
             (built / name).rename(built / PACKAGE / name)
         for file in built.rglob("*.py"):
             rewrite_imports(file)
-        shutil.copy(built / PACKAGE / "module_aliases.py", built / f"{FINDER}.py")
-        (built / f"{PACKAGE}.pth").write_text(f"import {FINDER}; {FINDER}.add_short_names()\n")
 
 
 class LinkPackages(editable_wheel):

@@ -21,9 +21,9 @@ import pyarrow.compute as pc
 from benchmarks import fleet, peer, services
 from pipeline.model.installation import ROOT
 from pipeline.model.query import Span
-from pipeline.stages.applications import STAGE
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.run.stages.applications import STAGE
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import applications
 
 _CORES = 2
@@ -31,7 +31,7 @@ _MASTER = f"local[{_CORES}]"
 _RUN_ID = "benchmark"
 _WITHOUT_LEDGER = """
 import sys, types
-stage = sys.modules["pipeline.stages.applications"] = types.ModuleType("applications")
+stage = sys.modules["pipeline.run.stages.applications"] = types.ModuleType("applications")
 from schemas.applications import TABLES
 stage.write_ledger = lambda run, begin_stage: [run.write_rows([], table) for table in TABLES]
 from jobs.__main__ import start

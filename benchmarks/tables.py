@@ -24,9 +24,9 @@ from deltalake import write_deltalake
 from benchmarks import encode, plan
 from benchmarks.fleet import measure_audit
 from pipeline.model.installation import ROOT
+from pipeline.run.stages.delivery import STAGE
 from pipeline.spark import session
-from pipeline.stages.delivery import STAGE
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import delivery
 from tests.support import builders, log_layout
 from tests.support.spark_checkpoints import write_checkpoint

@@ -25,7 +25,7 @@ from pyspark.sql import DataFrame, SparkSession
 import kafka_transaction_audit as kta
 from benchmarks import applications, ordinary
 from kafka_transaction_audit import transforms
-from pipeline.inputs.metadata import META_PROPERTIES
+from pipeline.bronze.inputs.metadata import META_PROPERTIES
 from pipeline.model.installation import ROOT
 
 _FUNCTIONS: dict[str, Callable[[kta.Logs], DataFrame]] = {

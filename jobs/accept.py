@@ -7,12 +7,13 @@ from collections.abc import Iterator, Sequence
 
 from pydantic import ValidationError
 
+from jobs import publish
 from jobs import run as job
 from pipeline.gate.policy import find_extent
+from pipeline.gold.registry import pages
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_count, sanitise
-from pipeline.registry import pages
 from pipeline.report import screen
 from pipeline.report.acceptance import draft_entries, name_finding
 from pipeline.report.urgency import is_still_harmful
@@ -60,6 +61,7 @@ def run(config: Config, ids: Sequence[str], terms: Terms, file_name: str, wait_s
         config = config.model_copy(update={"suppressions": file.entries})
         result = rejudge.gate(config, sys.argv[1:])
     job.show_revisited(result, "text", config.run_id)
+    publish.warn_of_outdated_targets(config.output, result.run_id)
     return result.exit_code
 
 

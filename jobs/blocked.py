@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 
 from pipeline.answers.live.blocked import Blocked
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
-from pipeline.cluster.fetch.batches import explain_error
-from pipeline.cluster.messages import Unreachable
-from pipeline.cluster.topic_scope import TopicScope, add_scope_doubt, fit_scope
-from pipeline.cluster.visit.cluster import visit_cluster
-from pipeline.cluster.visit.hang_logs import HangLogs
-from pipeline.cluster.visit.pending_commits import PendingCommits, read_pending_commits
-from pipeline.coverage.fetches.topic_scope import list_unknown_positions
-from pipeline.ingest.redaction import redact_visit
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
+from pipeline.bronze.cluster.fetch.batches import explain_error
+from pipeline.bronze.cluster.messages import Unreachable
+from pipeline.bronze.cluster.topic_scope import TopicScope, add_scope_doubt, fit_scope
+from pipeline.bronze.cluster.visit.cluster import visit_cluster
+from pipeline.bronze.cluster.visit.hang_logs import HangLogs
+from pipeline.bronze.cluster.visit.pending_commits import PendingCommits, read_pending_commits
+from pipeline.bronze.coverage.fetches.topic_scope import list_unknown_positions
+from pipeline.bronze.ingest.redaction import redact_visit
 from pipeline.model.errors import UsageError
 from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import click
@@ -28,8 +28,12 @@ from jobs.options import (
     READING,
     SELECTION,
     SETTINGS,
+    STORED_OUTPUT,
+    TRACE,
     WAIT,
+    Decorator,
     Options,
+    make_inputs,
     refuse_empty,
 )
 from pipeline.model.errors import AuditError
@@ -161,9 +165,22 @@ def _name_settings(values: dict[str, Any]) -> dict[str, Any]:
     }
 
 
+def _take_options(options: Options) -> Decorator:
+    """Returns one decorator for a group of options. The help lists them in their order."""
+
+    def decorate(command: Callable[..., int]) -> Callable[..., int]:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return decorate
+
+
 def _add_job(name: str, options: Options) -> None:
     """Adds a command whose options override settings."""
 
+    @cli.command(name, epilog=SPARK_NOTE)
+    @_take_options(options + PAGE + COMMON)
     def command(
         conf: str | None, style: str, wait: float, with_details: bool, **values: Any
     ) -> int:
@@ -176,10 +193,6 @@ def _add_job(name: str, options: Options) -> None:
         config = job.load_config(overrides, conf)
         return job.revisit(name, config, style, wait, spark, with_details=with_details)
 
-    for option in reversed(options + PAGE + COMMON):
-        command = option(command)
-    cli.command(name, epilog=SPARK_NOTE)(command)
-
 
 for _name in attempts.STEPS:
     _add_job(_name, READING + CONNECTION + FETCHING + COPY + SELECTION + POLICY + (PUBLISH,))
@@ -187,6 +200,8 @@ _add_job("gate", SELECTION + POLICY)
 _add_job("report", SELECTION)
 
 
+@cli.command("accept")
+@_take_options(ACCEPT)
 def _accept(
     problems: tuple[str, ...],
     takes_all: bool,
@@ -205,17 +220,10 @@ def _accept(
     return accept.run(config, problems, terms, suppressions, wait)
 
 
-for _option in reversed(ACCEPT):
-    _option(_accept)
-cli.command("accept")(_accept)
-
-
 @cli.command("publish")
 @click.argument("target", required=False)
 @PUBLISH
-@click.option(
-    "--output", metavar="DIR", help="The output that holds the run.  [default: ./audit-output]"
-)
+@STORED_OUTPUT
 @click.option("--run-id", metavar="ID", help="The run to publish.  [default: the newest run]")
 @SETTINGS
 @WAIT
@@ -227,6 +235,8 @@ def _publish(target: str | None, conf: str | None, wait: float, **values: Any) -
     job.publish_stored(config, wait, click.get_current_context().obj)
 
 
+@cli.command("fetch")
+@_take_options(CONNECTION + FETCH_ALONE + FETCHING + JOB)
 def _fetch(conf: str | None, style: str, wait: float, **values: Any) -> int:
     config = job.load_config(_name_settings(values), conf)
 
@@ -235,11 +245,8 @@ def _fetch(conf: str | None, style: str, wait: float, **values: Any) -> int:
     return fetch.run(config, style, wait, conf)
 
 
-for _option in reversed(CONNECTION + FETCH_ALONE + FETCHING + JOB):
-    _option(_fetch)
-cli.command("fetch")(_fetch)
-
-
+@cli.command("blocked")
+@_take_options(BLOCKED)
 def _ask_blocked(conf: str | None, style: str, **values: Any) -> int:
     config = job.load_config(_name_settings(values), conf)
     if config.cluster.bootstrap_server is None:
@@ -250,11 +257,8 @@ def _ask_blocked(conf: str | None, style: str, **values: Any) -> int:
     return blocked.run(config, style)
 
 
-for _option in reversed(BLOCKED):
-    _option(_ask_blocked)
-cli.command("blocked")(_ask_blocked)
-
-
+@cli.command("mirror")
+@_take_options(MIRROR)
 def _compare_mirror(conf: str | None, style: str, wait: float, **values: Any) -> int:
     config = job.load_config(_name_settings(values), conf)
 
@@ -263,19 +267,8 @@ def _compare_mirror(conf: str | None, style: str, wait: float, **values: Any) ->
     return mirror.run(config, style, wait, click.get_current_context().obj)
 
 
-for _option in reversed(MIRROR):
-    _option(_compare_mirror)
-cli.command("mirror")(_compare_mirror)
-
-
 @cli.command("doctor")
-@click.option(
-    "--input",
-    "inputs",
-    multiple=True,
-    metavar="PATH",
-    help="A copy of logs to check. You can repeat this option.",
-)
+@make_inputs("A copy of logs to check. You can repeat this option.")
 @click.option(
     "--output", metavar="DIR", help="The output folder to check.  [default: ./audit-output]"
 )
@@ -335,6 +328,28 @@ def _show(what: tuple[str, ...], file: str | None, output: str, run_id: str | No
 
         return mirror.show(question, output, run_id)
     return show.run(question, output, show.find_run(output, run_id) if run_id else None)
+
+
+@cli.command("trace", epilog=SPARK_NOTE)
+@_take_options(TRACE)
+def _trace(
+    parts: tuple[str, ...],
+    finding_id: str | None,
+    by: str | None,
+    run_id: str | None,
+    conf: str | None,
+    **values: Any,
+) -> int:
+    if bool(parts) == bool(finding_id):
+        raise click.UsageError("trace needs either the id of an event or --finding FINDING_ID")
+    config = job.load_config(_name_settings(values), conf)
+
+    from jobs import trace  # It imports Spark, which --help should not wait for.
+
+    spark = click.get_current_context().obj
+    return trace.run(
+        config, parts, finding_id=finding_id, by=by, run_id=run_id, spark_options=spark
+    )
 
 
 @cli.command("sql")

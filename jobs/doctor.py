@@ -152,7 +152,7 @@ def _check_lock(output: str) -> str:
 
 
 def _check_copy(path: str) -> int:
-    from pipeline.coverage.completeness import UnknownCompleteness, find_gaps
+    from pipeline.bronze.coverage.completeness import UnknownCompleteness, find_gaps
 
     gaps = find_gaps(path)
     shown = sanitise(redact(path))

@@ -17,12 +17,12 @@ from pipeline.answers.errors.unknown_errors import advise_record_check
 from pipeline.answers.paste.events import Paste, read_paste
 from pipeline.answers.texts.mentions import find_mentions
 from pipeline.answers.texts.pasted import describe_pasted
+from pipeline.gold.registry.pages import CLASSES, PAGES
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import format_certainty
 from pipeline.model.installation import LAUNCHER
 from pipeline.model.manual import find_page, list_pages
 from pipeline.model.text import sanitise, suggest_nearest
-from pipeline.registry.pages import CLASSES, PAGES
 from pipeline.replay.known_defects import read_defects
 
 WIDTH = 80
@@ -87,15 +87,19 @@ def run(name: str | None) -> int:
 
 
 def _print_manual_page(address: str) -> None:
-    """Prints the Markdown as it is, so that its commands can be copied."""
+    """Prints a page, or the file of an example as it is."""
+    # It imports Rich, which the other answers need not wait for.
+    from pipeline.report.manual_page import render_manual_page
+
     page = find_page(address)
     if page is None:
         hint = suggest_nearest(address, [f"docs/{name}" for name in list_pages()])
         raise UsageError(
             f"the manual has no page '{sanitise(address)}'{hint}. Run explain docs/index.md to see its contents"
         )
-    print(page.read_text(encoding="utf-8"))
-    print(f"This page is the file {sanitise(str(page))}")
+    text = page.read_text(encoding="utf-8")
+    print(render_manual_page(text, WIDTH) if page.suffix == ".md" else text)
+    print(f"\nThis page is the file {sanitise(str(page))}")
 
 
 def _explain_own_name(name: str, word: str, label: str) -> bool:

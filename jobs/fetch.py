@@ -6,11 +6,15 @@ import json
 
 from jobs import lock
 from jobs.progress import show_progress
-from pipeline.cluster.fetch.cluster import FetchProgress, FetchResult, fetch_cluster
-from pipeline.cluster.fetch.folder import CopyFolder
-from pipeline.cluster.topic_scope import fit_scope
-from pipeline.coverage.fetches.fetched_copies import describe_fetch, list_failures, list_limits
-from pipeline.coverage.fetches.topic_scope import list_unknown_positions
+from pipeline.bronze.cluster.fetch.cluster import FetchProgress, FetchResult, fetch_cluster
+from pipeline.bronze.cluster.fetch.folder import CopyFolder
+from pipeline.bronze.cluster.topic_scope import fit_scope
+from pipeline.bronze.coverage.fetches.fetched_copies import (
+    describe_fetch,
+    list_failures,
+    list_limits,
+)
+from pipeline.bronze.coverage.fetches.topic_scope import list_unknown_positions
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher

@@ -62,7 +62,7 @@ PROGRAM_HELP = Help(
 
 COMMAND_GROUPS = {
     "Check a cluster": ("audit", "blocked", "mirror"),
-    "Understand the results": ("show", "explain", "report", "sql", "notebooks"),
+    "Understand the results": ("show", "trace", "explain", "report", "sql", "notebooks"),
     "Prepare and automate audits": (
         "doctor",
         "set-up",
@@ -211,6 +211,24 @@ COMMANDS = {
         "overwrites a newer one. Without TARGET, the command uses the setting publish. It exits with 0 even if "
         "the verdict is FAILED.",
         {"Publish the newest run to a folder": "publish ./lakehouse"},
+    ),
+    "trace": Help(
+        "Follow the id of an event, or list the ids of a finding.",
+        "Use this command if you have the id of an event, such as an order, and no offset. It follows ID through the "
+        "producers and pipelines that an audit had in its setting applications, and begins with the place where the "
+        "event was lost or repeated. For an id with several parts, give one value for each. The output of an audit "
+        "holds no ids, so the command reads the declared topics, tables and files again in full, and stores nothing. "
+        "Give --conf if a declaration has a query, or if the records need a schema.",
+        {
+            "Follow an order": "trace ORD-1042",
+            "Save the ids of a finding, one in each line": "trace --finding 987ab793681c > ids.txt",
+        },
+        {
+            0: "The command has an answer, even a bad one.",
+            2: _WRONG_USAGE,
+            3: "A warning says that the list of --finding may lack ids, or hold ids that are not lost or repeated.",
+            4: _NOT_FINISHED,
+        },
     ),
     "sql": Help(
         "Query the tables of an audit with SQL.",

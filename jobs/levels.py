@@ -48,6 +48,7 @@ SPARK_COMMANDS = (
     "mirror",
     "publish",
     "sql",
+    "trace",
     "notebooks",
     "set-up",
 )

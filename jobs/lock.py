@@ -16,9 +16,11 @@ from pathlib import Path
 
 from filelock import FileLock, Timeout
 
+from jobs.messages import print_message
 from jobs.progress import show_progress
-from pipeline.model.errors import OutputLocked
+from pipeline.model.errors import ForeignData, OutputLocked
 from pipeline.model.text import sanitise
+from pipeline.spark import yarn
 from pipeline.storage import store
 
 LOCK_NAME = ".lock"
@@ -35,6 +37,14 @@ def hold(output: str, wait_s: float = 0.0) -> Iterator[None]:
         OutputLocked: another run holds it, or the folder cannot be made.
         StorageError: the object store cannot be written.
     """
+    allowed_s = yarn.limit_wait(wait_s)
+    if allowed_s < wait_s and is_held(output):
+        print_message(
+            "warning",
+            f"this run waits only {allowed_s:.0f} seconds for the lock, because YARN ends a driver that does "
+            f"not start Spark in time. To wait longer, raise {yarn.WAIT_TIME} to more than --wait.",
+        )
+    wait_s = allowed_s
     if store.is_remote(output):
         from pipeline.storage import lease
 
@@ -49,6 +59,9 @@ def hold(output: str, wait_s: float = 0.0) -> Iterator[None]:
     with ExitStack() as stack:
         try:
             root.mkdir(parents=True, exist_ok=True)
+            if was_used(output) and (root / LOCK_NAME).lstat().st_size:
+                # Ours is always empty, and some releases of `filelock` would empty the user's.
+                raise ForeignData(str(root / LOCK_NAME))
             with _show_wait(output, wait_s):
                 stack.enter_context(FileLock(root / LOCK_NAME, timeout=max(wait_s, 0.0)))
             stack.callback((root / HOLDER_NAME).unlink, missing_ok=True)

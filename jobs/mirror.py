@@ -19,8 +19,8 @@ from pipeline.report.screen import make_console
 from pipeline.settings.config import Config
 from pipeline.spark import web_ui
 from pipeline.storage import mirror_output, unfinished
-from pipeline.tables import stored
-from pipeline.tables.job_names import name_jobs, name_stage
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.job_names import name_jobs, name_stage
 from schemas.mirror import WRITTEN_TABLES
 
 if TYPE_CHECKING:
@@ -45,6 +45,7 @@ def execute(
     """Compares the sides under the output's lock. `spark` is a session, or options for spark-submit."""
     # `show` needs neither Spark nor Kafka's client.
     from pipeline.mirror.clusters.opening import open_sides
+    from pipeline.run.foreign_data import refuse_foreign_data
     from pipeline.run.start import check_same_cluster
 
     _check_settings(config)
@@ -54,8 +55,10 @@ def execute(
     is_default = "output" not in config.model_fields_set
     output = mirror_output.choose_root(config.output, is_default=is_default)
     config = config.model_copy(update={"output": output})
+    audit_job.check_first_use(output)
     with lock.hold(output, wait_s), show_progress() as begin_stage:
         unfinished.mark_attempt(output)
+        refuse_foreign_data(output)
         begin_stage("opening the source and the target")
         opened = open_sides(config)
         check_same_cluster(stored.read_completed_runs(output), opened.source.cluster_id)
@@ -89,7 +92,7 @@ def _compare(
     *,
     with_ui: bool,
 ) -> StoredMirrorRun:
-    from pipeline.ingest.shares import count_cores
+    from pipeline.bronze.ingest.shares import count_cores
     from pipeline.mirror.audit import audit_mirror
     from pipeline.spark import executors, session
 

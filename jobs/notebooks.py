@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import sys
 from importlib.util import find_spec
@@ -22,7 +23,7 @@ def run(folder: str) -> int:
         target = Path(folder, f"{source.stem}.ipynb")
         try:
             target.parent.mkdir(parents=True, exist_ok=True)
-            if is_new := not target.exists():
+            if is_new := not os.path.lexists(target):
                 target.write_text(_convert(source.read_text(encoding="utf-8")), encoding="utf-8")
         except OSError as error:
             raise UsageError(f"{target} cannot be written: {error.strerror}") from None

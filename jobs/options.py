@@ -9,6 +9,7 @@ import click
 
 from pipeline.settings.values import parse_time
 
+Decorator = Callable[[Callable[..., int]], Callable[..., int]]
 Options = tuple[Callable[[Any], Any], ...]
 
 
@@ -57,6 +58,16 @@ def _make_filter(flag: str, setting: str, description: str, **attributes: Any) -
     )
 
 
+def _make_switch(flag: str, setting: str, description: str) -> Any:
+    """Returns a flag that leaves its setting as it is unless it is given."""
+    return click.option(flag, setting, is_flag=True, default=None, help=description)
+
+
+def make_inputs(description: str) -> Decorator:
+    """Returns the option `--input`."""
+    return click.option("--input", "inputs", multiple=True, metavar="PATH", help=description)
+
+
 _KEEP_RUNS = click.option(
     "--keep-runs",
     type=int,
@@ -73,13 +84,9 @@ _SCOPE = click.option(
 )
 
 READING: Options = (
-    click.option(
-        "--input",
-        "inputs",
-        multiple=True,
-        metavar="PATH",
-        help="The logs to audit: a copy of a broker's log directory, a partition, a single file, an archive or an "
-        "s3:// address. You can repeat this option.",
+    make_inputs(
+        "The logs to audit: a copy of a broker's log directory, a partition, a single file, an archive or an "
+        "s3:// address. You can repeat this option."
     ),
     click.option(
         "--state-dir",
@@ -107,17 +114,15 @@ READING: Options = (
         help="The Kafka version of the brokers. The audit then does not suggest bugs that this version has fixed "
         "as possible causes, and the reports list those that it may still have.",
     ),
-    click.option(
+    _make_switch(
         "--incremental",
-        is_flag=True,
-        default=None,
-        help="Continue where the previous run in this output ended. Only what is new is read, checked and stored.",
+        "incremental",
+        "Continue where the previous run in this output ended. Only what is new is read, checked and stored.",
     ),
-    click.option(
+    _make_switch(
         "--read-all",
-        is_flag=True,
-        default=None,
-        help="With --incremental, read all segments again. Other audits always read every byte of their copy. "
+        "read_all",
+        "With --incremental, read all segments again. Other audits always read every byte of their copy. "
         "With --bootstrap-server, also fetch the user partitions that have transactions again.",
     ),
     click.option(
@@ -161,22 +166,18 @@ _RATE = click.option(
 
 FETCHING: Options = (
     _RATE,
-    *(
-        click.option(
-            f"--{name}",
-            f"cluster__{name.replace('-', '_')}",
-            is_flag=True,
-            default=None,
-            help=words,
-        )
-        for name, words in (
-            ("payloads", "Also store the keys, values and headers of the records."),
-            ("tiered-storage", "Also fetch the records that are only in tiered storage."),
-            (
-                "all-replicas",
-                "Also fetch from in-sync followers, so that the audit can compare the replicas.",
-            ),
-        )
+    _make_switch(
+        "--payloads", "cluster__payloads", "Also store the keys, values and headers of the records."
+    ),
+    _make_switch(
+        "--tiered-storage",
+        "cluster__tiered_storage",
+        "Also fetch the records that are only in tiered storage.",
+    ),
+    _make_switch(
+        "--all-replicas",
+        "cluster__all_replicas",
+        "Also fetch from in-sync followers, so that the audit can compare the replicas.",
     ),
 )
 
@@ -274,12 +275,10 @@ _THRESHOLDS: Options = (
 
 POLICY: Options = (
     *_THRESHOLDS,
-    click.option(
+    _make_switch(
         "--data-docs",
         "gate__data_docs",
-        is_flag=True,
-        default=None,
-        help="Also write the results of the checks as Data Docs, the HTML pages of Great Expectations.",
+        "Also write the results of the checks as Data Docs, the HTML pages of Great Expectations.",
     ),
 )
 
@@ -306,6 +305,9 @@ PUBLISH = click.option(
     "Spark's catalog, or a folder if it contains a /.",
 )
 
+STORED_OUTPUT = click.option(
+    "--output", metavar="DIR", help="The output that holds the run.  [default: ./audit-output]"
+)
 _NOW = click.option("--now", "now_ms", type=Time(), help="Use this time as the current time.")
 
 RUN: Options = (
@@ -374,9 +376,7 @@ ACCEPT: Options = (
         metavar="FILE",
         help="The file of suppressions that your audits use. It is created if it is missing.",
     ),
-    click.option(
-        "--output", metavar="DIR", help="The output that holds the run.  [default: ./audit-output]"
-    ),
+    STORED_OUTPUT,
     click.option(
         "--run-id", metavar="ID", help="The run that has the problems.  [default: the newest run]"
     ),
@@ -393,21 +393,15 @@ BLOCKED: Options = (
         "topics",
         "Check only the topics that match these patterns. Separate patterns with commas.",
     ),
-    click.option(
+    _make_switch(
         "--read-markers",
         "cluster__read_markers",
-        is_flag=True,
-        default=None,
-        help="Also fetch the batches around each hanging transaction, to prove whether its records were "
+        "Also fetch the batches around each hanging transaction, to prove whether its records were "
         "committed. The payloads cross the network, but they are not decoded or stored.",
     ),
     *_SETTINGS_AND_FORMAT,
     _NOW,
 )
-
-
-def _make_switch(flag: str, setting: str, description: str) -> Any:
-    return click.option(flag, setting, is_flag=True, default=None, help=description)
 
 
 TARGET: Options = (
@@ -464,13 +458,7 @@ TARGET: Options = (
 
 MIRROR: Options = (
     *CONNECTION,
-    click.option(
-        "--input",
-        "inputs",
-        multiple=True,
-        metavar="PATH",
-        help="A copy of the source with payloads, instead of a running cluster.",
-    ),
+    make_inputs("A copy of the source with payloads, instead of a running cluster."),
     *TARGET,
     _make_filter(
         "--topics",
@@ -511,4 +499,28 @@ MIRROR: Options = (
     _KEEP_RUNS,
     _NOW,
     *JOB,
+)
+
+TRACE: Options = (
+    click.argument("parts", nargs=-1, metavar="[ID]..."),
+    click.option(
+        "--finding",
+        "finding_id",
+        metavar="FINDING_ID",
+        help="Print the ids of this finding's records, instead of following one id.",
+    ),
+    click.option(
+        "--by",
+        metavar="PART",
+        help="Where the id is in a topic for which no declaration says so, such as value.order_id.  [default: key]",
+    ),
+    STORED_OUTPUT,
+    click.option(
+        "--run-id", metavar="ID", help="The run to answer from.  [default: the newest run]"
+    ),
+    make_inputs(
+        "A copy of the logs with payloads.  [default: the copy or the cluster that was audited]"
+    ),
+    *CONNECTION,
+    SETTINGS,
 )

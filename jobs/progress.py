@@ -95,9 +95,13 @@ class _Display(ABC):
     def _close(self) -> None:
         self._stage = ""
 
-    @abstractmethod
     def _tick(self) -> None:
-        """Shows how far the stage is, if that is due."""
+        """Shows how far the stage is."""
+        done, tasks = self._count_work()
+        with self._lock:
+            if self._stage:
+                elapsed = time.monotonic() - self._begun
+                self._draw(format_progress(done, tasks, elapsed, self._size))
 
     @abstractmethod
     def _draw(self, more: str) -> None:
@@ -139,13 +143,6 @@ class _Screen(_Display):
             self._stream.write("\n")
         super()._close()
 
-    def _tick(self) -> None:
-        done, tasks = self._count_work()
-        with self._lock:
-            if self._stage:
-                elapsed = time.monotonic() - self._begun
-                self._draw(format_progress(done, tasks, elapsed, self._size))
-
     def _draw(self, more: str) -> None:
         width = shutil.get_terminal_size().columns - 1
         stage = f"{self._begun - self._started:6.1f} s  {self._stage}"
@@ -166,13 +163,6 @@ class _Cell(_Display):
     def end(self) -> None:
         super().end()
         self._line.update({"text/plain": ""}, raw=True)
-
-    def _tick(self) -> None:
-        done, tasks = self._count_work()
-        with self._lock:
-            if self._stage:
-                elapsed = time.monotonic() - self._begun
-                self._draw(format_progress(done, tasks, elapsed, self._size))
 
     def _draw(self, more: str) -> None:
         self._line.update({"text/plain": f"{self._stage}  {more}"}, raw=True)

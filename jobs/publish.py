@@ -17,7 +17,7 @@ from pipeline.model.installation import get_launcher
 from pipeline.spark import tuning
 from pipeline.spark_compat import choose_delta_jar, read_release
 from pipeline.storage import mirror_output
-from pipeline.tables.job_names import name_jobs
+from pipeline.storage.tables.job_names import name_jobs
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -95,8 +95,8 @@ def publish_run(
     log: failures.CommandLog,
 ) -> None:
     """Publishes a run, or raises `NotPublished`. The caller holds the output's lock, and has checked the session."""
-    from pipeline.publishing import merge, rows
-    from pipeline.spark import session
+    from pipeline.publishing import merge, receipts, rows
+    from pipeline.spark import executors, session
 
     options = spark if isinstance(spark, Sequence) else ()
     running = session.build(options=options) if isinstance(spark, Sequence) else spark
@@ -108,7 +108,9 @@ def publish_run(
             name_jobs(with_delta, STAGE),
         ):
             begin_stage(STAGE)
-            newer_id = merge.publish(with_delta, target, rows.read_publication(output, run_id))
+            publication = rows.read_publication(output, run_id)
+            with executors.ensure_target_access(with_delta, target):
+                newer_id = merge.publish(with_delta, target, publication)
     except Exception as error:
         is_explained = isinstance(error, AuditError)
         cause = str(error) if is_explained else log.describe(error)
@@ -123,10 +125,24 @@ def publish_run(
             f"To try again,{reminder} run: {get_launcher()} {shlex.join(shown_words)}"
         ) from error
     if newer_id is None:
+        receipts.write_receipt(output, run_id, target)
         print_message("note", f"published run {run_id} to {redact(target)}")
     else:
         print_message(
             "warning",
             f"{redact(target)} already has the newer run {newer_id} of this cluster, so run {run_id} "
             "has changed no finding there",
+        )
+
+
+def warn_of_outdated_targets(output: str, run_id: str) -> None:
+    """Call it after a run was judged again. Publishing needs Spark and its options, so it is left to the user."""
+    from pipeline.publishing import receipts
+
+    for target in receipts.list_outdated_targets(output, run_id):
+        words = ["publish", target, "--output", output, "--run-id", run_id]
+        print_message(
+            "warning",
+            "the published tables are out of date: they have the earlier verdict and statuses of this run. "
+            f"To update them, run: {get_launcher()} {shlex.join(redact_arguments(words))}",
         )

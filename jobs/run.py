@@ -25,7 +25,7 @@ from pipeline.model.installation import CONF, qualify_module
 from pipeline.model.summary import describe_loss
 from pipeline.settings.config import Config, load
 from pipeline.spark import java, options, tuning, web_ui
-from pipeline.storage import mirror_output, store, unfinished
+from pipeline.storage import mirror_output, ownership, store, unfinished
 from pipeline.storage.latest_run import read_latest_summary
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ CLOCKS_DIFFER_MS = 60_000
 
 def load_config(overrides: dict[str, Any], conf: str | None, *, are_options: bool = True) -> Config:
     """Loads a file of settings, or the bundled one, and applies the overrides of the command line or of a call."""
-    from pipeline.registry import pages
+    from pipeline.gold.registry import pages
 
     path = os.path.expanduser(conf) if conf else str(DEFAULTS)
     try:
@@ -171,7 +171,7 @@ def execute(
 
 def _check_settings(config: Config, spark: Sequence[str]) -> None:
     # They import Arrow, which --help should not wait for.
-    from pipeline.inputs import input_check, state_dirs
+    from pipeline.bronze.inputs import input_check, state_dirs
 
     check_spark(spark)
     for path in config.inputs:
@@ -181,6 +181,7 @@ def _check_settings(config: Config, spark: Sequence[str]) -> None:
         state_dirs.find_applications(path)
     check_output(config)
     mirror_output.refuse(config.output)
+    check_first_use(config.output)
     _check_copy_time(config)
     _check_cluster(config)
 
@@ -206,6 +207,8 @@ def revisit(
             else rejudge.report(config, spark)
         )
     show_revisited(result, style, config.run_id, with_details=with_details)
+    if job == "gate":
+        publish.warn_of_outdated_targets(config.output, result.run_id)
     return result.exit_code if job == "gate" else 0
 
 
@@ -293,7 +296,7 @@ def check_spark(spark: Sequence[str]) -> None:
 def _check_cluster(config: Config) -> None:
     """Finds a wrong address or login before Spark starts."""
     if config.cluster.bootstrap_server is not None:
-        from pipeline.cluster.fetch import audit_input as fetch_input
+        from pipeline.bronze.cluster.fetch import audit_input as fetch_input
 
         fetch_input.check_cluster(config)
     elif not config.inputs and config.cluster.model_dump(exclude_defaults=True):
@@ -336,6 +339,15 @@ def check_output(config: Config) -> None:
             )
     if os.path.exists(output) and not os.path.isdir(output):
         raise UsageError(f"--output {config.output} is a file. Choose a folder.")
+
+
+def check_first_use(output: str) -> None:
+    """Refuses a folder with foreign data before the lock writes into it. Each run checks that again under the lock."""
+    if store.exists(output) and not ownership.has_traces(output):
+        # This imports `deltalake`, which an audit otherwise does while Spark starts.
+        from pipeline.run.foreign_data import refuse_foreign_data
+
+        refuse_foreign_data(output)
 
 
 def _resolve_address(address: str) -> str:
@@ -438,6 +450,11 @@ def _with_spark(
     target = _get_target(config)
     tables = [
         table.location.target or "" for entry in config.applications for table in entry.tables
+    ]
+    tables += [
+        entry.sent.location.target or ""
+        for entry in config.applications
+        if entry.sent and not entry.sent.file
     ]
     # The Python API keeps the session for later audits, so only `tune_session` fits it to a small input.
     session_bytes = max(_estimate_new_bytes(config, input_bytes), tuning.PLANNED_ONCE_BYTES)

@@ -54,7 +54,9 @@ def configure(config: Config) -> Config:
 
 
 def _holds_other_cluster(root: str, cluster_id: str) -> bool:
-    from pipeline.tables import stored  # It imports Arrow, which --help should not wait for.
+    from pipeline.storage.tables import (
+        stored,  # It imports Arrow, which --help should not wait for.
+    )
 
     return any(row["cluster_id"] != cluster_id for row in stored.read_completed_runs(root))
 

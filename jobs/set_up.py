@@ -167,9 +167,11 @@ def _set_up(level: Level) -> None:
     else:
         _say(f"installing Spark and all Python packages in {VENV}")
         _say("this happens once, and takes a few minutes")
+    log = VENV.with_name(".venv.log")
+    if not is_working and not STAMP.exists():
+        _check_can_clear(log)
     if not installed:
         STAMP.unlink(missing_ok=True)
-    log = VENV.with_name(".venv.log")
     log.write_bytes(b"")
     if not is_working:
         _run("python", [sys.executable, "-m", "venv", "--clear", "--without-pip", str(VENV)], log)
@@ -184,6 +186,15 @@ def _set_up(level: Level) -> None:
     written.write_text(_format_stamp(_compute_checksum(), installed | levels.find_included(level)))
     written.replace(STAMP)
     _say("ready")
+
+
+def _check_can_clear(log: Path) -> None:
+    """Each set-up writes its log before it makes the environment. Without that log, the folder is the user's."""
+    if VENV.is_dir() and any(VENV.iterdir()) and not log.exists():
+        raise UnsupportedEnvironment(
+            f"{VENV} has no working Python 3.11 to 3.14, and nothing shows that the set-up made it. "
+            "Move or remove that folder, and run the command again"
+        )
 
 
 def _install_packages(level: Level, log: Path) -> None:

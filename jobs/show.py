@@ -28,13 +28,14 @@ from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.credentials import redact
 from pipeline.model.earlier_formats import may_have_selection
 from pipeline.model.errors import AuditError, LostTable, UsageError
+from pipeline.model.escaping import quote_words
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import PartialSummary, Summary, parse_summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import finding_text, rule_text, run_text, screen
 from pipeline.report.acceptance import list_whole_problems
-from pipeline.report.advice import format_question
+from pipeline.report.advice import format_question, format_run_options, is_for_python
 from pipeline.report.applications.declaration import print_declaration
 from pipeline.report.applications.read import (
     list_checkpoints,
@@ -52,8 +53,8 @@ from pipeline.report.words import join_some
 from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary, select_judged
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, threads, unfinished
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.stored import read_completed_runs
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.stored import read_completed_runs
 from schemas import bronze, gold
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import OFFSETS_TOPIC
@@ -236,8 +237,10 @@ def _show_subject(
             return 3
         # It may be a group that has committed no offsets.
         newest.tables.require(bronze.GROUP_METADATA)
+        trace = _format_trace(redact(question), newest)
         return _show_text_alone(
-            paste, _explain_no_match(question, paste, summary, copies, findings)
+            paste,
+            _explain_no_match(question, paste, summary, copies, findings, trace_command=trace),
         )
     if copies and copies[0].has_earlier_nights:
         text = "This answer covers this run and the earlier nights that are kept."
@@ -476,6 +479,8 @@ def _explain_no_match(
     summary: PartialSummary,
     copies: Sequence[CopyTables],
     findings: list[Finding],
+    *,
+    trace_command: str,
 ) -> str:
     mentions = find_mentions(paste)
     is_name = "\n" not in question and len(question) < 300 and not mentions.rows
@@ -487,6 +492,10 @@ def _explain_no_match(
         message += suggest(question, names | questions.list_similar_names(copies, question))
         if symptom := find_symptom(question):
             message += f". If that is a symptom, run {get_launcher()} explain {symptom.name}"
+        elif not mentions.list_subjects() and "redaction" not in summary:
+            message += (
+                f". If it is the id of an event, such as an order, follow it with `{trace_command}`"
+            )
     for sentence in _describe_search(question, summary, copies):
         message += f". {sentence}"
     if parse_place(question) and not mentions.places:
@@ -496,6 +505,14 @@ def _explain_no_match(
         f"at least {MIN_ID_LENGTH} characters of a finding's id. `show` alone lists the findings."
     )
     return f"{message}. {advice}"
+
+
+def _format_trace(event_id: str, stored: StoredRun) -> str:
+    if is_for_python():
+        return f"run.trace({json.dumps(event_id)})"
+    options = format_run_options(stored.root, stored.named_id)
+    end_of_options = "-- " if event_id.startswith("-") else ""
+    return f"{get_launcher()} trace {options} {end_of_options}{quote_words(event_id)}"
 
 
 def _describe_search(

@@ -24,8 +24,8 @@ from pipeline.report.screen import make_console
 from pipeline.spark.tuning import override_settings
 from pipeline.spark_compat import PARAMETER_SETTINGS, silence_query_log
 from pipeline.storage import mirror_output, unfinished
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import TABLES
 
 if TYPE_CHECKING:

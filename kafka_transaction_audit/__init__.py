@@ -24,9 +24,7 @@ from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import IS_WHEEL, SAMPLES, qualify_module
 from pipeline.model.version import VERSION
 
-if IS_WHEEL:
-    module_aliases.add_short_names()
-else:
+if not IS_WHEEL:
     module_aliases.add_long_names()
 
 # In a wheel, every command and Python worker imports this package. So large modules wait until they are used.

@@ -9,6 +9,7 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
 from pipeline.model.errors import UsageError
+from pipeline.settings.applications import name_stored_application
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -50,9 +51,13 @@ def name_frames(
 
     with views:
         for number, entry in enumerate(entries):
-            if isinstance(entry, Mapping) and "outputs" in entry:
-                owner = str(entry.get("group") or entry.get("checkpoint"))
-                entries[number] = {**entry, "outputs": replace_frames(entry["outputs"], owner)}
+            if isinstance(entry, Mapping):
+                owner = name_stored_application(entry)
+                sides = (side for side in ("outputs", "sent") if side in entry)
+                entries[number] = {
+                    **entry,
+                    **{side: replace_frames(entry[side], owner) for side in sides},
+                }
         if frame_counts:
             named["applications"] = entries
         yield named, spark

@@ -26,13 +26,13 @@ class RunSession:
         self._own: SparkSession | None = None
         self._with_views: SparkSession | None = None
 
-    def start(self) -> SparkSession:
+    def start(self, *, with_delta: bool = False) -> SparkSession:
         """Returns the session, perhaps without views. If the package has started Spark, no other run has the same."""
         from pipeline.spark import session
 
         if self._given:
             return self._given
-        running = session.find_running() or _start_spark()
+        running = session.find_running() or _start_spark(with_delta=with_delta)
         if not session.is_own(running):
             return running
         if self._own is None or self._own.sparkContext is not running.sparkContext:
@@ -66,9 +66,9 @@ class RunSession:
         return spark
 
 
-def _start_spark() -> SparkSession:
+def _start_spark(*, with_delta: bool) -> SparkSession:
     if not is_in_notebook():
-        return sql_job.start_spark()
+        return sql_job.start_spark(with_delta=with_delta)
     with show_progress() as begin_stage:
         begin_stage("starting Spark")
-        return sql_job.start_spark()
+        return sql_job.start_spark(with_delta=with_delta)

@@ -5,16 +5,15 @@ from __future__ import annotations
 import atexit
 import io
 import os
-import re
 import shutil
 import tempfile
 import warnings
-from collections.abc import Iterable, Mapping
-from contextlib import redirect_stdout
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, redirect_stdout
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
 import pyarrow as pa
@@ -38,16 +37,14 @@ from kafka_transaction_audit.results import (
 )
 from kafka_transaction_audit.run_session import RunSession
 from kafka_transaction_audit.subjects import Subjects, choose_subjects
+from pipeline.bronze.inputs.remote import is_remote
 from pipeline.gold.affected_ranges import load_ranges
-from pipeline.inputs.input_check import is_relative, resolve_local_path
-from pipeline.inputs.remote import is_remote
 from pipeline.model.address import parse_address
-from pipeline.model.affected_range import RangeKind
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
-from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.verdict import AuditScope, Verdict
+from pipeline.repair.stored_run import AuditedSource, find_source, keep_readable
 from pipeline.report import screen, terminal
 from pipeline.report.advice import suggest_python_calls
 from pipeline.report.applications.read import Applications, read_applications
@@ -55,19 +52,17 @@ from pipeline.report.assertion_text import describe_rules
 from pipeline.report.examples import sort_findings
 from pipeline.report.page import has_passed_with_remarks
 from pipeline.report.problems import build_rows, find_problems
-from pipeline.report.range_text import format_range
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.urgency import list_open_transactions
-from pipeline.report.words import join_some
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster
 from pipeline.settings.values import parse_target
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage import store
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.small_tables import read_small_table
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.small_tables import read_small_table
 from schemas import DOCUMENTED, gold
 from schemas.bronze import SEGMENT
 from schemas.delivery import DELIVERY
@@ -83,8 +78,13 @@ Place = str | os.PathLike[str]
 RunT = TypeVar("RunT", bound="Run")
 MAX_ROWS = 1_000_000
 _MAX_TRIED_PROBLEMS = 10
-_ADDRESSES = re.compile(r"(\w+://)?[^/]+:\d+(,.*)?")
-_HOLDS_CANDIDATES = "holds candidates, most of which may not be affected"
+
+
+class DeclaredBy(NamedTuple):
+    """The arguments of an audit that can hold a query or a DataFrame, which no output stores."""
+
+    conf: Place | None = None
+    settings: Mapping[str, object] | None = None
 
 
 class Run(AuditedLogs):
@@ -102,12 +102,14 @@ class Run(AuditedLogs):
         spark: SparkSession | None = None,
         *,
         cluster: Cluster | None = None,
+        declared_by: DeclaredBy | None = None,
     ) -> None:
         self.output = output
         self.run_id = run_id
         self._spark = spark
         self._session = RunSession(output, run_id, spark)
         self._cluster = cluster
+        self._declared_by = declared_by or DeclaredBy()
         self._logs: tuple[SparkSession, Logs] | None = None
         self._stored = show_job.StoredRun(output, run_id)
         summary = self._stored.read_summary()
@@ -283,8 +285,8 @@ class Run(AuditedLogs):
             return figure
         if finding_id is not None:
             raise UsageError(
-                f"finding {wanted[0].finding_id[:12]} has no picture, because it names no producer, transactional id, "
-                "partition or group of these logs. run.show describes it."
+                f"finding {wanted[0].finding_id[:12]} has no picture, because it names no producer id, "
+                "transactional id, partition or group of these logs. run.show describes it."
             )
         subjects = self.suggest_subjects()
         if subjects.transactional_id is None and subjects.topic is not None:
@@ -328,43 +330,127 @@ class Run(AuditedLogs):
         *inputs: Place,
         bootstrap_servers: str | list[str] | None = None,
         command_config: Place | None = None,
+        conf: Place | None = None,
         settings: Mapping[str, object] | None = None,
     ) -> DataFrame:
         """Returns the records in a finding's ranges. A warning names the ranges that are gone or not exact.
 
         The columns are `topic`, `partition`, `offset`, `timestamp`, `key`, `value`, `headers`, `effect` and `is_exact`.
+        For the missing sends of a producer, it returns the rows of its source whose ids are still not in the topic.
 
         Args:
             finding_id: The id, or at least its first six characters.
             inputs: A copy with payloads. By default, the records come from the copy or cluster that was audited.
             bootstrap_servers: A running cluster, instead of inputs.
             command_config: Its `client.properties`.
+            conf: For a producer with a `query` or a schema, the settings of the audit, if this run was opened later.
             settings: Further settings for the connection, such as `cluster.map_address`.
 
         Raises:
             UsageError: The finding has no records that can be read, or the source is not that of the run.
         """
-        from pipeline.repair import records
+        from pipeline.repair import records, sends
 
         self._check_is_stored()
         tables = RunTables(self.output, self.run_id)
         (finding,) = load_ranges(tables, [self._get_finding(finding_id)])
-        finding = _keep_readable(finding)
+        is_about_sends = sends.is_about_sends(self.summary, finding)
+        if not is_about_sends:
+            finding, warning = keep_readable(finding)
+            if warning:
+                warnings.warn(warning, stacklevel=2)
         if not inputs and not bootstrap_servers:
-            inputs, bootstrap_servers = self._find_source()
-        source = build_config(
-            *inputs,
+            inputs, bootstrap_servers = self._find_source("run.affected_records(finding_id, PATH)")
+        with self._open_source(
+            inputs,
             bootstrap_servers=bootstrap_servers,
             command_config=command_config,
-            output=self.output,
-            conf=None,
-            settings=settings,
-        )
+            given=DeclaredBy(conf, settings),
+            with_declarations=is_about_sends,
+        ) as (source, frame_session):
+            if not is_about_sends:
+                shares = records.plan_shares(tables, finding, source, self.summary["cluster_id"])
+                return records.to_record_frame(self._session.start(), shares)
+            producers = sends.list_producers(self.summary, finding)
+            has_table = any(entry.sent and entry.sent.file is None for entry in producers)
+            spark = frame_session or self._session.start(with_delta=has_table)
+            missing = sends.read_missing_rows(spark, tables, self.summary, finding, source)
+        if missing.warning:
+            warnings.warn(missing.warning, stacklevel=2)
+        return missing.rows
+
+    def trace(
+        self,
+        event_id: str | int | bytes | Sequence[str | int | bytes],
+        *inputs: Place,
+        by: str | None = None,
+        bootstrap_servers: str | list[str] | None = None,
+        command_config: Place | None = None,
+        conf: Place | None = None,
+        settings: Mapping[str, object] | None = None,
+    ) -> Answer:
+        """Follows an id through the declared producers and pipelines, as the command `trace` does.
+
+        Args:
+            event_id: The id of an event, such as an order. For an id with several parts, pass a tuple.
+            inputs: As for `affected_records`, like the arguments after `by`.
+            by: Where the id is in a topic for which no declaration says so. By default, it is the key.
+
+        Raises:
+            UsageError: The run is redacted or declares nothing, or the source is not that of the run.
+        """
+        from jobs import trace as trace_job
+
+        self._check_is_stored()
+        trace_job.refuse_redacted(self.summary)
+        how_to_pass = "run.trace(event_id, PATH)"
+        if not inputs and not bootstrap_servers:
+            inputs, bootstrap_servers = self._find_source(how_to_pass)
+        parts = event_id if isinstance(event_id, tuple | list) else [event_id]
+        with self._open_source(
+            inputs,
+            bootstrap_servers=bootstrap_servers,
+            command_config=command_config,
+            given=DeclaredBy(conf, settings),
+            with_declarations=True,
+        ) as (source, frame_session):
+            sources = trace_job.open_sources(self._stored, source, by, how_to_pass)
+            start = partial(self._session.start, with_delta=sources.has_tables)
+            with redirect_stdout(io.StringIO()) as text, suggest_python_calls():
+                trace_job.print_trace(
+                    lambda: frame_session or start(), self._stored, sources, parts
+                )
+        return Answer(text.getvalue(), [])
+
+    @contextmanager
+    def _open_source(
+        self,
+        inputs: Sequence[Place],
+        *,
+        bootstrap_servers: str | list[str] | None,
+        command_config: Place | None,
+        given: DeclaredBy,
+        with_declarations: bool,
+    ) -> Iterator[tuple[Config, SparkSession | None]]:
+        """Yields the settings with which to read the logs again, and the session of the DataFrames in them."""
+        conf, settings = given
         is_audited = self._cluster and self._cluster.bootstrap_server == bootstrap_servers
-        if is_audited and not command_config and not settings:
-            source = source.model_copy(update={"cluster": self._cluster})
-        shares = records.plan_shares(tables, finding, source, self.summary["cluster_id"])
-        return records.to_record_frame(self._session.start(), shares)
+        keeps_connection = is_audited and not command_config and not settings
+        if with_declarations:
+            conf = conf or self._declared_by.conf
+            settings = {**(self._declared_by.settings or {}), **(settings or {})}
+        with name_frames(settings, self._spark) as (named, frame_session):
+            source = build_config(
+                *inputs,
+                bootstrap_servers=bootstrap_servers,
+                command_config=command_config,
+                output=self.output,
+                conf=conf,
+                settings=named,
+            )
+            if keeps_connection:
+                source = source.model_copy(update={"cluster": self._cluster})
+            yield source, frame_session
 
     def _get_finding(self, prefix: str) -> Finding:
         findings = self._read_all_findings()
@@ -377,29 +463,15 @@ class Run(AuditedLogs):
             )
         return matches[0]
 
-    def _find_source(self) -> tuple[tuple[str, ...], str | None]:
+    def _find_source(self, how_to_pass: str) -> AuditedSource:
         """Returns the inputs of the run, or the address of its cluster."""
         if "redaction" in self.summary:
             raise UsageError(
                 "a redacted run does not know its input. Pass bootstrap_servers, or the path of a copy with payloads."
             )
         if self._cluster and self._cluster.bootstrap_server:
-            return (), self._cluster.bootstrap_server
-        paths = tuple(self.summary["input"]["paths"])
-        is_address = "fetched" in self.summary["coverage"] and _ADDRESSES.fullmatch(paths[0])
-        if is_address and not os.path.exists(paths[0]):
-            return (), paths[0]
-        folder = self.summary["input"].get("working_folder") or ""
-        paths = tuple(os.path.join(folder, path) if is_relative(path) else path for path in paths)
-        for path in paths:
-            if not is_remote(path) and not os.path.exists(resolve_local_path(path)):
-                raise UsageError(
-                    sanitise(
-                        f"run {self.run_id} read its logs from {path}, which does not exist from here. "
-                        "Pass the present path of that copy: run.affected_records(finding_id, PATH)."
-                    )
-                )
-        return paths, None
+            return AuditedSource((), self._cluster.bootstrap_server)
+        return find_source(self.summary, how_to_pass)
 
     def publish(self, target: Place) -> None:
         """Merges this run into the Delta tables `finding`, `affected_range`, `run` and `metric`.
@@ -501,6 +573,7 @@ def audit(
         settings = {**(settings or {}), "incremental": incremental}
     if scope is not None:
         settings = {**(settings or {}), "audit_scope": scope}
+    declared_by = DeclaredBy(conf, settings)
     with name_frames(settings, spark) as (settings, spark):
         config = build_config(
             *inputs,
@@ -511,7 +584,7 @@ def audit(
             conf=conf,
             settings=settings,
         )
-        return run_audit(config, spark, Run)
+        return run_audit(config, spark, Run, declared_by)
 
 
 def build_config(
@@ -550,11 +623,18 @@ def build_config(
     return audit_job.load_config(overrides, file, are_options=False)
 
 
-def run_audit(config: Config, spark: SparkSession | None, kind: type[RunT]) -> RunT:
+def run_audit(
+    config: Config,
+    spark: SparkSession | None,
+    kind: type[RunT],
+    declared_by: DeclaredBy | None = None,
+) -> RunT:
     """Audits, and opens the result as a `Run` or a subclass of it."""
     result = audit_job.execute(config, running=spark)
     cluster = None if config.redact else config.cluster
-    return kind(resolve_place(config.output), result.run_id, spark, cluster=cluster)
+    return kind(
+        resolve_place(config.output), result.run_id, spark, cluster=cluster, declared_by=declared_by
+    )
 
 
 def open_run(output: Place, run_id: str | None = None, *, spark: SparkSession | None = None) -> Run:
@@ -588,30 +668,6 @@ def _get_table(name: str) -> Table:
             return table
     hint = suggest_nearest(name, list(DOCUMENTED))
     raise UsageError(sanitise(f"there is no table {name!r}{hint}. run.tables lists all tables."))
-
-
-def _keep_readable(finding: Finding) -> Finding:
-    """An empty or incomplete result must not pass for the whole damage."""
-    name = f"finding {finding.finding_id[:12]}"
-    if not finding.ranges:
-        raise UsageError(
-            f"{name} names no records. Either the logs show no offsets for it, or release 1.2.0 or earlier found it."
-        )
-    kept = [span for span in finding.ranges if span.is_readable is not False]
-    doubtful = [span for span in finding.ranges if not (span.is_readable and span.is_exact)]
-    limits = [format_range(span) for span in doubtful]
-    if not kept:
-        raise UsageError(f"the records of {name} cannot be read: {join_some(limits, '; ')}.")
-    if limits:
-        doubt = f"may lack records of {name}, or hold others too"
-        if all(span.is_readable and span.kind is RangeKind.CANDIDATE for span in doubtful):
-            doubt = f"for {name} {_HOLDS_CANDIDATES}"
-        warnings.warn(
-            f"the result {doubt}: {join_some(limits, '; ')}. "
-            f"Read {cite_page('guides/repair.md')} before you send any of them again.",
-            stacklevel=3,
-        )
-    return replace(finding, ranges=kept)
 
 
 def resolve_place(place: Place) -> str:

@@ -9,7 +9,7 @@ import pyarrow.compute as pc
 
 from pipeline.model.finding import Finding
 from pipeline.model.query import Span
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 from schemas.table import Table

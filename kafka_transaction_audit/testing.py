@@ -12,25 +12,29 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pydantic import ValidationError
+
 from kafka_transaction_audit.frames import name_frames
-from kafka_transaction_audit.runs import Place, Run, build_config, run_audit
-from pipeline.cluster.fetch.cluster import connect
-from pipeline.cluster.fetch.plan import Planner
-from pipeline.cluster.messages import LATEST
+from kafka_transaction_audit.runs import DeclaredBy, Place, Run, build_config, run_audit
+from kafka_transaction_audit.sent_ids import declare_sent, name_missing_ids
+from pipeline.bronze.cluster.fetch.cluster import connect
+from pipeline.bronze.cluster.fetch.plan import Planner
+from pipeline.bronze.cluster.messages import LATEST
 from pipeline.model.errors import ConfigError
 from pipeline.model.text import format_count, sanitise, suggest_nearest
 from pipeline.model.verdict import AuditScope, Verdict
 from pipeline.report.applications.deliveries import sum_deliveries
+from pipeline.settings.applications import DeclaredApplication
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.settings.record_rules import RecordRules
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
 _POLL_S = 0.5
-_KEYWORDS = ("topics", "scope", "wait_s", "command_config", "conf", "settings", "spark")
+_KEYWORDS = ("topics", "scope", "sent", "wait_s", "command_config", "conf", "settings", "spark")
 _RESULTS = {
     "verdict",
     "exit_code",
@@ -53,6 +57,7 @@ class _WatchedRun(Run):
     """Notes whether its result was read. Printing it does not count, because that cannot fail a test."""
 
     was_read = False
+    has_sent_ids = False
 
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         super().__init__(*arguments, **keywords)
@@ -63,6 +68,14 @@ class _WatchedRun(Run):
         if name in _RESULTS:
             self.was_read = True
         return super().__getattribute__(name)
+
+    def assert_passed(self) -> None:
+        __tracebackhide__ = True  # pytest then shows the line of the test.
+        try:
+            super().assert_passed()
+        except AssertionError as error:
+            lines = name_missing_ids(self) if self.has_sent_ids else []
+            raise AssertionError("\n".join([*lines, str(error)])) from None
 
     def __repr__(self) -> str:
         was_read = self.was_read
@@ -92,6 +105,7 @@ class KafkaAudit:
         *,
         topics: str | list[str] | None = None,
         scope: AuditScope | None = None,
+        sent: Mapping[str, object] | None = None,
         wait_s: float = 10,
         command_config: Place | None = None,
         conf: Place | None = None,
@@ -103,7 +117,8 @@ class KafkaAudit:
 
         Args:
             topics: Check only these topics, if tests share a broker.
-            wait_s: How long at most to wait until the topics of the rules stand still and have no open transaction.
+            sent: The `ids` that must be in a `topic` exactly once, and `by`, which is `key` by default.
+            wait_s: How long at most to wait until the compared topics stand still and have no open transaction.
             rules: The settings of `gate.records`, such as `unique="invoices"`.
         """
         __tracebackhide__ = True  # pytest then shows the line of the test.
@@ -120,19 +135,22 @@ class KafkaAudit:
             overrides["selection.topics"] = topics
         if scope is not None:
             overrides["audit_scope"] = scope
-        with name_frames(overrides, spark) as (overrides, spark):
+        with name_frames(overrides, spark) as (named, spark):
             config = build_config(
                 bootstrap_servers=bootstrap_servers,
                 command_config=command_config,
                 output=output,
                 conf=conf,
-                settings=overrides,
+                settings=named,
             )
+            if sent is not None:
+                config = _add_producer(config, declare_sent(sent, f"{output}-sent.parquet"))
             # The libraries' deprecations are not the test's concern. The block also undoes the redirection of all
             # warnings to the log, which Great Expectations sets up when it is imported.
             with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
                 _wait_until_quiet(config, wait_s)
-                run = run_audit(config, spark, _WatchedRun)
+                run = run_audit(config, spark, _WatchedRun, DeclaredBy(conf, settings))
+        run.has_sent_ids = sent is not None
         if not run.has_passed:
             self._calls.append(_Call(run, stage, traceback.extract_stack(limit=2)[0]))
         elif config.pipelines:
@@ -155,6 +173,15 @@ class KafkaAudit:
                 )
 
 
+def _add_producer(config: Config, entry: Mapping[str, Any]) -> Config:
+    try:
+        producer = DeclaredApplication.model_validate(entry)
+    except ValidationError as error:
+        problem = error.errors()[0]["msg"].removeprefix("Value error, ")
+        raise ConfigError(sanitise(f"kafka_audit: sent: {problem}")) from None
+    return config.model_copy(update={"applications": (*config.applications, producer)})
+
+
 def _warn_of_pending(run: Run) -> None:
     """In production, the next night decides pending records. A test has no next night."""
     total = sum_deliveries(RunTables(run.output, run.run_id), run.summary)
@@ -169,7 +196,10 @@ def _warn_of_pending(run: Run) -> None:
 def _wait_until_quiet(config: Config, wait_s: float) -> None:
     """A commit returns before its markers are written. What still moves after the wait is left to the audit."""
     deadline = time.monotonic() + wait_s
-    patterns = ",".join(config.gate.records.topics)
+    sent_to = [
+        topic for entry in config.pipelines if entry.producer for topic in entry.output_topics
+    ]
+    patterns = ",".join([*config.gate.records.topics, *sent_to])
     with connect(config) as client:
         planner = Planner(client, config, ())
         keys = [key for key in planner.metadata.partitions if fits(key.topic, patterns)]

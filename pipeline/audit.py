@@ -2,12 +2,12 @@
 
     logs -> `_ingest` -> bronze -> `_replay` -> silver -> `_detect` -> gold -> the verdict
 
-Each stage is a module of `pipeline.stages`. The three steps hand their rows on as Delta tables, so a scheduler can run
-them as separate jobs. The comment above each call names the tables that the stage reads and writes. An incremental
+Each stage is a module of `pipeline.run.stages`. The three steps hand their rows on as Delta tables, so a scheduler can
+run them as separate jobs. The comment above each call names the tables that the stage reads and writes. An incremental
 audit also reads a stage's own tables of the previous run.
 
 Besides tables, a stage gets the `ActiveRun`: the Spark session, the settings, and how far each log was read.
-`schemas/` declares the tables. `tests/stages/test_data_flow.py` holds the comments against a real audit.
+`schemas/` declares the tables. `tests/run/stages/test_data_flow.py` holds the comments against a real audit.
 """
 
 from __future__ import annotations
@@ -15,9 +15,23 @@ from __future__ import annotations
 from pyspark.sql import SparkSession
 
 from pipeline.applications.delivery.due.selection import check_conditions
-from pipeline.ingest.shares import count_cores
+from pipeline.bronze.ingest.shares import count_cores
 from pipeline.model.version import VERSION
 from pipeline.run.finish import finish_run, stop_early
+from pipeline.run.stages.applications import write_ledger
+from pipeline.run.stages.cluster import write_cluster_tables
+from pipeline.run.stages.coordinators import replay_coordinators
+from pipeline.run.stages.coverage import find_coverage, write_replicas
+from pipeline.run.stages.delivery import check_deliveries
+from pipeline.run.stages.findings import detect_findings, prepare_findings
+from pipeline.run.stages.ingest import ingest_input
+from pipeline.run.stages.offsets import replay_offsets
+from pipeline.run.stages.producers import replay_producers
+from pipeline.run.stages.replicas import compare_replicas
+from pipeline.run.stages.spark_jobs import write_spark_jobs
+from pipeline.run.stages.streams import check_streams_state
+from pipeline.run.stages.truncations import find_truncations
+from pipeline.run.stages.verdict import reach_verdict
 from pipeline.run.start import start_run
 from pipeline.run.steps.handover import StepRecord, write_ingest, write_record
 from pipeline.run.steps.resume import extract_state, resume_run
@@ -26,21 +40,7 @@ from pipeline.run.verdict.conclusion import AuditResult
 from pipeline.settings.config import Config
 from pipeline.silver.run import ActiveRun, HiddenNames
 from pipeline.spark.tuning import tune_for_size
-from pipeline.stages.applications import write_ledger
-from pipeline.stages.cluster import write_cluster_tables
-from pipeline.stages.coordinators import replay_coordinators
-from pipeline.stages.coverage import find_coverage, write_replicas
-from pipeline.stages.delivery import check_deliveries
-from pipeline.stages.findings import detect_findings, prepare_findings
-from pipeline.stages.ingest import ingest_input
-from pipeline.stages.offsets import replay_offsets
-from pipeline.stages.producers import replay_producers
-from pipeline.stages.replicas import compare_replicas
-from pipeline.stages.spark_jobs import write_spark_jobs
-from pipeline.stages.streams import check_streams_state
-from pipeline.stages.truncations import find_truncations
-from pipeline.stages.verdict import reach_verdict
-from pipeline.tables.job_names import JobThreads
+from pipeline.storage.tables.job_names import JobThreads
 
 __all__ = ["VERSION", "AuditResult", "run"]
 
@@ -147,7 +147,7 @@ def _replay(run: ActiveRun, step: AuditStep) -> None:
 
         # reads: batch, batch_summary, sidecar, transaction, owner, replica
         # writes: partition_txn, transaction_partition, sequence_event, lso, producer_epoch, content_repeat,
-        #     partition_summary, producer_state
+        #     epoch_overlap, partition_summary, producer_state
         # Here a hang is decided (`partition_txn.judgement`), and a duplicate is found (`sequence_event.kind`).
         replay_producers(run)
 
@@ -178,12 +178,12 @@ def _detect(run: ActiveRun, record: StepRecord, step: AuditStep) -> AuditResult:
     write_spark_jobs(run)
 
     # reads: any table, and the input and output of each declared pipeline
-    # writes: delivery, delivery_range, delivery_output, dead_letter, group_position
+    # writes: delivery, delivery_range, delivery_output, dead_letter, group_position, missing_send
     check_deliveries(run, step.begin_stage)
 
     # reads: any table
     # writes: finding, affected_range, proof, metric, figure
-    # This stage calls the detectors, which `pipeline/registry/detectors.py` lists.
+    # This stage calls the detectors, which `pipeline/gold/registry/detectors.py` lists.
     detected = detect_findings(run, record.origin, step.begin_stage)
 
     step.begin_stage("judging")
@@ -193,6 +193,6 @@ def _detect(run: ActiveRun, record: StepRecord, step: AuditStep) -> AuditResult:
     result = reach_verdict(run, record.origin, detected)
 
     # reads: any table
-    # writes: run
-    # It also writes the report.
+    # writes: history_part, run
+    # It also writes the report, and the SQL of the history views.
     return finish_run(run, result, step)

@@ -1,35 +1,31 @@
-"""Opens the tables of an output as SQL views, and prints rows in notebooks."""
+"""Opens the tables of an output as SQL views."""
 
 from __future__ import annotations
 
-import io
-import sys
 import warnings
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from weakref import WeakKeyDictionary
 
-from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F
-from rich.console import Console
-from rich.table import Table
-from rich.text import Text
+from pyspark.sql import SparkSession
 
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import parse_summary
-from pipeline.model.text import format_count, sanitise
+from pipeline.model.text import sanitise
 from pipeline.replay.application import application_name
 from pipeline.silver import views
+from pipeline.silver.history_views import list_views
 from pipeline.storage import commits, mirror_output
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.spark_reader import to_hadoop_address
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.spark_reader import to_hadoop_address
 from schemas import DOCUMENTED, bronze, get_physical_table, gold
 from schemas.bronze import SEGMENT
+from schemas.history import HISTORY_PART
 from schemas.table import Table as Declaration
 
-WIDTH = 120
-"""The number of characters that fit on a line of a notebook cell."""
+_VIEW_MARK = "kafka_transaction_audit.view"
+"""This property tells a history view from something else of the same name."""
 _opened: WeakKeyDictionary[SparkSession, tuple[str, str | None]] = WeakKeyDictionary()
 """The output and the run whose views each session has."""
 
@@ -128,6 +124,8 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
     """Registers the tables of an output in the session's catalog, where they show all runs, later ones too.
 
     No data is copied, and a second call changes nothing. The bronze tables are views of `bronze_entry`.
+    A history view, such as `silver_transaction_history`, has each row of the newest run and its earlier nights once.
+    If only releases up to 1.9.0 have written the output, a warning says that it has no such views yet.
 
     Args:
         spark: A session with Delta that can read the output.
@@ -142,7 +140,8 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
     """
     prefix = ".".join(f"`{part.replace('`', '``')}`" for part in schema.split("."))
     folders = {
-        get_physical_table(table): stored.locate(table, output) for table in DOCUMENTED.values()
+        get_physical_table(table): stored.locate(table, output)
+        for table in (*DOCUMENTED.values(), HISTORY_PART)
     }
     for table, folder in list(folders.items()):
         if commits.is_table(folder):
@@ -180,54 +179,39 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
             f"SELECT run_id, {', '.join(views.list_expressions(table))} "
             f"FROM {prefix}.{bronze.ENTRY.view_name} WHERE kind = '{table.name}'"
         )
-    return sorted({table.view_name for table in (*kinds, *folders)})
+    names = [table.view_name for table in (*kinds, *folders)]
+    if HISTORY_PART in folders:
+        names += _register_history_views(spark, prefix)
+    else:
+        warnings.warn(
+            "The output has no history views yet. Call register_tables again after its next audit.",
+            stacklevel=3,
+        )
+    return sorted(names)
+
+
+def _register_history_views(spark: SparkSession, prefix: str) -> list[str]:
+    """Replaces those of an earlier call, because a later release may need other SQL. Returns their names."""
+    history_views = list_views(lambda table: f"{prefix}.{table.view_name}", f"{prefix}.")
+    for view in history_views:
+        name = f"{prefix}.{view.name}"
+        if spark.catalog.tableExists(name):
+            properties = spark.sql(f"SHOW TBLPROPERTIES {name}").collect()
+            if (_VIEW_MARK, view.name) not in map(tuple, properties):
+                raise UsageError(
+                    sanitise(
+                        f"{name} already exists, and it is not a view of the audit. Use another schema."
+                    )
+                )
+        spark.sql(
+            f"CREATE OR REPLACE VIEW {name} COMMENT {_quote(view.doc)} "
+            f"TBLPROPERTIES ('{_VIEW_MARK}' = '{view.name}') AS {view.query}"
+        )
+    return [view.name for view in history_views]
 
 
 def _quote(text: str) -> str:
     return "'" + text.replace("\\", "\\\\").replace("'", "\\'") + "'"
-
-
-def show(rows: DataFrame, count: int = 20, *, is_vertical: bool = False) -> None:
-    """Prints rows without truncating values, wrapped to fit a notebook cell. Control characters are escaped.
-
-    Args:
-        rows: What to print.
-        count: The maximum number of rows.
-        is_vertical: Whether to print each value on its own line.
-    """
-    texts = rows.toDF(*map(str, range(len(rows.columns))))
-    texts = texts.select([F.col(name).cast("string") for name in texts.columns])
-    cells = [
-        ["null" if value is None else sanitise(value) for value in row]
-        for row in texts.take(count + 1)
-    ]
-    table_text = printed(rows.columns, cells[:count], is_vertical=is_vertical)
-    more = f"(only the first {format_count(count, 'row')})\n" if len(cells) > count else ""
-    sys.stdout.write(table_text + (more if cells else "(no row)\n") + "\n")
-
-
-def printed(names: Sequence[str], rows: Sequence[Sequence[str]], *, is_vertical: bool) -> str:
-    """Formats rows as lines of at most `WIDTH` characters. A long value wraps within its column.
-
-    Args:
-        names: The names of the columns.
-        rows: Their values.
-        is_vertical: Whether to print each value on its own line.
-    """
-    out = io.StringIO()
-    target = Console(file=out, width=WIDTH, color_system=None, force_jupyter=False)
-    table = Table(box=None, show_header=not is_vertical, pad_edge=False, padding=(0, 2, 0, 0))
-    if is_vertical:
-        rows = [line for row in rows for line in (*zip(names, row, strict=True), ("", ""))]
-        names = ("", "")
-    elif sum(2 + max(map(len, column)) for column in zip(names, *rows, strict=True)) > WIDTH:
-        names = [name.replace("_", "_\n") for name in names]
-    for name in names:
-        table.add_column(Text(name), overflow="fold")
-    for row in rows:
-        table.add_row(*map(Text, row))
-    target.print(table)
-    return "\n".join(map(str.rstrip, out.getvalue().rstrip().splitlines())) + "\n"
 
 
 def _read_application_pattern(output: str, run_id: str | None) -> str | None:

@@ -2,8 +2,23 @@
 """Collects what the Kafka transaction audit needs from a broker's log directories, without user data.
 
 This file runs by itself on Python 3.8 or newer, so it imports only the standard library. It is the one writer of the
-copy format (docs/reference/copy-format.md); `fetch` and the audit's reader import it. Its parts, in order: the format,
-what is kept of records, reading segments, what is kept of sidecars, outputs, the collection, the command line.
+copy format (docs/reference/copy-format.md); `fetch` and the audit's reader import it.
+
+For example, `orders-0/00000000000000000000.log` has 1,000 batches of 16 kB. The copy gets a file with that name and the
+ending `.headers`, which holds only the first 61 bytes of each batch. To *strip* is to keep only such harmless parts.
+
+Each part of this file uses only those before it. To follow a run, begin with `collect` in part 9.
+
+ 1. The copy format           `Block`, `read_blocks`, `format_manifest`
+ 2. Kafka's encodings         the batch header, its checksum, `_Cursor`, and decompression
+ 3. Stripping records         markers, `__consumer_offsets` and `__cluster_metadata`
+ 4. Stripping batches         `Stripper` turns batches into blocks
+ 5. Reading segments          `_SegmentWalker` finds the batches and the damage in a `.log` file
+ 6. Stripping other files     checkpoints, indexes and producer snapshots
+ 7. Outputs                   `_Folder` and `_Archive`
+ 8. Collecting one directory  `_Collection`
+ 9. Collecting a broker       `collect`
+10. The command line
 """
 
 from __future__ import annotations
@@ -16,7 +31,6 @@ import json
 import mmap
 import os
 import re
-import shutil
 import stat
 import struct
 import sys
@@ -29,7 +43,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
 
-# The format
+# 1. The copy format
 
 FORMAT = "kafka-transaction-audit copy"
 VERSION = 2
@@ -41,26 +55,11 @@ BATCHES = 0
 DAMAGE = 1
 MIB = 1 << 20
 MAX_BYTES = 512 * MIB
-"""The limit for one batch, block or sidecar, packed or unpacked."""
+"""The limit for one batch, block or other file, packed or unpacked."""
 
 _BLOCK_START = struct.Struct(">4sBII")  # magic, version, size and CRC-32 of the rest
-_BLOCK_FIELDS = struct.Struct(">BqqqIqIQ")
+_BLOCK_FIELDS = struct.Struct(">BqqqIqIQ")  # the numbers of `Block`
 _BLOCK_BYTES = 2 * MIB
-_HEADER = struct.Struct(">qiibIhiqqqhii")  # Kafka: `DefaultRecordBatch`
-_PREFIX = struct.Struct(">qi4xB")  # offset, length and magic of every message format
-_LOG_OVERHEAD = 12
-_MAGIC_AT = 16
-_CRC_FROM = 21
-_LEGACY_MIN_BYTES = 26
-_CODEC = 0x07
-_APPEND_TIME = 0x08
-_TRANSACTIONAL = 0x10
-_CONTROL = 0x20
-_MAX_OFFSET = 1 << 53
-_MAX_TIME_MS = 1 << 44
-_MAX_PRODUCER_ID = 1 << 44
-TXN_TOPIC = "__transaction_state"
-OFFSETS_TOPIC = "__consumer_offsets"
 
 
 class Unreadable(Exception):
@@ -149,6 +148,55 @@ def format_manifest(
     return json.dumps({**fields, **extra}, indent=1).encode() + b"\n"
 
 
+# 2. Kafka's encodings
+
+_HEADER = struct.Struct(">qiibIhiqqqhii")
+"""The 61 bytes before the records of a batch (Kafka: `DefaultRecordBatch`). It unpacks to these fields:
+
+    0 base offset   1 length   2 leader epoch   3 magic   4 CRC   5 attributes   6 last offset delta
+    7 first time   8 highest time   9 producer id   10 producer epoch   11 base sequence   12 record count
+
+They stay a plain tuple, because a named one would cost time for each batch.
+"""
+_BASE_OFFSET, _LENGTH, _ATTRIBUTES, _LAST_OFFSET_DELTA = 0, 1, 5, 6
+_PREFIX = struct.Struct(">qi4xB")  # offset, length and magic of every message format
+_LOG_OVERHEAD = 12  # The length of a batch leaves out its offset and the length itself.
+_MAGIC_AT = 16
+_CRC_FROM = 21
+_LEGACY_MIN_BYTES = 26
+
+# The bits of the attributes
+_CODEC = 0x07
+_APPEND_TIME = 0x08
+_TRANSACTIONAL = 0x10
+_CONTROL = 0x20
+
+# No real batch reaches these values.
+_MAX_OFFSET = 1 << 53
+_MAX_TIME_MS = 1 << 44
+_MAX_PRODUCER_ID = 1 << 44
+
+TXN_TOPIC = "__transaction_state"
+OFFSETS_TOPIC = "__consumer_offsets"
+
+
+def _is_usual(header: Sequence[int]) -> bool:
+    """Whether each field is in the range that clients and brokers write. Text or random bytes are not."""
+    offset, length, _, magic, _, attributes, delta, first_ms, max_ms, producer, *_, count = header
+    return (
+        magic == 2
+        and 0 <= offset < _MAX_OFFSET
+        and _HEADER.size <= length + _LOG_OVERHEAD <= MAX_BYTES
+        and 0 <= attributes < 0x80
+        and attributes & _CODEC <= 4
+        and 0 <= delta < 1 << 24
+        and 0 <= count <= delta + 1
+        and -1 <= first_ms < _MAX_TIME_MS
+        and -1 <= max_ms < _MAX_TIME_MS
+        and -1 <= producer < _MAX_PRODUCER_ID
+    )
+
+
 def _compute_crc_of_byte(crc: int) -> int:
     for _ in range(8):
         crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
@@ -181,9 +229,6 @@ def compute_crc32c(data: bytes) -> int:
     for byte in data:
         crc = _CRC_TABLE[crc & 0xFF ^ byte] ^ crc >> 8
     return crc ^ 0xFFFFFFFF
-
-
-# What is kept of records
 
 
 class _Cursor:
@@ -283,51 +328,152 @@ def _encode_varint_bytes(data: bytes | None) -> bytes:
     return b"\1" if data is None else _encode_uvarint(2 * len(data)) + data
 
 
+def inflate(data: bytes) -> bytes:
+    """Unpacks zlib or gzip data of at most `MAX_BYTES`."""
+    stream = zlib.decompressobj(zlib.MAX_WBITS | 32)
+    with suppress(zlib.error):
+        unpacked = stream.decompress(data, MAX_BYTES)
+        if stream.eof:
+            return unpacked
+    raise Unreadable("codec", "the gzip data cannot be decompressed")
+
+
+def _decompress(codec: int, data: bytes) -> bytes:
+    """Unpacks records of internal topics, and old message sets, whose first offset is inside."""
+    if codec > 3:
+        raise Unreadable(
+            "bad_version",
+            "the collector cannot decompress zstd, which these records use. Copy "
+            "the complete .log files of this partition instead",
+        )
+    return (inflate, _decompress_snappy, _decompress_lz4)[codec - 1](data) if codec else data
+
+
+def _append_match(unpacked: bytearray, distance: int, size: int) -> None:
+    """Repeats `size` bytes from `distance` bytes back. After `abc`, distance 2 and size 5 append `bcbcb`."""
+    if not 0 < distance <= len(unpacked) or len(unpacked) + size > MAX_BYTES:
+        raise Unreadable("codec", "the snappy or lz4 data cannot be decompressed")
+    start = len(unpacked) - distance
+    unpacked += (unpacked[start : start + size] * (size // distance + 1))[:size]
+
+
+def _decompress_snappy(data: bytes) -> bytes:
+    is_framed = data.startswith(b"\x82SNAPPY\0")
+    frames = _Cursor(data, 16 * is_framed)
+    unpacked = bytearray()
+    while frames.has_more():
+        block = _Cursor(frames.take(frames.read_int(4) if is_framed else len(data)))
+        block.read_uvarint()
+        while block.has_more():
+            size, kind = divmod(block.take(1)[0], 4)
+            if kind == 0:
+                size = size if size < 60 else block.read_little_endian(size - 59)
+                unpacked += block.take(size + 1)
+            elif kind == 1:
+                _append_match(unpacked, size >> 3 << 8 | block.take(1)[0], 4 + size % 8)
+            else:
+                _append_match(unpacked, block.read_little_endian(2 * kind - 2), size + 1)
+    return bytes(unpacked)
+
+
+def _decompress_lz4(data: bytes) -> bytes:
+    def extend(size: int) -> int:
+        more = 255 if size == 15 else 0
+        while more == 255:
+            more = block.take(1)[0]
+            size += more
+        return size
+
+    frame = _Cursor(data, 4)
+    unpacked = bytearray()
+    flags = frame.take(1)[0]
+    frame.take(10 if flags & 0x08 else 2)
+    while size := frame.read_little_endian(4):
+        block = _Cursor(frame.take(size & 0x7FFFFFFF))
+        frame.take(4 if flags & 0x10 else 0)
+        if size >> 31:
+            unpacked += block.take(len(block.data))
+        while block.has_more():
+            literals, repeats = divmod(block.take(1)[0], 16)
+            unpacked += block.take(extend(literals))
+            if block.has_more():
+                _append_match(unpacked, block.read_little_endian(2), extend(repeats) + 4)
+    return bytes(unpacked)
+
+
+# 3. Stripping records
+#
+# A stripped record keeps its format, so the audit decodes it like the original. Fields that may be private are emptied.
+
+_CONTROL_VALUE_BYTES = {b"\0\0": 6, b"\0\1": 6, b"\0\3": 11}  # ABORT, COMMIT, SNAPSHOT_HEADER
+
+
 def _strip_control_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
     """Keeps a marker's coordinator epoch and a snapshot header's time. Other control records may name hosts."""
-    return key[:4], value[: {b"\0\0": 6, b"\0\1": 6, b"\0\3": 11}.get(key[2:4], 0)]
+    control_type = key[2:4]
+    return key[:4], value[: _CONTROL_VALUE_BYTES.get(control_type, 0)]
 
 
-_EPOCH_FIRST = frozenset({3, 6, 8, 11, 12, 14, 17, 20, 22, 23})
+# The record types of `__consumer_offsets` (Kafka: `CoordinatorRecordType`)
+_OFFSET_COMMITS = (0, 1)
+_CLASSIC_GROUP = 2
+_CONSUMER_ASSIGNMENT = 8
 _REGULAR_EXPRESSION = 16
+_STREAMS_MEMBER = 19
+_STREAMS_ASSIGNMENT = 22
+_STREAMS_TOPOLOGY = 23
 _LAST_GROUP_RECORD = 23
+_EPOCH_FIRST = frozenset({3, 6, 8, 11, 12, 14, 17, 20, 22, 23})
+"""The types whose value begins with an epoch."""
 _TOPIC_NAME = re.compile(rb"[a-zA-Z0-9._-]{1,249}")
 _UNKNOWN_ASSIGNMENT = b"\xff\xff"
 """No assignment has this version. An empty one would mean that the member owns nothing."""
 
 
 def _strip_group_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
-    """Keeps what `wire.internal_topics.group_offsets` reads. Of a value that is not understood, that is its version."""
+    """Keeps what `wire.internal_topics.group_offsets` reads."""
     record_type = int.from_bytes(key[:2], "big")
-    version = int.from_bytes(value[:2], "big")
     if record_type > _LAST_GROUP_RECORD:
         return key[:2], b""
     if record_type == _REGULAR_EXPRESSION:
-        key = key[:2] + _Cursor(key, 2).read_field() + bytes(2)
-    if record_type <= 2 and version <= 4:
-        strip = _strip_classic_group if record_type == 2 else _strip_offset_commit
-        with suppress(
-            Unreadable
-        ):  # The audit reports the record, because only its version is left.
-            fields = strip(_Cursor(value, 2, version == 4), version)
-            return key, value[:2] + fields + bytes(version == 4)
-    if record_type in _NEWER_GROUP_RULES and version == 0:
-        with suppress(Unreadable):  # The audit does not know what the record says.
-            return key, value[:2] + _NEWER_GROUP_RULES[record_type](_Cursor(value, 2, True))
-    return key, value[: 6 if version == 0 and record_type in _EPOCH_FIRST else 2]
+        group_id = _Cursor(key, 2).read_field()
+        key = key[:2] + group_id + bytes(2)
+    return key, _strip_group_value(record_type, value)
+
+
+def _strip_group_value(record_type: int, value: bytes) -> bytes:
+    """Of a value that is not understood, only the version is kept, and the epoch if the value begins with one."""
+    version = int.from_bytes(value[:2], "big")
+    with suppress(Unreadable):
+        if record_type in (*_OFFSET_COMMITS, _CLASSIC_GROUP) and version <= 4:
+            strip = _strip_classic_group if record_type == _CLASSIC_GROUP else _strip_offset_commit
+            is_flexible = version == 4
+            no_tags = b"\0" if is_flexible else b""
+            return value[:2] + strip(_Cursor(value, 2, is_flexible), version) + no_tags
+        if record_type in _NEWER_GROUP_RULES and version == 0:
+            return value[:2] + _NEWER_GROUP_RULES[record_type](_Cursor(value, 2, is_flexible=True))
+    has_epoch = version == 0 and record_type in _EPOCH_FIRST
+    return value[: 6 if has_epoch else 2]
 
 
 def _strip_offset_commit(value: _Cursor, version: int) -> bytes:
-    offset = value.take(12 if version >= 3 else 8)
-    return offset + value.blank_field() + value.take(16 if version == 1 else 8)
+    kept = value.take(12 if version >= 3 else 8)  # offset, leader epoch
+    kept += value.blank_field()  # metadata
+    return kept + value.take(16 if version == 1 else 8)  # commit time, expiry time
 
 
 def _strip_classic_group(value: _Cursor, version: int) -> bytes:
     """Keeps the protocol type, the generation and the time, and of consumers their ids, processes and partitions."""
+    protocol_type = value.read_content()
+    generation = value.take(4)
+    assignor = value.read_content()
+    is_consumer = protocol_type == b"consumer"
+    is_streams = is_consumer and assignor == b"stream"
 
     def strip_member() -> bytes:
-        kept = value.read_field() if is_consumer else value.blank_field()
-        kept += b"".join(value.blank_field() for _ in range(3 if version >= 3 else 2))
+        kept = value.read_field() if is_consumer else value.blank_field()  # member id
+        for _ in range(3 if version >= 3 else 2):  # instance id, client id, client host
+            kept += value.blank_field()
         kept += bytes(len(value.take(8 if version else 4)))  # timeouts
         subscription = value.read_content(4)
         assignment = value.read_content(4)
@@ -335,24 +481,22 @@ def _strip_classic_group(value: _Cursor, version: int) -> bytes:
         kept += value.encode_field(_strip_assignment(assignment) if is_consumer else b"", 4)
         return kept + value.blank_tags()
 
-    protocol_type = value.read_content()
-    generation = value.take(4)
-    is_consumer = protocol_type == b"consumer"
-    is_streams = value.read_content() == b"stream" and is_consumer
-    start = value.encode_field(protocol_type) + generation
-    start += value.encode_field(b"stream" if is_streams else b"") + value.blank_field()
-    return start + value.take(8 if version >= 2 else 0) + value.read_list(strip_member)
+    group = value.encode_field(protocol_type) + generation
+    group += value.encode_field(assignor if is_streams else b"")
+    group += value.blank_field()  # leader
+    group += value.take(8 if version >= 2 else 0)  # time
+    return group + value.read_list(strip_member)
 
 
 def _strip_subscription(blob: bytes) -> bytes:
     """Keeps the process id of a Kafka Streams member. The rest of its user data holds its endpoint and its tags."""
     fields = _Cursor(blob, 2)
     with suppress(Unreadable):
-        fields.read_list(fields.read_field)
+        fields.read_list(fields.read_field)  # topics
         user_data = _Cursor(fields.read_content(4))
         version = user_data.read_int(4)
         if 1 <= version <= 11:
-            user_data.take(20 if version >= 3 else 16)
+            user_data.take(20 if version >= 3 else 16)  # latest supported version, process id
             return bytes(6) + fields.encode_field(user_data.data[: user_data.at], 4)
     return b""
 
@@ -420,10 +564,10 @@ def _strip_topology(value: _Cursor) -> bytes:
 
 
 _NEWER_GROUP_RULES: dict[int, Callable[[_Cursor], bytes]] = {
-    8: lambda value: _strip_current_assignment(value, lambda: value.take(16), 2),
-    19: _strip_streams_member,
-    22: lambda value: _strip_current_assignment(value, value.read_field, 6),
-    23: _strip_topology,
+    _CONSUMER_ASSIGNMENT: lambda value: _strip_current_assignment(value, lambda: value.take(16), 2),
+    _STREAMS_MEMBER: _strip_streams_member,
+    _STREAMS_ASSIGNMENT: lambda value: _strip_current_assignment(value, value.read_field, 6),
+    _STREAMS_TOPOLOGY: _strip_topology,
 }
 
 
@@ -450,7 +594,8 @@ HARMLESS_VALUE = re.compile(
 )
 _REGISTER_BROKER = 0
 _CONFIG = 4
-_WITH_FREE_TEXT = (23, 25)
+_TOPIC_AND_BROKER_RESOURCES = (2, 4)
+_WITH_FREE_TEXT = (23, 25)  # BeginTransaction and AbortTransaction, which hold free text
 _NO_OP = b"\x01\x14\0\0"
 
 
@@ -465,18 +610,26 @@ def _strip_metadata_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
     if record_type == _REGISTER_BROKER:
         return b"", start + _strip_registration(fields, version)
     if record_type == _CONFIG:
-        resource_type = fields.read_int(1)
-        _, name, setting = (fields.read_content() for _ in range(3))
-        is_kept = resource_type in (2, 4) and name.decode("latin-1") in HARMLESS_SETTINGS
-        is_kept &= bool(HARMLESS_VALUE.fullmatch(setting.strip()))
-        return b"", value[: fields.at] + b"\0" if is_kept else _NO_OP
+        return b"", _strip_config(fields)
     return b"", start + b"\0" if record_type in _WITH_FREE_TEXT else value
+
+
+def _strip_config(fields: _Cursor) -> bytes:
+    """Returns a whole `ConfigRecord` without its tags if both its name and its value are harmless, or else a no-op."""
+    resource_type = fields.read_int(1)
+    fields.read_content()  # the name of the topic or broker
+    name = fields.read_content().decode("latin-1")
+    setting = fields.read_content().strip()
+    is_harmless = name in HARMLESS_SETTINGS and HARMLESS_VALUE.fullmatch(setting)
+    if is_harmless and resource_type in _TOPIC_AND_BROKER_RESOURCES:
+        return fields.data[: fields.at] + b"\0"
+    return _NO_OP
 
 
 def _strip_registration(fields: _Cursor, version: int) -> bytes:
     """Keeps the ids, the epoch and the state of a broker, without endpoints, features and rack."""
     ids = fields.take(28 + (version >= 2))
-    for string_count in (2, 1):
+    for string_count in (2, 1):  # the endpoints with name and host, then the features with a name
         for _ in range(fields.read_size(4)):
             for _ in range(string_count):
                 fields.read_field()
@@ -509,79 +662,10 @@ def _strip_records(data: bytes, rule: Callable[[bytes, bytes], tuple[bytes, byte
     return b"".join(kept)
 
 
-def inflate(data: bytes) -> bytes:
-    """Unpacks zlib or gzip data of at most `MAX_BYTES`."""
-    stream = zlib.decompressobj(zlib.MAX_WBITS | 32)
-    with suppress(zlib.error):
-        unpacked = stream.decompress(data, MAX_BYTES)
-        if stream.eof:
-            return unpacked
-    raise Unreadable("codec", "the gzip data cannot be decompressed")
+# 4. Stripping batches
 
 
-def _decompress(codec: int, data: bytes) -> bytes:
-    """Unpacks records of internal topics, and old message sets, whose first offset is inside."""
-    if codec > 3:
-        raise Unreadable(
-            "bad_version",
-            "the collector cannot decompress zstd, which these records use. Copy "
-            "the complete .log files of this partition instead",
-        )
-    return (inflate, _decompress_snappy, _decompress_lz4)[codec - 1](data) if codec else data
-
-
-def _repeat(unpacked: bytearray, distance: int, size: int) -> None:
-    if not 0 < distance <= len(unpacked) or len(unpacked) + size > MAX_BYTES:
-        raise Unreadable("codec", "the snappy or lz4 data cannot be decompressed")
-    start = len(unpacked) - distance
-    unpacked += (unpacked[start : start + size] * (size // distance + 1))[:size]
-
-
-def _decompress_snappy(data: bytes) -> bytes:
-    is_framed = data.startswith(b"\x82SNAPPY\0")
-    frames = _Cursor(data, 16 * is_framed)
-    unpacked = bytearray()
-    while frames.has_more():
-        block = _Cursor(frames.take(frames.read_int(4) if is_framed else len(data)))
-        block.read_uvarint()
-        while block.has_more():
-            size, kind = divmod(block.take(1)[0], 4)
-            if kind == 0:
-                size = size if size < 60 else block.read_little_endian(size - 59)
-                unpacked += block.take(size + 1)
-            elif kind == 1:
-                _repeat(unpacked, size >> 3 << 8 | block.take(1)[0], 4 + size % 8)
-            else:
-                _repeat(unpacked, block.read_little_endian(2 * kind - 2), size + 1)
-    return bytes(unpacked)
-
-
-def _decompress_lz4(data: bytes) -> bytes:
-    def extend(size: int) -> int:
-        more = 255 if size == 15 else 0
-        while more == 255:
-            more = block.take(1)[0]
-            size += more
-        return size
-
-    frame = _Cursor(data, 4)
-    unpacked = bytearray()
-    flags = frame.take(1)[0]
-    frame.take(10 if flags & 0x08 else 2)
-    while size := frame.read_little_endian(4):
-        block = _Cursor(frame.take(size & 0x7FFFFFFF))
-        frame.take(4 if flags & 0x10 else 0)
-        if size >> 31:
-            unpacked += block.take(len(block.data))
-        while block.has_more():
-            literals, repeats = divmod(block.take(1)[0], 16)
-            unpacked += block.take(extend(literals))
-            if block.has_more():
-                _repeat(unpacked, block.read_little_endian(2), extend(repeats) + 4)
-    return bytes(unpacked)
-
-
-def _convert_legacy(entry: bytes) -> bytes:
+def _build_legacy_header(entry: bytes) -> bytes:
     """Returns a header for an entry of message format 0 or 1, whose own first 61 bytes would hold key and value."""
     last_offset, length, crc, magic, attributes = struct.unpack_from(">qiIbB", entry)
     message = _Cursor(entry, 18)
@@ -644,26 +728,28 @@ class Stripper:
             if not (_HEADER.size if magic == 2 else _LEGACY_MIN_BYTES) <= size <= len(data) - at:
                 break
             header = _HEADER.unpack_from(data, at) if magic == 2 else None
-            last_offset = offset + (header[6] if header else 0)
+            last_offset = offset + (header[_LAST_OFFSET_DELTA] if header else 0)
             if last_offset >= from_offset:
-                if (
-                    header
-                    and not (verify_all or self.needs_records(header[5]))
-                    and _is_usual(header)
-                ):
-                    self.add_header(bytes(data[at : at + _HEADER.size]), size, last_offset)
-                elif self.is_crc_valid(batch := bytes(data[at : at + size])):
-                    self.add_verified(batch)
+                needs_checksum = (
+                    not header
+                    or verify_all
+                    or self.needs_records(header[_ATTRIBUTES])
+                    or not _is_usual(header)
+                )
+                if needs_checksum:
+                    self._verify_and_add(bytes(data[at : at + size]), last_offset)
                 else:
-                    self.add_damage(
-                        size,
-                        "crc",
-                        "the checksum of a batch does not match its bytes",
-                        last_offset + 1,
-                    )
+                    self.add_header(bytes(data[at : at + _HEADER.size]), size, last_offset)
                 self.last_offset = last_offset
             at += size
         return at
+
+    def _verify_and_add(self, batch: bytes, last_offset: int) -> None:
+        if self.is_crc_valid(batch):
+            self.add_verified(batch)
+        else:
+            detail = "the checksum of a batch does not match its bytes"
+            self.add_damage(len(batch), "crc", detail, last_offset + 1)
 
     def needs_records(self, attributes: int) -> bool:
         return self.is_internal or bool(attributes & _CONTROL)
@@ -685,7 +771,7 @@ class Stripper:
             self.add_damage(len(batch), error.reason, error.detail, None)
         else:
             header = _HEADER.unpack_from(kept)
-            self._append(batch, kept, len(batch), header[0] + header[6])
+            self._append(batch, kept, len(batch), header[_BASE_OFFSET] + header[_LAST_OFFSET_DELTA])
 
     def add_damage(self, size: int, reason: str, detail: str, next_offset: int | None) -> None:
         """Notes bytes that are no batch. None of them is kept."""
@@ -708,10 +794,10 @@ class Stripper:
         if not 0 <= offset < _MAX_OFFSET:  # No checksum covers it.
             raise Unreadable("offset_regression", "a batch has an impossible base offset")
         if magic < 2:
-            return _convert_legacy(batch)
+            return _build_legacy_header(batch)
         if magic > 2:
             raise Unreadable("bad_version", f"a batch has the unknown message format {magic}")
-        attributes, delta, *_, count = _HEADER.unpack_from(batch)[5:]
+        attributes, delta, *_, count = _HEADER.unpack_from(batch)[_ATTRIBUTES:]
         if attributes & _CODEC > 4:
             raise Unreadable(
                 "bad_version", f"a batch uses the unknown compression type {attributes & _CODEC}"
@@ -760,24 +846,7 @@ class Stripper:
         self._pending_bytes = 0
 
 
-def _is_usual(header: Sequence[int]) -> bool:
-    """Whether each field is in the range that clients and brokers write. Text or random bytes are not."""
-    offset, length, _, magic, _, attributes, delta, first_ms, max_ms, producer, *_, count = header
-    return (
-        magic == 2
-        and 0 <= offset < _MAX_OFFSET
-        and _HEADER.size <= length + _LOG_OVERHEAD <= MAX_BYTES
-        and 0 <= attributes < 0x80
-        and attributes & _CODEC <= 4
-        and 0 <= delta < 1 << 24
-        and 0 <= count <= delta + 1
-        and -1 <= first_ms < _MAX_TIME_MS
-        and -1 <= max_ms < _MAX_TIME_MS
-        and -1 <= producer < _MAX_PRODUCER_ID
-    )
-
-
-# Reading segments
+# 5. Reading segments
 
 _RWF_DONTCACHE = 0x80
 _PAGE_BYTES = 4096
@@ -809,7 +878,7 @@ class _SourceFile:
     file. POSIX_FADV_DONTNEED would also drop the pages that consumers need.
     """
 
-    def __init__(self, path: Path, throttle: _Throttle, is_sealed: bool) -> None:
+    def __init__(self, path: Path, throttle: _Throttle, is_inactive: bool) -> None:
         self._descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
         self.status = os.fstat(self._descriptor)
         if not stat.S_ISREG(self.status.st_mode):
@@ -818,11 +887,13 @@ class _SourceFile:
         self.size = self.status.st_size
         self._throttle = throttle
         self._window = b""
-        self._origin = 0
-        self._modes = []  # the flags of the file and of the call
+        self._window_start = 0
+        self._modes: list[tuple[int, int]] = []
+        """The flags of the file and of the call, for each way of reading that is still to be tried."""
         if sys.platform == "linux":
-            is_sealed |= time.time() - self.status.st_mtime > 60  # O_DIRECT flushes dirty pages.
-            self._modes = [(0, _RWF_DONTCACHE), (os.O_DIRECT, 0)][: 1 + is_sealed]
+            self._modes.append((0, _RWF_DONTCACHE))
+            if is_inactive or time.time() - self.status.st_mtime > 60:
+                self._modes.append((os.O_DIRECT, 0))  # It would flush the pages of an active file.
 
     def close(self) -> None:
         os.close(self._descriptor)
@@ -832,14 +903,14 @@ class _SourceFile:
         end = min(position + length, self.size)
         if end <= position:
             return b""
-        if position < self._origin or end > self._origin + len(self._window):
-            self._origin = position - position % _PAGE_BYTES
-            wanted = min(max(end, position + ahead), self.size) - self._origin
-            self._window = self._read(self._origin, wanted + -wanted % _PAGE_BYTES)
+        if position < self._window_start or end > self._window_start + len(self._window):
+            self._window_start = position - position % _PAGE_BYTES
+            wanted = min(max(end, position + ahead), self.size) - self._window_start
+            self._window = self._read(self._window_start, wanted + -wanted % _PAGE_BYTES)
             self._throttle.count(len(self._window))
             if len(self._window) < wanted:
                 raise OSError(errno.EAGAIN, "it was truncated while it was read")
-        return self._window[position - self._origin : end - self._origin]
+        return self._window[position - self._window_start : end - self._window_start]
 
     def _read(self, position: int, length: int) -> bytes:
         while self._modes:
@@ -867,6 +938,7 @@ class _SegmentWalker:
         self._file = file
         self._stripper = stripper
         self._producers: dict[int, tuple[int, int, int]] = {}
+        """For each producer id, the transactional bit, the epoch and the sequence that its next batch should have."""
         self._search_budget_bytes = 4 * file.size + MIB
 
     def walk(self) -> None:
@@ -878,29 +950,34 @@ class _SegmentWalker:
             try:
                 stripper.add_verified(self._read_verified(stripper.position))
             except Unreadable as flaw:
-                self._skip(stripper.position, flaw)
+                self._skip_damage(stripper.position, flaw)
 
     def _add_usual_headers(self) -> None:
+        """Adds batches by their headers alone, up to the first one whose checksum has to be verified."""
         stripper = self._stripper
-        head, header = self._read_usual(stripper.position, _PAGE_BYTES)
-        while header and not stripper.needs_records(header[5]) and self._note_producer(header):
-            size = _LOG_OVERHEAD + header[1]
-            last_offset = header[0] + header[6]
+        head, header = self._read_usual_header(stripper.position, _PAGE_BYTES)
+        while (
+            header
+            and not stripper.needs_records(header[_ATTRIBUTES])
+            and self._advance_sequence(header)
+        ):
+            size = _LOG_OVERHEAD + header[_LENGTH]
+            last_offset = header[_BASE_OFFSET] + header[_LAST_OFFSET_DELTA]
             ahead = MIB if size < MIB // 16 else _HEADER.size
-            next_head, header = self._read_usual(stripper.position + size, ahead)
-            if not header or header[0] <= last_offset:
+            next_head, header = self._read_usual_header(stripper.position + size, ahead)
+            if not header or header[_BASE_OFFSET] <= last_offset:
                 return
             stripper.add_header(head, size, last_offset)
             head = next_head
 
-    def _read_usual(self, position: int, ahead: int) -> tuple[bytes, Sequence[int]]:
+    def _read_usual_header(self, position: int, ahead: int) -> tuple[bytes, Sequence[int]]:
         head = self._file.get(position, _HEADER.size, ahead)
         header = _HEADER.unpack(head) if len(head) == _HEADER.size else ()
         return head, header if header and _is_usual(header) else ()
 
-    def _note_producer(self, header: Sequence[int]) -> bool:
+    def _advance_sequence(self, header: Sequence[int]) -> bool:
         """Returns whether a batch continues the sequence of its producer, or begins its next epoch."""
-        attributes, delta, _, _, producer_id, producer_epoch, sequence, count = header[5:]
+        attributes, delta, _, _, producer_id, producer_epoch, sequence, count = header[_ATTRIBUTES:]
         kind = attributes & _TRANSACTIONAL
         if producer_id == -1:
             return (kind, producer_epoch, sequence) == (0, -1, -1)
@@ -908,7 +985,8 @@ class _SegmentWalker:
         self._producers[producer_id] = (kind, producer_epoch, sequence + delta + 1)
         if expected is None or count != delta + 1:
             return False
-        return (kind, producer_epoch, sequence) in (expected, (expected[0], expected[1] + 1, 0))
+        next_epoch = (expected[0], expected[1] + 1, 0)
+        return (kind, producer_epoch, sequence) in (expected, next_epoch)
 
     def _read_verified(self, position: int) -> bytes:
         rest = self._file.size - position
@@ -935,29 +1013,31 @@ class _SegmentWalker:
             raise Unreadable("crc", "the checksum of a batch does not match its bytes")
         return batch
 
-    def _skip(self, position: int, flaw: Unreadable) -> None:
+    def _skip_damage(self, position: int, flaw: Unreadable) -> None:
         """Notes the damage from a flaw up to the next valid batch."""
-        file = self._file
-        reason = flaw.reason
-        detail = flaw.detail
         if self._is_zero_to_end(position):
-            self._stripper.add_damage(
-                file.size - position, "zero_tail", "the rest of the file contains only zeros", None
-            )
+            detail = "the rest of the file contains only zeros"
+            self._stripper.add_damage(self._file.size - position, "zero_tail", detail, None)
             return
-        announced = position + _LOG_OVERHEAD + int.from_bytes(file.get(position + 8, 4), "big")
-        is_framed = reason not in ("torn_tail", "bad_length")
-        next_offset = self._read_valid_offset(announced) if is_framed else None
-        end = announced
-        if next_offset is None and not (is_framed and self._is_zero_to_end(announced)):
-            end = self._search(position + 1)
-            next_offset = self._read_valid_offset(end)
-            if next_offset is not None and reason in ("torn_tail", "too_large"):
-                reason = "bad_length"
-                detail = "the length of a batch is wrong: another batch begins inside it"
-            elif next_offset is None and reason == "crc":
-                reason = "bad_length"
-                detail = "a batch has a wrong checksum, and no valid batch follows it"
+
+        # If the batch's length is right, only this batch is damaged.
+        length = int.from_bytes(self._file.get(position + 8, 4), "big")
+        size = _LOG_OVERHEAD + length
+        if flaw.reason not in ("torn_tail", "bad_length"):
+            next_offset = self._read_valid_offset(position + size)
+            if next_offset is not None or self._is_zero_to_end(position + size):
+                self._stripper.add_damage(size, flaw.reason, flaw.detail, next_offset)
+                return
+
+        end = self._find_next_batch(position + 1)
+        next_offset = self._read_valid_offset(end)
+        reason, detail = flaw.reason, flaw.detail
+        if next_offset is not None and reason in ("torn_tail", "too_large"):
+            reason = "bad_length"
+            detail = "the length of a batch is wrong: another batch begins inside it"
+        elif next_offset is None and reason == "crc":
+            reason = "bad_length"
+            detail = "a batch has a wrong checksum, and no valid batch follows it"
         self._stripper.add_damage(end - position, reason, detail, next_offset)
 
     def _is_zero_to_end(self, position: int) -> bool:
@@ -973,15 +1053,15 @@ class _SegmentWalker:
             return None
         return offset if self._stripper.last_offset < offset < _MAX_OFFSET else None
 
-    def _search(self, start: int) -> int:
+    def _find_next_batch(self, start: int) -> int:
         """Returns the position of the next valid batch, or the end of the file."""
         step = MIB // 16
         for at in range(start, self._file.size, step):
             for match in _BATCH_START.finditer(self._file.get(at, step + _HEADER.size)):
                 position = at + match.start() - _MAGIC_AT
-                _, header = self._read_usual(position, MIB)
-                if header and header[1] <= min(self._search_budget_bytes, self._file.size):
-                    self._search_budget_bytes -= header[1]
+                _, header = self._read_usual_header(position, MIB)
+                if header and header[_LENGTH] <= min(self._search_budget_bytes, self._file.size):
+                    self._search_budget_bytes -= header[_LENGTH]
                     if self._read_valid_offset(position) is not None:
                         return position
         return self._file.size
@@ -1000,8 +1080,14 @@ def _find_reusable_blocks(stored: bytes, file: _SourceFile) -> list[Block]:
     return blocks
 
 
-# What is kept of sidecars. A damaged file may hold anything, so only what fits its format is copied.
+# 6. Stripping other files
+#
+# A damaged file may hold anything, so only what fits its format is copied.
 
+_PARTITION_FOLDER = re.compile(r"([\w.-]+)-[0-9]+(\.[0-9a-f]{32}-(future|delete|stray))?", re.ASCII)
+_SEGMENT_FILE = re.compile(
+    r"([0-9]{20})(?:-[0-9]{10})?\.(log|index|timeindex|snapshot|txnindex|checkpoint)(\.deleted|\.cleaned|\.swap)?"
+)
 _OFFSET_LINE = rb"[0-9]{1,9}|[\w.-]{1,249} [0-9]{1,10} -?[0-9]{1,19}"
 _CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 _LOG_DIR_LINES = {
@@ -1025,8 +1111,10 @@ def _strip_text(data: bytes, line_pattern: bytes) -> bytes:
 
 def _strip_index(file: _SourceFile, kind: str, log_bytes: int, offset_count: int) -> bytes:
     """Keeps the entries that point into the log. One entry of zeros stands for the others and for unused space."""
-    entry = struct.Struct(">II" if kind == "index" else ">QI")
-    limits = (offset_count, log_bytes) if kind == "index" else (_MAX_TIME_MS, offset_count)
+    if kind == "index":  # relative offset, position in the log
+        entry, limits = struct.Struct(">II"), (offset_count, log_bytes)
+    else:  # time, relative offset
+        entry, limits = struct.Struct(">QI"), (_MAX_TIME_MS, offset_count)
     kept = bytearray()
     step = 3 * _PAGE_BYTES
     for at in range(0, file.size, step):
@@ -1058,7 +1146,7 @@ def _strip_txn_index(data: bytes) -> bytes:
     return data[:end].ljust(len(data), b"\0")
 
 
-# Outputs
+# 7. Outputs
 
 
 class WrongUsage(Exception):
@@ -1083,19 +1171,23 @@ class _Folder:
                 "all log directories of the broker in one command, and use a new --output."
             )
         path.mkdir(parents=True, exist_ok=True)
+        self._lock(path)
+        if earlier.get("method") != "collect" and set(os.listdir(path)) - {MANIFEST + ".tmp"}:
+            raise WrongUsage(
+                f"{str(path)!a} contains files that collect did not write. Because collect "
+                "deletes files in its output, use another --output."
+            )
+
+    def _lock(self, path: Path) -> None:
         self._locks.append(os.open(path, os.O_RDONLY))
         try:
             fcntl.flock(self._locks[-1], fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise OSError(errno.EBUSY, "another collection is writing it", str(path)) from None
         except OSError as error:
+            # NFS cannot lock a folder, and the collection then goes on without a lock.
             if error.errno not in (errno.EBADF, errno.ENOLCK, *_UNSUPPORTED):
-                raise  # NFS cannot lock a folder.
-        if earlier.get("method") != "collect" and set(os.listdir(path)) - {MANIFEST + ".tmp"}:
-            raise WrongUsage(
-                f"{str(path)!a} contains files that collect did not write. Because collect "
-                "deletes files in its output, use another --output."
-            )
+                raise
 
     def read_manifest(self, folder: str) -> dict[str, Any]:
         try:
@@ -1145,21 +1237,38 @@ class _Folder:
         (self._root / name).unlink(missing_ok=True)
 
     def keep_only(self, folder: str, files: Mapping[str, int]) -> None:
-        """Removes the copies of partitions and files that the broker no longer has."""
-        partitions = {name.partition("/")[0] for name in files}
+        """Removes the copies of partitions and files that the broker no longer has. Other files stay."""
         for path in list((self._root / folder).iterdir()):
-            if _PARTITION.fullmatch(path.name) and path.name not in partitions:
-                shutil.rmtree(path)
-            elif _PARTITION.fullmatch(path.name):
-                for name in os.listdir(path):
-                    if f"{path.name}/{name}" not in files:
-                        (path / name).unlink()
+            if path.is_symlink():
+                continue
+            if _PARTITION_FOLDER.fullmatch(path.name) and path.is_dir():
+                for file in filter(_is_collected, list(path.iterdir())):
+                    if f"{path.name}/{file.name}" not in files:
+                        file.unlink()
+                if not os.listdir(path):
+                    path.rmdir()
             elif path.name in _LOG_DIR_LINES and path.name not in files:
                 path.unlink()
 
     def close(self) -> None:
         for descriptor in self._locks:
             os.close(descriptor)
+
+
+def _is_collected(file: Path) -> bool:
+    """Whether a collection writes such a file into the folder of a partition. It never writes a whole segment."""
+    name = _remove_suffix(file.name, ".tmp")
+    if file.is_symlink() or not file.is_file():
+        return False
+    match = _SEGMENT_FILE.fullmatch(_remove_suffix(name, HEADERS_SUFFIX))
+    if match is None:
+        return name in _PARTITION_LINES
+    return name.endswith(HEADERS_SUFFIX) == (match[2] in ("log", "checkpoint"))
+
+
+def _remove_suffix(name: str, suffix: str) -> str:
+    """Python 3.8 has no `str.removesuffix`."""
+    return name[: -len(suffix)] if name.endswith(suffix) else name
 
 
 class _Archive:
@@ -1185,12 +1294,8 @@ class _Archive:
         sys.stdout.buffer.flush()
 
 
-# The collection
+# 8. Collecting one directory
 
-_PARTITION = re.compile(r"([\w.-]+)-[0-9]+(\.[0-9a-f]{32}-(future|delete|stray))?", re.ASCII)
-_SEGMENT_FILE = re.compile(
-    r"([0-9]{20})(?:-[0-9]{10})?\.(log|index|timeindex|snapshot|txnindex|checkpoint)(\.deleted|\.cleaned|\.swap)?"
-)
 _ATTEMPTS = 3
 _NEEDS_FINISHED_COPY = (
     "--only-coordinators updates a finished copy, but --output does not name a folder with one. "
@@ -1198,7 +1303,7 @@ _NEEDS_FINISHED_COPY = (
 )
 
 
-class _Extent(NamedTuple):
+class _CollectedSegment(NamedTuple):
     """What was collected of a segment."""
 
     size_bytes: int = 0
@@ -1224,8 +1329,8 @@ class _Collection:
         self._throttle = throttle
         self._started_ms = time.time_ns() // 10**6
         self._is_live = _is_broker_running(source)
-        self._stop_file = self._identify_stop_file()
-        self._extents: dict[tuple[str, str | None], _Extent] = {}
+        self._shutdown_file = self._identify_shutdown_file()
+        self._segments: dict[tuple[str, str | None], _CollectedSegment] = {}
 
     def resume_for_coordinators(self, earlier: Mapping[str, Any]) -> None:
         """Takes over everything but `__transaction_state` from the finished collection in the output."""
@@ -1236,10 +1341,10 @@ class _Collection:
         self.files = earlier["files"]
         self.problems = earlier["problems"]
         self._forget(TXN_TOPIC + "-")
-        if self.files.pop(_CLEAN_SHUTDOWN, None) is None or (
-            self._stop_file and self._stop_file[1] > self._started_ms * 10**6
-        ):
-            self._stop_file = None
+        was_stopped = self.files.pop(_CLEAN_SHUTDOWN, None) is not None
+        has_run_since = self._shutdown_file and self._shutdown_file[1] > self._started_ms * 10**6
+        if not was_stopped or has_run_since:
+            self._shutdown_file = None
 
     def begin(self) -> None:
         self._write_manifest(None)
@@ -1262,13 +1367,14 @@ class _Collection:
 
     def finish(self) -> None:
         # This file tells the audit that all files show the same moment. That is false if the broker ran meanwhile.
-        if self._stop_file and self._stop_file == self._identify_stop_file():
+        if self._shutdown_file and self._shutdown_file == self._identify_shutdown_file():
             self._add_file(_CLEAN_SHUTDOWN)
         if isinstance(self._output, _Folder):
             self._output.keep_only(self.name, self.files)
         self._write_manifest(time.time_ns() // 10**6)
 
-    def _identify_stop_file(self) -> tuple[int, int] | None:
+    def _identify_shutdown_file(self) -> tuple[int, int] | None:
+        """Returns the inode and the time of the file that a clean stop leaves, if it is there."""
         try:
             status = (self.source / _CLEAN_SHUTDOWN).stat()
         except FileNotFoundError:
@@ -1304,23 +1410,21 @@ class _Collection:
             except OSError as error:
                 self.problems[folder] = error.strerror or "cannot be read"
                 return
-            names = [name for name in listed if name in _PARTITION_LINES]
-            names += sorted(
-                filter(_SEGMENT_FILE.fullmatch, listed),
-                key=lambda name: (name[:20], ".log" not in name),
-            )
-            newest = max((name[:20] for name in names if name.endswith(".log")), default="")
-            self._extents = {}
-            results = [self._add_file(f"{folder}/{name}", name[:20] < newest) for name in names]
+            names = _order_partition_files(listed)
+            active_base = max((name[:20] for name in names if name.endswith(".log")), default="")
+            self._segments = {}
+            results = [
+                self._add_file(f"{folder}/{name}", name[:20] < active_base) for name in names
+            ]
             if all(results):
                 return
 
-    def _add_file(self, name: str, is_sealed: bool = False) -> bool:
+    def _add_file(self, name: str, is_inactive: bool = False) -> bool:
         """Adds one file. Returns False if the broker has removed or truncated it."""
         match = _SEGMENT_FILE.fullmatch(name.rpartition("/")[2])
         target = name + HEADERS_SUFFIX if match and match[2] in ("log", "checkpoint") else name
         try:
-            with closing(_SourceFile(self.source / name, self._throttle, is_sealed)) as file:
+            with closing(_SourceFile(self.source / name, self._throttle, is_inactive)) as file:
                 data = self._strip_file(file, target, match)
         except FileNotFoundError:
             return False
@@ -1332,6 +1436,7 @@ class _Collection:
         return True
 
     def _strip_file(self, file: _SourceFile, target: str, match: re.Match[str] | None) -> bytes:
+        """Returns the content of `target` in the copy. `match` is that of `_SEGMENT_FILE`, or None for a text file."""
         folder, _, name = target.rpartition("/")
         if file.size > MAX_BYTES and not name.endswith(HEADERS_SUFFIX):
             raise OSError(errno.EFBIG, f"it has more than {MAX_BYTES:,} bytes")
@@ -1342,11 +1447,11 @@ class _Collection:
         if suffix in (".deleted", ".cleaned") or folder.endswith(("-delete", "-stray")):
             return b""  # The audit needs only their names.
         if name.endswith(HEADERS_SUFFIX):
-            data, extent = self._strip_segment(file, _PARTITION.sub(r"\1", folder), target)
+            data, segment = self._strip_segment(file, _PARTITION_FOLDER.sub(r"\1", folder), target)
             if kind == "log":
-                self._extents[base, suffix] = extent
+                self._segments[base, suffix] = segment
             return data
-        log = self._extents.get((base, suffix), _Extent())
+        log = self._segments.get((base, suffix), _CollectedSegment())
         if log.is_unchanged:
             stored = self._output.read_unchanged(f"{self.name}/{target}", file.status)
             if stored is not None and len(stored) == file.size:
@@ -1356,7 +1461,10 @@ class _Collection:
         strip = _strip_producer_snapshot if kind == "snapshot" else _strip_txn_index
         return strip(file.get(0, file.size))
 
-    def _strip_segment(self, file: _SourceFile, topic: str, target: str) -> tuple[bytes, _Extent]:
+    def _strip_segment(
+        self, file: _SourceFile, topic: str, target: str
+    ) -> tuple[bytes, _CollectedSegment]:
+        """Keeps the blocks of the earlier collection that still fit the segment, and reads only what follows them."""
         name = f"{self.name}/{target}"
         stored = self._output.read(name) or b""
         version = int.from_bytes(stored[len(MAGIC) : len(MAGIC) + 1], "big")
@@ -1373,7 +1481,15 @@ class _Collection:
             stripper.last_offset = blocks[-1].last_offset
         _SegmentWalker(file, stripper).walk()
         data = b"".join([*map(Block.encode, blocks), stripper.take()])
-        return data, _Extent(file.size, stripper.last_offset, is_complete)
+        return data, _CollectedSegment(file.size, stripper.last_offset, is_complete)
+
+
+def _order_partition_files(names: Sequence[str]) -> list[str]:
+    """Returns the files to collect. A log comes before its indexes, which are stripped to what was read of it."""
+    of_segments = sorted(
+        filter(_SEGMENT_FILE.fullmatch, names), key=lambda name: (name[:20], ".log" not in name)
+    )
+    return [name for name in names if name in _PARTITION_LINES] + of_segments
 
 
 def _is_broker_running(log_dir: Path) -> bool:
@@ -1397,7 +1513,10 @@ def _read_properties(log_dir: Path, pattern: str) -> list[str]:
 
 
 def _list_partitions(log_dir: Path) -> list[str]:
-    return list(filter(_PARTITION.fullmatch, os.listdir(log_dir)))
+    return list(filter(_PARTITION_FOLDER.fullmatch, os.listdir(log_dir)))
+
+
+# 9. Collecting a broker
 
 
 def _find_log_dirs(path: Path, depth: int = 3) -> list[Path]:
@@ -1412,7 +1531,7 @@ def _find_log_dirs(path: Path, depth: int = 3) -> list[Path]:
         return [path]
     children = [path / name for name in sorted(names) if name != "lost+found"]
     folders = [child for child in children if child.is_dir()]
-    partitions = (folder for folder in folders if _PARTITION.fullmatch(folder.name))
+    partitions = (folder for folder in folders if _PARTITION_FOLDER.fullmatch(folder.name))
     if any(_SEGMENT_FILE.fullmatch(name) for folder in partitions for name in os.listdir(folder)):
         return [path]
     return [found for folder in folders if depth for found in _find_log_dirs(folder, depth - 1)]
@@ -1478,9 +1597,11 @@ def _collect_in_order(collections: Sequence[_Collection], only_coordinators: boo
         collection.begin()
         if not only_coordinators:
             collection.add_checkpoints()
-    for of_coordinators in (True,) if only_coordinators else (False, True):
+    if not only_coordinators:
         for collection in collections:
-            collection.add_partitions(of_coordinators=of_coordinators)
+            collection.add_partitions(of_coordinators=False)
+    for collection in collections:
+        collection.add_partitions(of_coordinators=True)
     for collection in collections:
         collection.finish()
 
@@ -1494,7 +1615,7 @@ def _print_result(collections: Sequence[_Collection], throttle: _Throttle) -> No
     print(summary, file=sys.stderr)
 
 
-# The command line
+# 10. The command line
 
 
 class _Parser(argparse.ArgumentParser):

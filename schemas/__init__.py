@@ -1,6 +1,6 @@
 """Declarations of every table: the single source of truth for columns, keys and their meaning."""
 
-from schemas import bronze, delivery, gold, nights, positions, silver, spark_jobs
+from schemas import bronze, delivery, gold, nights, positions, sends, silver, spark_jobs
 from schemas.table import Table
 
 TABLES = (
@@ -9,6 +9,7 @@ TABLES = (
     spark_jobs.SPARK_JOB,
     positions.GROUP_POSITION,
     *delivery.TABLES,
+    sends.MISSING_SEND,
     nights.PROGRESS,
     *nights.STATE_TABLES,
     *gold.TABLES,

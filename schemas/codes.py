@@ -55,7 +55,6 @@ OFFSETS_TOPIC = "__consumer_offsets"
 METADATA_TOPIC = "__cluster_metadata"
 INTERNAL_TOPICS = (TXN_TOPIC, OFFSETS_TOPIC, METADATA_TOPIC)
 """Topics whose records are decoded, and whose batches all carry a broker's time."""
-NO_SEQUENCE = -1
 MAX_SEQUENCE = 2147483647
 TWO_PHASE_TIMEOUT_MS = 2147483647
 """Timeout of two-phase-commit transactions (KIP-939): never late."""

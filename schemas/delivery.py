@@ -76,10 +76,12 @@ class InputCount(StrEnum):
     PENDING = "pending"
     DEAD_LETTER = "dead_letter"
     BEFORE_START = "before_start"
+    EARLIER = "earlier"
     EXCLUDED = "excluded"
     REPLACED = "replaced"
     DROPPED = "dropped"
     UNCHECKED = "unchecked"
+    UNACKNOWLEDGED = "unacknowledged"
 
     @property
     def column(self) -> str:
@@ -106,10 +108,12 @@ _INPUT_DOCS = {
     InputCount.PENDING: "are not due yet",
     InputCount.DEAD_LETTER: "have a dead letter instead of an output",
     InputCount.BEFORE_START: "lie before the pipeline's start, and were not compared",
+    InputCount.EARLIER: "an earlier run has compared, and this one has not, for example because their output is gone",
     InputCount.EXCLUDED: "`where` or `tombstones: ignore` leaves out",
     InputCount.REPLACED: "another record of their key or id stands for",
-    InputCount.DROPPED: "have no output, which `outputs_per_input` allows",
+    InputCount.DROPPED: "have no output, which `outputs_per_input` allows, or are sends without an acknowledgement",
     InputCount.UNCHECKED: "could not be compared",
+    InputCount.UNACKNOWLEDGED: "are readable, although their producer got no acknowledgement",
 }
 _OUTPUT_DOCS = {
     OutputCount.MATCHED: "belong to a covered input record",
@@ -166,7 +170,11 @@ def _count(name: str, doc: str) -> Column:
 
 
 _PIPELINE = (
-    Column("group_id", "string", "The group of the pipeline, or the path of its checkpoint."),
+    Column(
+        "group_id",
+        "string",
+        "The group of the pipeline, the path of its checkpoint, or the name of a producer.",
+    ),
     Column("output", "string", "Its table, or its output topics with commas between them."),
 )
 
@@ -176,8 +184,8 @@ DELIVERY = Table(
     "One row for each input partition of an application that is declared with `by` or with a table. The counts are "
     "totals, also in an incremental audit. Except for `arrived_count` and the rows that a table lacks, they can fall "
     "when retention removes input. Only `input_*` and `output_*` count what this run covers, and do not overlap. "
-    "A pipeline that could not "
-    "be compared has one row without a topic.",
+    "A pipeline that could not be compared has one row without a topic. So has a producer, whose input is the sends "
+    "that its source has now.",
     (
         *_PIPELINE,
         Column("topic", "string", "Input topic.", True),
@@ -231,7 +239,8 @@ DELIVERY = Table(
         _count("aborted", "The aborted records that were delivered."),
         _count(
             "unchecked",
-            "The offsets that this run could not decide, because retention or compaction may have cut either side.",
+            "The offsets that this run could not decide, for example because retention or compaction may have cut "
+            "either side. It is at least `input_unchecked_count`.",
         ),
         Column(
             "obstacle",
@@ -338,6 +347,13 @@ DELIVERY = Table(
             True,
         ),
         Column(
+            "compared_ranges",
+            "array<struct<start_offset:long,end_offset:long>>",
+            "The newest ranges in which this run or an earlier one has compared every record. Each ends just before "
+            "its `end_offset`.",
+            True,
+        ),
+        Column(
             "aborted_outputs",
             "array<struct<first_input_offset:long,last_input_offset:long,record_count:long,topic:string,partition:int,"
             "first_offset:long,last_offset:long,marker_offset:long,producer_id:long,transactional_id:string,"
@@ -347,6 +363,14 @@ DELIVERY = Table(
             "for the abort that fit the logs, and is empty if they show none.",
             True,
         ),
+        Column("is_producer", "boolean", "Whether its input is the sends of a producer.", True),
+        Column(
+            "decided_start_ms",
+            "long",
+            "From this time on, each send has arrived, or is in `silver.missing_send`.",
+            True,
+        ),
+        Column("decided_end_ms", "long", "That holds before this time.", True),
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),
@@ -418,7 +442,12 @@ DELIVERY_OUTPUT = Table(
         Column("topic_id", "string", "The id of the topic, where known.", True),
         Column("start_offset", "long", "The log has every record from here on."),
         Column("cut_ms", "long", "The records below it were written before this time.", True),
-        Column("resume_offset", "long", "The next night reads the payloads from here on."),
+        Column(
+            "resume_offset",
+            "long",
+            "The next night reads the payloads from here on. For a producer, "
+            "the decided records begin here.",
+        ),
         Column("due_offset", "long", "The records below this offset are decided."),
         Column("end_offset", "long", "The end of the log."),
     ),

@@ -29,6 +29,7 @@ class EndReason(StrEnum):
     RULE_CORRECTED = "rule_corrected"
     REPLACED = "replaced"
     NOT_FOUND_AGAIN = "not_found_again"
+    REFUTED = "refuted"
 
 
 END_REASONS = {
@@ -42,7 +43,8 @@ END_REASONS = {
     EndReason.DECLARATION_CHANGED: "The declaration or the limit that it broke was changed in the settings.",
     EndReason.RULE_CORRECTED: "A release corrected the rule, and this run has not found the fault again.",
     EndReason.REPLACED: "Another finding now describes the same place more exactly.",
-    EndReason.NOT_FOUND_AGAIN: "This run has checked the group again, and no longer finds this.",
+    EndReason.NOT_FOUND_AGAIN: "This run has checked the group or the records again, and no longer finds this.",
+    EndReason.REFUTED: "It came from a copy that lacked records. This run has them, and does not find the fault.",
 }
 
 
@@ -105,7 +107,8 @@ FINDING = Table(
         Column(
             "first_timestamp_ms",
             "long",
-            "When the problem began. The time comes from a broker's clock if the logs have one.",
+            "When the problem began. The time comes from a broker's clock if the logs have one. For `delivery`, it is "
+            "the timestamp of the first record, or the time of the first send.",
             True,
         ),
         Column("last_timestamp_ms", "long", "The last time that belongs to the problem.", True),
@@ -142,7 +145,8 @@ FINDING = Table(
             "application",
             "string",
             "The application of `transactional_id` as reports print it, usually the group whose offsets the id "
-            "commits. Null if the logs link the id to no group.",
+            "commits. Null if the logs link the id to no group. A finding about a declared producer has its name here, "
+            "and in `group_id`.",
             True,
         ),
         Column(
@@ -184,6 +188,13 @@ FINDING = Table(
             "boolean",
             "True if `record_count` leaves out transactions that may have the same damage. Reports then say "
             '"at least".',
+            True,
+        ),
+        Column(
+            "advice_marks",
+            "array<struct<position:int,is_irreversible:boolean,saves_records:boolean,settles:array<string>>>",
+            "The parts of `advice_steps`, counted from 0, that cannot be undone, that save records, or that are a "
+            "check. For a check, `settles` lists the [assumptions](assumptions.md) that its result settles.",
             True,
         ),
     ),
@@ -363,6 +374,12 @@ RUN = Table(
             "audit_scope",
             "string",
             "cluster or topics. Null in a run of release 1.5 or earlier.",
+            True,
+        ),
+        Column(
+            "audited_ms",
+            "long",
+            "When the audit ran, by the clock of its machine. Null in a run of release 1.9 or earlier.",
             True,
         ),
     ),

@@ -43,7 +43,6 @@ RUN = PublishedTable(
     "run",
     (
         *gold.RUN.columns,
-        Column("audited_ms", "long", "When the audit ran.", True),
         Column("is_latest", "boolean", "Whether this is the newest published run of its cluster."),
     ),
     key=("run_id",),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from schemas import applications, cluster, groups, streams, truncations
 from schemas.bronze import BATCH
 from schemas.codes import CONTROL_CODES, OFFSETS_TOPIC, STATE_CODES, STEP_CAUSES, TXN_TOPIC
@@ -28,6 +30,19 @@ PARTITION = (
     ),
     Column("topic", "string", "Topic."),
     Column("partition", "int", "Partition."),
+)
+_DECISION = Column(
+    "outcome",
+    "int",
+    "The coordinator's decision: 0 for ABORT, 1 for COMMIT. Null while the transaction is Ongoing.",
+    True,
+    accepted=CONTROL_CODES,
+)
+_PREPARE_LEADER_EPOCH = Column(
+    "prepare_leader_epoch",
+    "int",
+    "The epoch of the coordinator that decided the transaction.",
+    True,
 )
 
 REPLICA = Table(
@@ -253,13 +268,7 @@ TRANSACTION = Table(
             True,
         ),
         Column("state", "int", "The last regular state of the transaction.", accepted=STATE_CODES),
-        Column(
-            "outcome",
-            "int",
-            "The coordinator's decision: 0 for ABORT, 1 for COMMIT. Null while the transaction is Ongoing.",
-            True,
-            accepted=CONTROL_CODES,
-        ),
+        _DECISION,
         Column(
             "cause",
             "string",
@@ -294,12 +303,7 @@ TRANSACTION = Table(
             "When the first `Prepare*` record with this outcome was appended.",
             True,
         ),
-        Column(
-            "prepare_leader_epoch",
-            "int",
-            "The epoch of the coordinator that decided the transaction.",
-            True,
-        ),
+        _PREPARE_LEADER_EPOCH,
         Column("complete_offset", "long", "The offset of the `Complete*` record.", True),
         Column("complete_ms", "long", "When the `Complete*` record was appended.", True),
         Column(
@@ -549,7 +553,7 @@ PARTITION_TXN = Table(
             "lost_commit, lost_abort, last_epoch, overdue, listed_later, old_without_owner, disputed, broken_log, "
             "two_clocks, time_of_copy or former_leader. For one that the marker of "
             "another transaction ended: late_copy, skipped, may_be_skipped, later_epoch, aborted_by_hand or "
-            "surplus_abort.",
+            "surplus_abort. If only its time shows that the marker is wrong: only_by_time.",
             True,
         ),
         Column(
@@ -610,13 +614,7 @@ TRANSACTION_PARTITION = Table(
         Column("producer_epoch", "int", "The producer epoch in the state Ongoing."),
         Column("prepare_epoch", "int", "The producer epoch that the markers should have.", True),
         Column("state", "int", "Last regular state of the transaction.", accepted=STATE_CODES),
-        Column(
-            "outcome",
-            "int",
-            "The coordinator's decision: 0 for ABORT, 1 for COMMIT. Null while the transaction is Ongoing.",
-            True,
-            accepted=CONTROL_CODES,
-        ),
+        _DECISION,
         Column("transaction_version", "int", "The transaction version (KIP-890): 0, 1 or 2."),
         Column(
             "prepare_offset",
@@ -626,12 +624,7 @@ TRANSACTION_PARTITION = Table(
         ),
         Column("prepare_ms", "long", "When PrepareCommit or PrepareAbort was appended.", True),
         Column("complete_ms", "long", "When CompleteCommit or CompleteAbort was appended.", True),
-        Column(
-            "prepare_leader_epoch",
-            "int",
-            "The epoch of the coordinator that decided the transaction.",
-            True,
-        ),
+        _PREPARE_LEADER_EPOCH,
         Column(
             "added_ms",
             "long",
@@ -665,8 +658,8 @@ TRANSACTION_PARTITION = Table(
         Column(
             "missing_sign",
             "string",
-            "What suggests that the marker is missing, if that is not proven: marker_count, early_records, "
-            "copy_time or two_clocks.",
+            "What suggests that the marker is missing, if that is not proven: marker_count, only_by_time, "
+            "early_records, copy_time or two_clocks.",
             True,
         ),
     ),
@@ -763,6 +756,62 @@ SEQUENCE_EVENT = Table(
     ("replica_id", "producer_id", "offset"),
     since=(1, 1),
     history=OneRun.CONTINUED,
+)
+
+
+class OverlapResult(StrEnum):
+    """The values of `silver.epoch_overlap.result`."""
+
+    REPEATED = "repeated"
+    ALIKE = "alike"
+    NOT_REPEATED = "not_repeated"
+    NOT_COMPARED = "not_compared"
+    UNREADABLE = "unreadable"
+
+
+EPOCH_OVERLAP = Table(
+    "silver",
+    "epoch_overlap",
+    "One row for each new epoch of a producer without transactions that does not begin later than its earlier "
+    "epochs ended. The table stores neither the contents of records nor a hash of them.",
+    (
+        Column("replica_id", "long", "The replica that was replayed."),
+        Column("producer_id", "long", "Producer id."),
+        Column("producer_epoch", "int", "The new epoch."),
+        Column("offset", "long", "First offset of the new epoch."),
+        Column(
+            "last_offset",
+            "long",
+            "Last offset of its batches that overlap in time. Null if they were not to be compared.",
+            True,
+        ),
+        Column("crc", "long", "The checksum of its first batch."),
+        Column("first_ms", "long", "Its first timestamp."),
+        Column("previous_epoch", "int", "Epoch of the producer's previous batch."),
+        Column("previous_offset", "long", "First offset of that batch."),
+        Column("previous_ms", "long", "The largest timestamp at the end of the earlier epochs."),
+        Column(
+            "is_sign",
+            "boolean",
+            "Whether the producer's timestamps otherwise rise. If not, only repeated records are reported.",
+        ),
+        Column(
+            "result",
+            "string",
+            "What the comparison of the records showed. With alike, they are equal as far as a dump prints them.",
+            accepted=tuple(result.value for result in OverlapResult),
+        ),
+        Column("original_offset", "long", "The offset of the first record that is repeated.", True),
+        Column(
+            "repeated",
+            "array<struct<first_offset:long,last_offset:long>>",
+            "The offsets of the new epoch that repeat records. Empty unless the result is repeated or alike.",
+        ),
+    ),
+    ("replica_id", "producer_id", "offset"),
+    since=(2, 0),
+    history=OneRun.CONTINUED,
+    why_key_unchecked=KEY_OF_INPUT,
 )
 
 LSO = Table(
@@ -1020,6 +1069,7 @@ TABLES = (
     PARTITION_SUMMARY,
     TRANSACTION_PARTITION,
     SEQUENCE_EVENT,
+    EPOCH_OVERLAP,
     COMMITTED_OFFSET,
     OFFSET_SUMMARY,
     REPLICA_COMPARISON,

@@ -12,6 +12,9 @@ from typing import NamedTuple
 from schemas.codes import NAMES_BY_COLUMN
 
 NAME_SUFFIX = "_name"
+SPARK_VIEWS = "views.spark.sql"
+DUCKDB_VIEWS = "views.duckdb.sql"
+"""These files in the root of an output create the history views."""
 
 
 class Column(NamedTuple):
@@ -173,6 +176,22 @@ class Table(NamedTuple):
     def view_name(self) -> str:
         """Name under which the table is registered for SQL."""
         return f"{self.layer}_{self.name}"
+
+    @property
+    def history_view_name(self) -> str:
+        """Name of the view that has each row of several nights once. A table of `OneRun` has none."""
+        return f"{self.view_name}_history"
+
+    @property
+    def history_note(self) -> str:
+        """What a reader of the stored rows has to know if nights share them, or else an empty text."""
+        if isinstance(self.history, OneRun) and not self.parts:
+            return ""
+        view = f"{self.layer}_<kind>_history" if self.parts else self.history_view_name
+        return (
+            "An incremental audit stores only a part of these rows, and repeats some. To get each row once, read the "
+            f"view `{view}`, which `{SPARK_VIEWS}` and `{DUCKDB_VIEWS}` in the root of the output create."
+        )
 
     @property
     def coded_names(self) -> tuple[str, ...]:

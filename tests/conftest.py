@@ -126,4 +126,4 @@ def shared_values(request, tmp_path_factory):
 @pytest.fixture
 def scanned_by_spark(monkeypatch):
     """Has Spark read even a small table from its files, as it does a large one."""
-    monkeypatch.setattr("pipeline.tables.spark_reader._MAX_SENT_ROWS", 0)
+    monkeypatch.setattr("pipeline.storage.tables.spark_reader._MAX_SENT_ROWS", 0)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from pipeline.certainty.decision import CEILINGS, RULES, Rule, is_asked
 from pipeline.detect.common.detector import FindingClass
+from pipeline.gold.certainty.decision import CEILINGS, RULES, Rule, is_asked
+from pipeline.gold.registry.detectors import DETECTORS
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, PROVEN
 from pipeline.model.grouping import group_rows
 from pipeline.model.premises import Premise
-from pipeline.registry.detectors import DETECTORS
 
 _PAGE = """\
 # Assumptions

@@ -35,10 +35,13 @@ To find out what happened in your case, audit [the running cluster](../guides/fe
 
 ## Before you send records again
 
-If an error can come from a write, **Records written** says `yes`, `no` or `unknown`. Aborted records count as not
-written. Most errors leave it unknown, because a client retries by itself and reports only its last attempt.
-`yes` does not always mean committed, and `explain` gives the exceptions to a `no`. An error with an empty cell can
-still make an application skip or repeat records.
+The column **Records written** says whether the records of the failed call are in the log:
+
+* `yes`: They are in the log. If their transaction is still open, it can still abort.
+* `no`: They are not in the log, or were aborted. `explain` names any exception. For example, after a
+  `RecordTooLargeException`, an earlier attempt may have been written if the size limit was lowered in between.
+* `unknown`: The client retries by itself, and reports only its last attempt. An earlier attempt may have been written.
+* An empty cell: The error does not come from a write. It can still make an application skip or repeat records.
 
 **Send records again only by the steps that `explain` prints for your error.** The records may already be in the log, or
 your client or framework may repeat them. Sending them yourself then writes duplicates, even with

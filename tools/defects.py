@@ -122,7 +122,7 @@ def _list_page_sections(defect: Defect) -> dict[str, str]:
     since = f", since {defect.introduced}" if defect.introduced else ""
     condition = f", only with {defect.only_with}" if defect.only_with else ""
     sections["Affected"] = f"{defect.component}{since}{condition}."
-    if upgrades := list_upgrades([defect]):
+    if upgrades := list_upgrades(defect):
         sections["Upgrade"] = f"Choose {', or '.join(map(_describe_upgrade, upgrades))}."
     if not defect.reproduced and not defect.not_reproduced:
         del sections["Reproduced"]

@@ -10,9 +10,9 @@ from pipeline.applications.consumers.classes import MOVED
 from pipeline.detect.common.detector import FindingClass
 from pipeline.detect.fencing_storm import ID_REUSE_RACE
 from pipeline.detect.served_offset import POSSIBLY_USED
+from pipeline.gold.registry.mirror import MISSING_START
+from pipeline.gold.registry.pages import CLASSES, PAGES
 from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, format_certainty
-from pipeline.registry.mirror import MISSING_START
-from pipeline.registry.pages import CLASSES, PAGES
 from pipeline.replay.known_defects import read_defects
 
 PARTS = ("Promise", "Rule", "Normal", "Refuted by")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pipeline.registry.pages import PAGES
+from pipeline.gold.registry.pages import PAGES
 from tools import (
     assumptions,
     client_errors,

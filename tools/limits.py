@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.model.limits import Limit
 
 _WORDS = Path(__file__).with_suffix(".yaml")

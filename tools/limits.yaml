@@ -66,8 +66,12 @@ Limit:
     counts: Batches that begin at sequence 0 again in one epoch
     unnoticed: A duplicate of the first batch, with `LogAppendTime`
     remedy: Compare the records at `sequence_gap/reset` with the producer's first ones.
+  unordered_epochs:
+    counts: New epochs of a producer without transactions whose timestamps do not rise, or are `LogAppendTime`
+    unnoticed: Records that it sent again in the new epoch
+    remedy: 'Audit with `deep: true`.'
   transaction_indexes:
-    counts: Replicas whose `.txnindex` was not fully checked. Only one replica of each partition is checked.
+    counts: Replicas whose `.txnindex` was not fully checked, for example on a running broker
     unnoticed: That this replica serves aborted records
     remedy: Copy that broker after a clean stop, and audit it alone.
   served_aborts:
@@ -79,6 +83,14 @@ Limit:
     counts: Fetched partitions whose transactions only an earlier fetch has read
     unnoticed: That consumers now get the wrong records
     remedy: As for `served_aborts`.
+  earlier_batches:
+    counts: Partitions whose older batches only an earlier incremental audit has read
+    unnoticed: New damage in these batches, and a wrong `.txnindex` of a follower
+    remedy: Audit with `--read-all`.
+  earlier_nights:
+    counts: Nights that [the checks of applications](../reference/incremental.md#limits) leave out
+    unnoticed: A fault of an application that shows only over more nights
+    remedy: Audit with `--read-all`.
 
 DoubtKind:
   may_hang:
@@ -100,11 +112,12 @@ DoubtKind:
     remedy: Check that `--input` names the brokers' log directories, and that the `.log` files are not
       empty.
   missing_broker:
-    meaning: The copy lacks a broker and some of its partitions.
+    meaning: The copy lacks a broker, and has no in-sync replica of some of its partitions.
     remedy: '[Copy](../guides/copying.md) every broker.'
   absent_partition:
-    meaning: The copy lacks a partition of a transaction in PrepareCommit or PrepareAbort.
-    remedy: Copy that partition, or run `blocked`.
+    meaning: The input lacks a partition that a transaction or `__cluster_metadata` lists.
+    remedy: '[Copy it](../guides/copying.md), with the checkpoint files of all brokers, or select the other
+      topics with `--topics`.'
   missing_piece:
     meaning: The copy lacks a part of a log, or mixes two copies. Or compacted records have no COMMIT
       marker.

@@ -12,7 +12,7 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from jobs import options
-from pipeline.settings import applications, locations, values
+from pipeline.settings import applications, locations, sends, values
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import Flow, SameKeys
 from pipeline.settings.suppressions import Suppression
@@ -24,6 +24,7 @@ _NAMES = {
     str: "text",
     bool: "true or false",
     applications.TableOutput: "table",
+    sends.SendSource: "table, query or file",
 }
 _READ_AS = {
     values.Time: "time",

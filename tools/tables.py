@@ -79,7 +79,11 @@ def render_page(layer: str) -> str:
             _render_columns(shared),
         ]
     for table in tables:
-        paragraphs += [f"## {table.full_name}", table.doc, f"Key: {_join_names(table.key)}"]
+        paragraphs += [
+            f"## {table.full_name}",
+            f"{table.doc} {table.history_note}".strip(),
+            f"Key: {_join_names(table.key)}",
+        ]
         paragraphs += (
             _name_columns(table) if table in STATE_TABLES else _describe_columns(table, shared)
         )

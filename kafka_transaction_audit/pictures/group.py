@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kafka_transaction_audit.pictures import style
 from kafka_transaction_audit.pictures.label_places import hide_crowded_captions, place_labels
-from kafka_transaction_audit.pictures.rows import GroupRows, Mark, Row
+from kafka_transaction_audit.pictures.rows import IN_FORCE, GroupRows, Mark, Row
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count
 from schemas.codes import OFFSETS_TOPIC
@@ -18,13 +18,12 @@ if TYPE_CHECKING:
 _PANEL_HEIGHT = 220
 _NEIGHBOURS = 4
 _MAX_REMARKS = 20
-_IN_FORCE = "materialised"
 _LOOKS = {
-    _IN_FORCE: ("commit that took effect", "diamond", style.BLUE),
+    IN_FORCE: ("commit that took effect", "diamond", style.BLUE),
     "pending": ("pending commit", "diamond-open", style.BLUE),
     "aborted": ("aborted commit", "x", style.OUTCOME_COLOURS["ABORT"]),
 }
-_MARKERS = {_IN_FORCE: "COMMIT", "aborted": "ABORT"}
+_MARKERS = {IN_FORCE: "COMMIT", "aborted": "ABORT"}
 _MAX_CAPTIONS = 20
 _OTHER_LOOK = ("other commit", "diamond-open", style.INK)
 
@@ -35,12 +34,12 @@ def draw(rows: GroupRows) -> Figure:
     if not commits:
         return style.draw_nothing(f"The log has only deleted offsets of group {rows.group_id}")
     rings = _find_rings(rows.commits, rows.marks)
-    ringed = [commit for commit, _ in rings]
     by_partition = group_rows(rows.commits, style.name_partition)
-    names = list(dict.fromkeys(map(style.name_partition, [*ringed, *commits])))
+    names = _order_panels(rows.marks, rings, commits)
     height = _PANEL_HEIGHT * len(names) + 60
     figure = style.make_figure(f"Group {rows.group_id}", rows.notes, height, names, share_x=True)
-    x_range = _choose_opening(rows, by_partition[names[0]], ringed[0] if ringed else None)
+    focus = next((commit for commit, _ in rings if style.name_partition(commit) == names[0]), None)
+    x_range = _choose_opening(rows, by_partition[names[0]], focus)
     end = max(map(_get_effect_offset, [*rows.commits, *rows.rebalances])) + 1
     for panel, name in enumerate(names, 1):
         own = [row for row in by_partition[name] if row["committed_offset"] is not None]
@@ -61,6 +60,18 @@ def draw(rows: GroupRows) -> Figure:
     style.set_whole_ticks(figure.get_subplot(len(names), 1).xaxis, x_range, x_title)
     hide_crowded_captions(figure)
     return place_labels(figure)
+
+
+def _order_panels(
+    marks: Sequence[Mark], rings: Sequence[tuple[Row, list[Mark]]], commits: Sequence[Row]
+) -> list[str]:
+    """Even if no commit has the first mark, its records come before the irregular commits of other partitions."""
+    names = dict.fromkeys(map(style.name_partition, [*(commit for commit, _ in rings), *commits]))
+    ringed_ids = {mark.finding_id for _, own in rings for mark in own}
+    if not marks or marks[0].finding_id in ringed_ids:
+        return list(names)
+    affected = {f"{span.topic}-{span.partition}" for span in marks[0].ranges}
+    return sorted(names, key=lambda name: name not in affected)
 
 
 def _get_effect_offset(row: Row) -> int:
@@ -186,7 +197,7 @@ def _draw_rebalances(
 def _draw_level(figure: Figure, panel: int, commits: Sequence[Row], end: int) -> None:
     """Draws the offset that the log says is in force. A tombstone interrupts the line."""
     changes = [
-        row for row in commits if row["outcome"] == _IN_FORCE or row["committed_offset"] is None
+        row for row in commits if row["outcome"] == IN_FORCE or row["committed_offset"] is None
     ]
     changes.sort(key=_get_effect_offset)
     starts = list(map(_get_effect_offset, changes))

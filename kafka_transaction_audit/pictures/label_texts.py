@@ -53,6 +53,8 @@ BY_CLASS = {
     ("hanging_transaction", "cannot_be_judged"): "open transaction: it may be hanging",
     ("hanging_transaction", "marker_not_read"): "open transaction: its marker may be unreadable",
     ("duplicate_batch", "overlap"): "a part of this batch was written twice",
+    ("duplicate_batch", "new_epoch"): "the new epoch repeats records",
+    ("duplicate_batch", "epoch_overlap"): "the new epoch may repeat records",
     ("zombie_write", "epoch_regressed"): "zombie write: a later epoch came before it",
     ("zombie_write", "stale_coordinator"): "a marker of a replaced coordinator",
     ("marker_audit", "torn"): "partly committed and partly aborted",

@@ -20,8 +20,8 @@ from pipeline.detect import (
     served_offset,
     zombie_write,
 )
+from pipeline.gold.registry.detectors import get_class, get_offset_topic
 from pipeline.model.finding import INFO, PROVEN, Finding
-from pipeline.registry.detectors import get_offset_topic
 from pipeline.report.examples import sort_findings
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import CURRENT
@@ -42,7 +42,7 @@ def mark_finding(finding: Finding) -> Mark:
         producer_id=finding.producer_id,
         transactional_id=finding.transactional_id,
         group_id=finding.group_id,
-        time_ms=finding.first_timestamp_ms,
+        time_ms=None if get_class(finding).has_record_times else finding.first_timestamp_ms,
         is_fault=finding.severity != INFO,
         is_consequence=finding.code == lso_pinned.CODE,
         title=finding.title,

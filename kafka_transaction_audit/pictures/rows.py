@@ -11,6 +11,8 @@ from schemas.codes import TXN_TOPIC
 
 Row = dict[str, Any]
 """A row of a public DataFrame. Its times are milliseconds since 1970, in columns that end with `_ms`."""
+IN_FORCE = "materialised"
+"""The outcome of an offset commit that took effect."""
 
 
 class NothingToDraw(UsageError):

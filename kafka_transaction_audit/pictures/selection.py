@@ -10,6 +10,7 @@ from pyspark.sql import functions as F
 from kafka_transaction_audit import transforms
 from kafka_transaction_audit.pictures.copies import OneCopy
 from kafka_transaction_audit.pictures.rows import (
+    IN_FORCE,
     CoordinatorRows,
     GroupRows,
     Mark,
@@ -31,6 +32,7 @@ from kafka_transaction_audit.pictures.thinning import (
     thin,
 )
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.gold import Effect
 
 MAX_STEPS = 300
 """Records of the coordinator in the picture of a transactional id."""
@@ -297,6 +299,7 @@ def select_group(logs: OneCopy, group_id: str, marks: Sequence[Mark]) -> GroupRo
     is_irregular = F.expr(
         "committed_offset < previous_committed_offset OR exists(signs, sign -> sign <> 'window')"
     )
+    marks = _add_passing_commits(history, marks)
     history, notes = keep_partitions(history, marks, is_irregular)
     marked = [mark.offset for mark in marks if mark.offset_topic == OFFSETS_TOPIC]
     irregular = history.where(is_irregular).orderBy("offset").take(MAX_MARKS + 1)
@@ -316,6 +319,35 @@ def select_group(logs: OneCopy, group_id: str, marks: Sequence[Mark]) -> GroupRo
     if rebalances[MAX_REBALANCES:]:
         notes.append(f"It shows only the nearest {MAX_REBALANCES} rebalances.")
     return GroupRows(group_id, rows, rebalances[:MAX_REBALANCES], marks, notes)
+
+
+def _add_passing_commits(history: DataFrame, marks: Sequence[Mark]) -> list[Mark]:
+    """Follows each mark of lost records that names no commit with the commits that moved the group past them."""
+    added = []
+    for mark in marks:
+        added.append(mark)
+        names_commit = mark.offset_topic == OFFSETS_TOPIC and mark.offset is not None
+        lost = [span for span in mark.ranges if span.effect is Effect.LOST and span.is_exact]
+        if names_commit or not lost:
+            continue
+        passes_loss = match_any(
+            match_partition(span.topic, span.partition)
+            & (F.col("previous_committed_offset") <= span.first_offset)
+            & (F.col("committed_offset") > span.first_offset)
+            for span in lost
+        )
+        commits = history.where(passes_loss).where(F.col("outcome") == IN_FORCE)
+        added += (
+            mark._replace(
+                offset_topic=OFFSETS_TOPIC,
+                offset=row["offset"],
+                topic=row["topic"],
+                partition=row["partition"],
+                ranges=(),
+            )
+            for row in commits.orderBy("offset").take(MAX_MARKS)
+        )
+    return added
 
 
 def _sort(rows: list[Row]) -> list[Row]:

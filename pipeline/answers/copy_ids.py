@@ -18,7 +18,7 @@ from pipeline.replay.application import (
     find_connect_groups,
     identify_application,
 )
-from pipeline.tables.scan import Scan
+from pipeline.storage.tables.scan import Scan
 from schemas import silver
 
 _ROUND_PRODUCERS = 100_000

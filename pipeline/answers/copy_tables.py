@@ -13,8 +13,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.answers.copy_ids import CopyIds
-from pipeline.coverage.copied_log import find_deleted_below
-from pipeline.coverage.doubts import read_doubts
+from pipeline.bronze.coverage.copied_log import find_deleted_below
+from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.detect import fencing_storm
 from pipeline.detect.common.rows import OngoingTransaction, PartitionTxnRow
 from pipeline.detect.hangs.early_end import EarlyEnd, find_early_end
@@ -33,9 +33,9 @@ from pipeline.report.applications.surplus import count_surplus
 from pipeline.report.suspicions import is_suspicion
 from pipeline.report.unmet_rules import UnmetRules
 from pipeline.report.words import Row
-from pipeline.tables.history import TopicPartition
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.scan import Scan
+from pipeline.storage.tables.history import TopicPartition
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.scan import Scan
 from schemas import bronze, silver
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import OFFSETS_TOPIC, ControlType

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from pipeline.answers.answer import Fact, Part
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.report.words import join_some
-from pipeline.tables.history import TopicPartition
+from pipeline.storage.tables.history import TopicPartition
 from schemas import silver
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 

@@ -12,6 +12,7 @@ _WARNINGS = (
     Word.BLOCKED,
     Word.WAITING,
     Word.REFUSED,
+    Word.LOST,
     Word.REMOVED,
     Word.SKIPPED,
     Word.UNKNOWN,

@@ -36,7 +36,8 @@ def cite_unmet_rules(copy: CopyTables, subject: Writer, topics: Collection[str])
     """Returns the rules that did not pass on these topics, or on an output of the subject."""
     if not copy.unmet_rules:
         return []
-    names = _list_names(copy, subject) & (copy.groups | _list_declared_names(copy))
+    declared = {read_stored_application(entry).name for entry in copy.declarations}
+    names = _list_names(copy, subject) & (copy.groups | declared)
     concerns = [
         *copy.unmet_rules.select_for_topics(topics),
         *copy.unmet_rules.select_for_writer(
@@ -52,10 +53,6 @@ def cite_unmet_rules(copy: CopyTables, subject: Writer, topics: Collection[str])
         text = f"{format_count(other_count, 'more rule')} did not pass. `show` alone lists them."
         facts.append(Fact(Word.UNKNOWN, text, "unmet_rule"))
     return facts
-
-
-def _list_declared_names(copy: CopyTables) -> set[str]:
-    return {read_stored_application(entry).name for entry in copy.declarations}
 
 
 def _list_written_topics(copy: CopyTables, subject: Writer) -> Collection[str]:

@@ -9,7 +9,7 @@ from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.logs.partitions import describe_blockers, is_partly_read, list_replica_hangs
 from pipeline.answers.producers.timeouts import IsSelected, summarise_timeouts
 from pipeline.answers.producers.transactions import index_hanging, is_flink
-from pipeline.coverage.doubts import DoubtKind, read_doubts
+from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
 from pipeline.detect.hangs.open_transactions import HANGING, UNDECIDED
 from pipeline.detect.slow_transaction import LONG_RUNNING
 from pipeline.model.finding import Coordinates, Finding
@@ -17,7 +17,7 @@ from pipeline.model.summary import Summary, WaitingKind
 from pipeline.model.text import format_count
 from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.report.words import Row, name_partition
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.codes import INTERNAL_TOPICS, TWO_PHASE_TIMEOUT_MS
 from schemas.gold import ENDED
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import product
 
 from pipeline.answers.answer import Aside, Fact, Part, SubjectAnswer
 from pipeline.answers.consumers.group_history import find_rewound_groups
@@ -67,19 +68,11 @@ def cite_problems(copies: Sequence[CopyTables], question: str) -> list[Fact]:
     subjects = [parse_writer(question)]
     if producer := _PRODUCER.fullmatch(question):
         subjects = [Writer(question), Writer(None, int(producer[1]))]
-    facts = (
-        fact
-        for copy in copies
-        for subject in subjects
-        for fact in cite_open_problems(copy, subject)
-    )
     topics = [question, place.topic] if place else [question]
-    rules = (
-        fact
-        for copy in copies
-        for subject in subjects
-        for fact in cite_unmet_rules(copy, subject, topics)
-    )
+    facts, rules = [], []
+    for copy, subject in product(copies, subjects):
+        facts += cite_open_problems(copy, subject)
+        rules += cite_unmet_rules(copy, subject, topics)
     return list(dict.fromkeys([*facts, *rules]))
 
 

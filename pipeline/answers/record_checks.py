@@ -9,14 +9,22 @@ from pipeline.answers.copy_tables import CopyTables
 from pipeline.applications.detectors.declared_application import COUNTED
 from pipeline.model.advice import ANY_CLUSTER, Step
 from pipeline.model.installation import get_launcher
+from pipeline.model.manual import cite_page
 from pipeline.model.text import format_count
-from pipeline.report.applications.declaration import draft_declaration
+from pipeline.report.applications.declaration import Draft
 from pipeline.report.applications.view import ApplicationView
 from pipeline.report.scope_text import RECORDS_NOT_CHECKED
 from pipeline.report.words import Row, join_some
 from pipeline.settings.applications import PLACEHOLDERS, read_stored_application
 from pipeline.silver.plain_batches import build_plain_filter
 from schemas import bronze
+
+CHECK_SENDS = Step(
+    "An offset that holds a record does not show that it is the record that you sent. To learn which sends are "
+    "missing, compare the producer's own record, such as an outbox table or a file of acknowledgements, with "
+    f"the topic, as {cite_page('guides/producers.md')} shows.",
+    kind="check_sends",
+)
 
 
 def describe_clear_group(copy: CopyTables, name: str) -> Fact:
@@ -85,8 +93,11 @@ def suggest_declaration(
 ) -> Sequence[str]:
     """Returns the lines that would check the first group, or else topic, of which only blocking was checked.
 
-    For a topic, they declare a group that writes it, or else one that reads it, or else its unknown writer.
+    For a topic, they declare a group that writes it, or else one that reads it, or else its unknown writer. If the
+    answers are about a producer's missing sends, such a declaration would not find them, so there are no lines.
     """
+    if any(CHECK_SENDS in answer.steps for answer in answers):
+        return ()
     subjects = [fact.uncompared for answer in answers for fact in answer.facts if fact.uncompared]
     groups = [subject.group_id for subject in subjects if subject.group_id]
     topics = [subject.topic for subject in subjects if subject.topic][:1]
@@ -95,4 +106,4 @@ def suggest_declaration(
     for view in read_views(groups[0]) if groups else ():
         if view.declaration:
             return view.declaration
-    return draft_declaration(None, (), topics) if topics else ()
+    return Draft(None, (), topics).format_lines() if topics else ()

@@ -153,13 +153,8 @@ class WrongStart(NamedTuple):
         return max(self.served_offset, self.start.logged_offset) - 1
 
 
-class _ExposedGroup(NamedTuple):
-    copy: int
-    group_id: str
-
-
 _EXPOSED_GROUPS = Query(
-    _ExposedGroup,
+    GroupKey,
     f"""SELECT DISTINCT copy, group_id
     FROM (SELECT * FROM {{committed_offset}} LEFT SEMI JOIN {{groups}} USING (copy, group_id)) AS record {WITHOUT_FIX}
     WHERE is_transactional""",

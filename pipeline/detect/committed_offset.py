@@ -40,7 +40,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from pipeline.coverage.fetches.visits import find_visits
+from pipeline.bronze.coverage.fetches.visits import find_visits
 from pipeline.detect.common.detector import (
     CausedBy,
     ClassLifecycle,
@@ -297,8 +297,7 @@ def _list_log_ends(facts: Facts) -> list[tuple[int, str, int, int]]:
     log_ends: dict[tuple[int, str, int], int] = defaultdict(int)
     for replica in facts.replicas:
         if replica.is_one_instant:
-            key = (replica.copy, replica.topic, replica.partition)
-            log_ends[key] = max(log_ends[key], replica.log_end_offset)
+            log_ends[replica.key] = max(log_ends[replica.key], replica.log_end_offset)
     return [(*key, offset) for key, offset in log_ends.items()]
 
 
@@ -354,7 +353,8 @@ def _describe_regressed(commit: CommittedOffset, old_position: int | None) -> Fi
     if old_position is not None:
         records = records._replace(first_offset=old_position)
         author += (
-            " It is an old position, and its member gave up the partition before the next commit."
+            " It is an old position, and its member gave up the partition before the next commit. If that member "
+            "also read earlier records again, the logs do not show it, and the range leaves them out."
         )
     elif lower and records.first_offset < lower:
         author += (

@@ -9,7 +9,7 @@ and headers. A session is one epoch of a producer id. For a transactional produc
 count as one session, whatever their epochs.
 * `resent`: Two equal records also have the same CreateTime, but another producer id or epoch. Records without a
   producer id must be in different batches. Their finding is minor, because Kafka promises nothing for them. There is
-  one finding for each batch.
+  one finding for each batch. Records that `duplicate_batch/new_epoch` has proven are not reported again.
 * `repeated`: Three or more consecutive records occur exactly twice and in the same order, and two sessions wrote them
   at different times. For example, a producer writes A, B, C, D, restarts, and writes B, C, D, E. The finding is info if
   the repeated records are the first that the earlier session wrote to the partition. Sequence number 0 alone does not
@@ -33,6 +33,7 @@ from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, DetectorCoverage, FindingClass, Need
 from pipeline.detect.common.producer_spans import ProducerSpan, read_spans
+from pipeline.detect.duplicates.new_epochs import find_proven_offsets
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
@@ -127,7 +128,12 @@ _PAIRS = Query(
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each class and batch."""
-    rows = list(facts.select(_PAIRS))
+    proven = find_proven_offsets(facts)
+    rows = [
+        row
+        for row in facts.select(_PAIRS)
+        if (row.replica_id, row.repeat.later.offset) not in proven
+    ]
     earlier_records = ((row.replica_id, row.repeat.earlier) for row in rows)
     spans = read_spans(
         facts,

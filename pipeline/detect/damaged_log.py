@@ -40,13 +40,15 @@ from functools import partial
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from pipeline.coverage.certainty_limits import find_altered_dirs
-from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
-from pipeline.coverage.fetches.fetched_copies import is_fetched
-from pipeline.coverage.files.gaps import find_segment_gaps
-from pipeline.coverage.files.segments import Unreadable
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.coverage.report import ReadFiles
+from pipeline.bronze.coverage.certainty_limits import find_altered_dirs
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt
+from pipeline.bronze.coverage.fetches.fetched_copies import is_fetched
+from pipeline.bronze.coverage.files.gaps import find_segment_gaps
+from pipeline.bronze.coverage.files.segments import Unreadable
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.report import ReadFiles
+from pipeline.bronze.ingest.segment_stats import NOTHING
+from pipeline.bronze.inputs.inventory import Replica
 from pipeline.detect.common.detector import (
     Detector,
     DetectorCoverage,
@@ -66,8 +68,6 @@ from pipeline.detect.files.broker_files import (
     find_log_places,
 )
 from pipeline.detect.files.snapshot_check import find_wrong_entries
-from pipeline.ingest.segment_stats import NOTHING
-from pipeline.inputs.inventory import Replica
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import INFO, MAJOR, MINOR, PROVEN, Finding, Place
 from pipeline.model.grouping import group_rows

@@ -8,6 +8,18 @@ Rule: Two batches of the same producer id and epoch have the same sequence numbe
 Both batches must be in the complete part of the log, and the sequences must not have restarted from 0 between them. The
 finding calls the other records (5 and 6) new only if the log holds every batch of that epoch from the first one on.
 
+A client may also raise its epoch, and then send stored records again with new sequence numbers. The sign in the batch
+headers is a producer without transactions whose timestamps otherwise rise, but whose new epoch does not begin later
+than an earlier one ended. The audit then reads the records of just those batches, at most 100 on each side.
+* `new_epoch`: A run of records ends an earlier epoch and begins the new one, and they are equal in timestamp, key,
+  value and headers. The run may be cut short if it is all that the new epoch has.
+* `epoch_overlap`: The sign is there, but the input lacks the records. A dump lacks the values of headers and the exact
+  bytes of binary payloads. The run cannot pass until one audit with payloads has settled this, or you accept it.
+
+There is no sign if the timestamps do not rise anyway, as event times may not, or with LogAppendTime. If they mostly
+rise, the audit still compares the records, and otherwise only with `deep: true`. Such a proof needs three records.
+A dump without records lacks the first timestamp of a batch, and shows few signs.
+
 Normal: The audit reports none of these cases:
 * One of the two batches was aborted. While its transaction is open, a duplicate is reported as unproven.
 * Sequences restart in a new epoch, or wrap around at 2147483647.
@@ -15,7 +27,7 @@ Normal: The audit reports none of these cases:
   batches (KAFKA-7190). A batch at sequence 0 counts as such a restart if its checksum differs from that of the previous
   batch at sequence 0. With LogAppendTime, the checksum always differs.
 * The batches are in `__consumer_offsets`, where the base sequence is always 0.
-* An application sends the same value twice.
+* An application sends the same value twice. Records that also repeat within an epoch prove nothing.
 
 Refuted by: Only a damaged batch header, because both batches are in the log.
 """
@@ -25,7 +37,8 @@ Refuted by: Only a damaged batch header, because both batches are in the log.
 # * `pipeline/silver/producers/sequence_windows.py` decides which batches are `exact` or `overlap`.
 # * `pipeline/detect/common/producer_faults.py` leaves out those of aborted transactions.
 #
-# This module makes the findings. The next step is `pipeline/gold/findings.py`.
+# This module makes their findings, and `duplicates/new_epochs.py` those about new epochs.
+# The next step is `pipeline/gold/findings.py`.
 # Tests: `tests/detect/test_duplicates.py`, `tests/detect/test_plants.py`.
 
 from __future__ import annotations
@@ -44,17 +57,18 @@ from pipeline.detect.common.detector import (
 )
 from pipeline.detect.common.producer_faults import REPEATS, find_duplicates
 from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
+from pipeline.detect.duplicates import new_epochs
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.premises import Premise
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_offsets, format_span, is_one_offset, plural
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, once_per_input
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas.gold import Effect
 
-CODE = "duplicate_batch"
+CODE = new_epochs.CODE
 EXACT = FindingClass(
     CODE,
     "exact",
@@ -73,7 +87,7 @@ OVERLAP = FindingClass(
     rests_on=(Premise.BATCH_HEADERS,),
     gate=ClassGate(prevents_pass=DoubtRule.UNHEALTHY_LOG),
 )
-CLASSES = (EXACT, OVERLAP)
+CLASSES = (EXACT, OVERLAP, new_epochs.NEW_EPOCH, new_epochs.EPOCH_OVERLAP)
 EARLIER_NAMED = 10
 """The evidence of a finding names at most this many earlier batches."""
 _EXPIRATION = "producer.id.expiration.ms"
@@ -119,6 +133,7 @@ def find(facts: Facts) -> Iterator[Finding]:
                 _advise_prevention(facts, event),
             ),
         )
+    yield from new_epochs.find(facts)
 
 
 def _list_repeats(facts: Facts) -> tuple[list[SequenceEvent], set[_UncommittedBatch]]:
@@ -138,12 +153,17 @@ def _list_repeats(facts: Facts) -> tuple[list[SequenceEvent], set[_UncommittedBa
 
 def _is_corrected(facts: Facts, finding: Finding) -> bool:
     """Earlier releases called a duplicate proven while its transaction could still be aborted."""
+    return (finding.partition_name, finding.first_offset) in _locate_aborted_repeats(facts)
+
+
+@once_per_input
+def _locate_aborted_repeats(facts: Facts) -> set[tuple[str, int]]:
     events, uncommitted = _list_repeats(facts)
-    return any(
-        _UncommittedBatch(event.replica_id, event.offset, is_open=False) in uncommitted
+    return {
+        (event.name, event.offset)
         for event in events
-        if (event.name, event.offset) == (finding.partition_name, finding.first_offset)
-    )
+        if _UncommittedBatch(event.replica_id, event.offset, is_open=False) in uncommitted
+    }
 
 
 def _advise_prevention(facts: Facts, event: SequenceEvent) -> Advice:

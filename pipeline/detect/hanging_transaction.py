@@ -23,29 +23,38 @@ called the owner. The class says what the coordinator knows:
   or that part was copied too early. This is major if the transaction has been open for longer than any timeout
   allows.
 
-The coordinator's log must continue past the time at which the batches were written. The audit does not trust the
-client's clock for that time. It uses a later marker, the timestamp of an offset commit, LogAppendTime, or an earlier
-copy that holds the batches. In a quiet partition, a checkpoint file that names both logs also shows the order. The time
-of the copy counts only for a replica that is known to have been in sync. If the first batch was deleted, the audit uses
-the newest producer snapshot and the batches after it, as a broker does.
+A hang is proven only if the coordinator's log was copied after the batches were written. Otherwise their transaction
+may just be too new for the copy. A client can set any timestamp, so the audit dates a batch in another way: by a later
+marker, the timestamp of an offset commit, LogAppendTime, or an earlier copy that holds the batch. For example, if
+another producer's marker follows the batch at 10:00:00, the coordinator's log and the logs of the partition's broker
+must reach 10:00:31. The time of the copy counts only for a replica that is known to have been in sync. In a quiet
+partition, a broker's checkpoint file can also show that the coordinator's log is the newer one. If all brokers were
+stopped cleanly together, no times are needed.
 
-An idle coordinator writes nothing, so its log cannot show that a deadline has passed. If the running cluster was
-fetched or copied more than two minutes after the deadline, and still listed the transaction, the verdict is unknown.
-That is no proof, because it relies on the clock of the machine that made the copy. The verdict is also unknown if the
-coordinator wrote that late, but too rarely to rule out a jump of its clock.
+If retention has deleted the first batch, the audit uses the newest producer snapshot and the batches after it, as a
+broker does.
 
-If a part of the log after the first batch is damaged or missing, that part may hold the marker. The verdict is then
-unknown, unless a later producer snapshot still holds the transaction open. If the end of the log is lost, only the
-snapshot from a clean stop of the whole cluster counts. The high watermark of a running broker may be ahead of a
-complete copy, so it does not show such a loss by itself.
+For `past_deadline`, the coordinator's own records must show that time went on. Suppose that a transaction should have
+timed out at 10:01, and a copy of the running cluster at 10:30 still lists it:
+* The coordinator wrote a record every minute until 10:30. The hang is proven.
+* It wrote only one more record, at 10:30. Its clock may have jumped just before that, so the verdict is unknown.
+* It wrote nothing more. The copy was made over two minutes after the deadline, but the clock of the copying machine
+  may be wrong. So the verdict is unknown.
+
+A damaged or missing part of the log may hold the marker. For example, the transaction begins at offset 100, and the
+segment with offsets 200 to 299 is missing. The verdict is then unknown, unless a producer snapshot from offset 300 or
+later still has the transaction open. If the missing part is the end of the log, that snapshot must come from a clean
+stop of the whole cluster. In the copy of a running broker, a high watermark beyond the last batch is normal, and does
+not count as a missing end.
 
 A [dump text](../reference/inputs.md#dump-text) may be cut or out of date. So a hang in it is not proven, and its
 advice has no abort.
 
 The advice depends on [whether the records were committed](../reference/hangs.md#whether-the-records-were-committed),
-which the column `record_outcome` says. An abort would hide committed records. If the cleaner has removed the
-decision, a COMMIT marker of the same transaction in another partition stands in for it, under the conditions of
-[`marker_audit/torn`](marker_audit.md). The hang stays proven, but its outcome then has an open assumption.
+which the column `record_outcome` says. An abort would hide committed records. Compaction may have removed
+the coordinator's decision. If the same transaction has a COMMIT marker in another partition, the audit then takes the
+records as committed, under the conditions of [`marker_audit/torn`](marker_audit.md). That outcome is not proven,
+because the hanging partition may never have been added to the transaction. The hang itself is still proven.
 
 An outcome [stays proven](../concepts/proofs.md#the-outcome-of-hanging-records) in later runs with the same output.
 
@@ -64,7 +73,8 @@ Refuted by: A file that was not copied, or was copied too early, and that holds 
 #   adds what a running cluster said. The replay stores the result in `silver.partition_txn.judgement`.
 # * `find` selects those rows, and makes a finding of each.
 # * `pipeline/detect/hangs/advice.py` decides whether the advice of that finding has an abort.
-# * `pipeline/certainty` then checks what each class `rests_on`. If the hang is not proven, it takes the abort away.
+# * `pipeline/gold/certainty` then checks what each class `rests_on`. If the hang is not proven, it takes the abort
+# away.
 #
 # The next step is `pipeline/gold/findings.py`, which collects the findings of all detectors.
 # Tests: `tests/detect/test_hang_findings.py`, `tests/detect/test_hanging_transaction.py`.
@@ -76,8 +86,8 @@ from collections.abc import Hashable, Iterator
 from dataclasses import replace
 from operator import attrgetter
 
-from pipeline.coverage.doubts import Doubt, make_hang_doubt
-from pipeline.coverage.fetches.visits import find_visits
+from pipeline.bronze.coverage.doubts import Doubt, make_hang_doubt
+from pipeline.bronze.coverage.fetches.visits import find_visits
 from pipeline.detect.common.detector import (
     ClassLifecycle,
     Detector,

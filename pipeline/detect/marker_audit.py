@@ -5,11 +5,10 @@ Promise: Every partition of a transaction gets a marker with the outcome that th
 
 Rule: The coordinator first records its decision (PrepareCommit or PrepareAbort). Then it sends the markers, and finally
 it records that the transaction is complete (CompleteCommit or CompleteAbort). The audit compares each decision with its
-first marker in each partition.
+first marker in each partition. Before transaction.version 2, it matches them by time, so a fault is proven only if
+[their order shows it too](../concepts/proofs.md#clocks).
 * `missing`: The transaction is complete, but one of its partitions has no marker. If clocks cannot pair markers with
   transactions, the audit compares their number, order and outcomes. A sign without a proof keeps the run from passing.
-  A proof needs the order of the logs or of a fetch, or [clocks that markers show to
-  agree](../concepts/proofs.md#clocks).
 * `vanished`: The partition has no record of that transaction either, so whatever it committed there is lost. An
   unclean leader election can cause this. A producer can also add a partition and never write to it, so check that
   before you send records again. The log must be whole and not compacted from the producer's previous marker on, or
@@ -95,7 +94,7 @@ from pipeline.detect.markers.classes import (
     VANISHED,
     WRONG_OUTCOME,
 )
-from pipeline.detect.markers.corrections import is_marker_harmless, is_marker_punctual
+from pipeline.detect.markers.corrections import is_marker_fault_refuted
 from pipeline.detect.markers.empty_commits import find_empty_commits
 from pipeline.detect.markers.missing_markers import describe_missing, describe_vanished
 from pipeline.detect.markers.remedies import REMEDIES
@@ -236,14 +235,18 @@ def _describe_marker(txn: PartitionTxnRow, label: str) -> Finding:
         explanation += f". Its transactional id is {txn.transactional_id}"
     if label in (DUPLICATE.name, UNEXPECTED.name) and txn.first_offset is None:
         explanation += ". The marker ended no records, so it changed nothing for consumers"
+    is_by_time = txn.reason_code == Reason.ONLY_BY_TIME
+    if is_foreign or is_by_time:
+        explanation += f". The logs show that {txn.reason}"
     ranges = _name_ended_records(txn, label)
     offsets = f"offset {txn.marker_offset}"
     if label == TORN.name and ranges:
         offsets = f"offsets {txn.first_offset}..{txn.last_offset}"
     return txn.describe_marker(
         label=label,
+        assumes=Assumption.TIMES_MATCH_MARKERS.unless(not is_by_time),
         title=f"{what} ({txn.name} {offsets})",
-        explanation=explanation + (f". The logs show that {txn.reason}." if is_foreign else "."),
+        explanation=f"{explanation}.",
         advice=Advice(_LEGAL if label == DUPLICATE.name else advice),
         refuted_by="a record of __transaction_state that is not in the copy and decided otherwise",
         places=[txn.cite(txn.marker_offset, "marker"), txn.cite_transaction()],
@@ -422,19 +425,12 @@ def lacks_marker(hanging: Finding, finding: Finding) -> bool:
     return would_end_records(finding.last_timestamp_ms, hanging.first_timestamp_ms)
 
 
-def _is_corrected(facts: Facts, finding: Finding) -> bool:
-    """Earlier releases accepted a repeat only within `clock_skew_ms`, and trusted clocks that no marker confirmed."""
-    if finding.is_of(UNEXPECTED, WRONG_OUTCOME):
-        return is_marker_harmless(facts, finding)
-    return is_marker_punctual(facts, finding)
-
-
 DETECTOR = Detector(
     CODE,
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
     classes=CLASSES,
-    lifecycle=DetectorLifecycle(is_corrected=_is_corrected),
+    lifecycle=DetectorLifecycle(is_corrected=is_marker_fault_refuted),
     coverage=DetectorCoverage(list_doubts=list_untimed),
     report=DetectorReport(
         cause_rank=3,

@@ -45,7 +45,7 @@ from pipeline.detect.common.unbroken_spans import UNBROKEN_SPANS, UnbrokenSpan
 from pipeline.detect.hangs.open_transactions import HANGING
 from pipeline.detect.markers.classes import MISSING, TORN
 from pipeline.detect.markers.remedies import REMEDIES
-from pipeline.detect.markers.sibling_markers import find_agreeing_witnesses
+from pipeline.detect.markers.sibling_markers import find_agreeing_witnesses, is_in_history
 from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
@@ -104,7 +104,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     spans = {
         txn: _enclose(txn, parts)
         for txn, parts in by_epoch.items()
-        if not _is_in_history(facts, txn)
+        if not is_in_history(facts, txn)
     }
     unbroken = set(facts.select(UNBROKEN_SPANS, spans=sorted(spans.values())))
     witnesses = find_agreeing_witnesses(facts) if txns else {}
@@ -124,10 +124,6 @@ def find(facts: Facts) -> Iterator[Finding]:
 def is_excused(finding: Finding) -> bool:
     """Whether a marker in another partition speaks for the outcome that its records have."""
     return finding.is_of(SHARED_MARKER) and Assumption.PARTITION_WAS_ADDED in finding.assumes
-
-
-def _is_in_history(facts: Facts, txn: PartitionTxnRow) -> bool:
-    return txn.open_offset >= facts.replica_by_id[txn.replica_id].history_start_offset
 
 
 def _enclose(txn: PartitionTxnRow, parts: Sequence[EpochRecords]) -> UnbrokenSpan:

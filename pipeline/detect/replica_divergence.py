@@ -37,12 +37,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.doubts import Doubt
-from pipeline.coverage.fetches.fetched_copies import is_fetched
+from pipeline.bronze.coverage.doubts import Doubt
+from pipeline.bronze.coverage.fetches.fetched_copies import is_fetched
 from pipeline.detect.common.detector import Detector, DetectorCoverage, DetectorReport
 from pipeline.detect.replicas.classes import (
     CLASSES,
@@ -296,35 +295,6 @@ def is_about_outcomes(finding: Finding) -> bool:
     return finding.is_of(MISSED_MARKER, RECORDS_ON_ONE_REPLICA)
 
 
-def share_advice(findings: Sequence[Finding]) -> list[Finding]:
-    """Gives the advice of a missed marker to the other findings about its transaction.
-
-    Their detectors see only one replica, and could advise to abort a transaction that the others have committed.
-    """
-    missed = (row for row in findings if row.is_of(MISSED_MARKER))
-    by_producer = group_rows(missed, attrgetter("copy", "producer_id"))
-    shared = []
-    for finding in findings:
-        candidates = by_producer[finding.copy, finding.producer_id] if finding.code != CODE else ()
-        cause = next((row for row in candidates if _cites_batches(finding, row)), None)
-        if cause is None:
-            shared.append(finding)
-        else:
-            shared.append(replace(finding, advice=Advice(f"{cause.title}.", cause.advice)))
-    return shared
-
-
-def _cites_batches(finding: Finding, missed: Finding) -> bool:
-    """An open transaction also includes all later batches of its producer."""
-    cited = [place.offset or 0 for place in missed.places if place.topic == missed.topic]
-    is_open = any(span.effect is Effect.BLOCKED for span in missed.ranges)
-    return any(
-        (place.topic, place.partition) == (missed.topic, missed.partition)
-        and (is_open or min(cited) <= (place.offset or 0) <= max(cited))
-        for place in finding.places
-    )
-
-
 def _classify(facts: Facts, differences: list[_Difference]) -> dict[_Difference, str]:
     of_other_topic = _find_other_topics(facts, differences)
     starts = ((difference.replica_id, difference.first_offset) for difference in differences)
@@ -359,7 +329,8 @@ def _advise_after_election(name: str) -> Advice:
     return Advice(
         Step(
             f"If a broker that was in sync has not run since the election, save its folder {name} before it starts. "
-            "Then audit that folder together with this copy."
+            "Then audit that folder together with this copy.",
+            saves_records=True,
         ),
         Step(
             "If there is no such broker, compare what the producers sent before the election with what the "
@@ -389,7 +360,8 @@ def _describe_difference(
             "other bytes.",
             Step(
                 f"Save the folder {name} of broker {other_broker} before that broker runs again. As a follower, it "
-                "truncates the records that differ."
+                "truncates the records that differ.",
+                saves_records=True,
             ),
             Step(
                 "From the saved files, write the committed records again, unless their producer has already sent "
@@ -540,9 +512,7 @@ def is_continuation(replica: Lineage, other: Lineage) -> bool:
 
 
 def _has_pair(facts: Facts) -> bool:
-    return len({(log.copy, log.topic, log.partition) for log in facts.replicas}) < len(
-        facts.replicas
-    )
+    return any(len(peers) > 1 for peers in facts.replicas_by_partition.values())
 
 
 def _explain_skip(facts: Facts) -> str | None:

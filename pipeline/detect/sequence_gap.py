@@ -41,11 +41,12 @@ from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.model.advice import Advice, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MAJOR, PROVEN, Finding
+from pipeline.model.manual import cite_page
 from pipeline.model.query import Query, Span
 from pipeline.replay.known_defects import get_defect
 from pipeline.replay.version_bounds import Version
 from pipeline.silver.broker_versions import find_present
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, once_per_input
 
 CODE = "sequence_gap"
 LOST = FindingClass(
@@ -60,6 +61,10 @@ LOST = FindingClass(
         Step(
             "Look for delivery errors in the producer's log at that time, and send any missing records again. Leave "
             "out those of transactions that were not committed."
+        ),
+        Step(
+            "A client can also report such records as delivered. To find them, compare the producer's own record "
+            f"of its sends with the topic, as {cite_page('guides/producers.md')} shows."
         ),
         Step(
             "If the leader changed at that time, set unclean.leader.election.enable=false, min.insync.replicas=2 "
@@ -166,12 +171,17 @@ def _list_events(facts: Facts) -> tuple[list[SequenceEvent], dict[tuple[int, int
 
 
 def _is_corrected(facts: Facts, finding: Finding) -> bool:
+    return (finding.partition_name, finding.first_offset) in _locate_aborted_gaps(facts)
+
+
+@once_per_input
+def _locate_aborted_gaps(facts: Facts) -> set[tuple[str, int]]:
     events, contents = _list_events(facts)
-    return any(
-        contents.get((event.replica_id, event.offset)) is GapContent.ABORTED
+    return {
+        (event.name, event.offset)
         for event in events
-        if (event.name, event.offset) == (finding.partition_name, finding.first_offset)
-    )
+        if contents.get((event.replica_id, event.offset)) is GapContent.ABORTED
+    }
 
 
 def _recognise_gaps(facts: Facts, events: list[SequenceEvent]) -> list[SequenceEvent]:

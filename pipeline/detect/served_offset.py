@@ -32,6 +32,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from pipeline.bronze.inputs.served_offsets import NO_OFFSET
 from pipeline.detect.common.detector import (
     ClassIdentity,
     ClassLifecycle,
@@ -52,7 +53,6 @@ from pipeline.detect.served_offsets.coordinators import (
     find_coordinators,
 )
 from pipeline.detect.served_offsets.later_use import Correction, Use, find_corrections
-from pipeline.inputs.served_offsets import NO_OFFSET
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding, Place

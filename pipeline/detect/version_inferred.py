@@ -5,7 +5,9 @@ have its fix (Kafka: `TransactionLogValue`, `OffsetCommitValue`, `FeatureLevelRe
 KIP-1022).
 
 Rule: Newer releases of Kafka write records that older releases cannot write.
-* `transaction_version`: The coordinator's records show which transaction.version each transaction used.
+* `transaction_version`: The coordinator's records show which transaction.version each transaction used. A transaction
+  uses version 2 only if both the cluster and the client do. The running cluster or `__cluster_metadata` tells whether
+  the cluster has it.
 * `broker_version`: A record such as metadata.version in `__cluster_metadata` proves a minimum version of all brokers.
   Other records prove a higher version, but only of the broker that led a partition in one leader epoch. A feature level
   proves the first release that knows the level, even if only for tests. For example, the level of 4.3 proves only 4.2.
@@ -16,11 +18,12 @@ Normal: These findings are always normal. If a log has no such records, that doe
 Refuted by: Only a copy that comes from another cluster.
 """
 
-# Tests: `tests/replay/test_version_bounds.py`, `tests/detect/test_plants.py`.
+# Tests: `tests/replay/test_version_bounds.py`, `tests/detect/test_version_inferred.py`, `tests/detect/test_plants.py`.
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from operator import attrgetter
 
 from pipeline.detect.common.detector import (
@@ -53,8 +56,22 @@ TRANSACTION_VERSION = FindingClass(
     advice=Advice(
         "If all transactions use version 2, there is nothing to do.",
         Step.for_release(warn_of_version_2, Role.NOTE),
-        Step("If some do not, and all brokers and clients are 4.0 or later, enable version 2:"),
+        Step(
+            "If some do not, the cluster does not have version 2 yet, and all brokers and clients are 4.0 or later, "
+            "enable version 2:"
+        ),
         make_command("kafka-features.sh", "upgrade --feature transaction.version=2"),
+    ),
+)
+CLIENT_IS_CAUSE = (
+    "The cluster already has transaction.version 2. So a transaction below version 2 comes from a client that does not "
+    "use it, unless the transaction is older than that setting."
+)
+_ADVICE_FOR_CLIENTS = Advice(
+    "There is nothing to enable on the brokers.",
+    Step.for_release(warn_of_version_2, Role.NOTE),
+    Step(
+        "To use version 2, change to a client that supports it, such as the Java client of Kafka 4.0 or later."
     ),
 )
 BROKER_VERSION = FindingClass(
@@ -81,7 +98,9 @@ CLASSES = (TRANSACTION_VERSION, BROKER_VERSION, GROUP_COORDINATOR)
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each class and copy."""
     counts = sorted(facts.select(TRANSACTION_TOTALS), key=attrgetter("copy", "transaction_version"))
-    yield from map(_describe_transactions, group_rows(counts, attrgetter("copy")).values())
+    of_clusters = broker_versions.find_transaction_versions(facts)
+    for copy, of_copy in group_rows(counts, attrgetter("copy")).items():
+        yield _describe_transactions(of_copy, of_clusters.get(copy))
     yield from describe_versions(
         broker_versions.find_formats(facts), broker_versions.find_known(facts)
     )
@@ -148,12 +167,12 @@ def _describe_record(record: VersionEvidence, label: str, title: str, reason: st
     )
 
 
-def _describe_transactions(counts: list[TransactionTotals]) -> Finding:
+def _describe_transactions(counts: list[TransactionTotals], cluster_version: int | None) -> Finding:
     """Versions 0 and 1 differ only in the format of the value. Version 2 shows in its tag or in the raised epoch."""
     listed = ", ".join(
         f"{row.transaction_count} of version {row.transaction_version}" for row in counts
     )
-    return Finding(
+    finding = Finding(
         copy=counts[0].copy,
         label=TRANSACTION_VERSION.name,
         title=f"Transactions use transaction.version {counts[-1].transaction_version}"
@@ -162,6 +181,10 @@ def _describe_transactions(counts: list[TransactionTotals]) -> Finding:
         "the producer's next transaction (KIP-890). Clients older than 4.0 and librdkafka keep the older "
         "behaviour, even on newer brokers.",
     )
+    if (cluster_version or 0) < 2 or counts[0].transaction_version >= 2:
+        return finding
+    explanation = f"{finding.explanation} {CLIENT_IS_CAUSE}"
+    return replace(finding, explanation=explanation, advice=_ADVICE_FOR_CLIENTS)
 
 
 DETECTOR = Detector(

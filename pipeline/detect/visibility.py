@@ -6,7 +6,8 @@ Kafka: `TransactionIndex`).
 Rule: A broker uses its `.txnindex` files to tell consumers which records were aborted. The audit compares these files
 with the markers in the log. It checks a transaction that begins in the retained and uncompacted part of the log. The
 transaction must also end below the recovery point, unless the broker was stopped cleanly. If one of a broker's logs is
-cut short, that broker is not checked, and the detector's state says so.
+cut short, that broker is not checked, and the detector's state says so. Further replicas are checked too, if their
+copies are complete and their batches agree. An incremental audit does that only when it reads a partition in full.
 * `aborted_exposed`: An ABORT marker ends records, and the segment's `.txnindex` has other entries but none for this
   transaction.
 * `committed_hidden`: An entry marks a committed transaction as aborted.
@@ -57,8 +58,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
-from pipeline.coverage.fetches.fetched_copies import is_fetched
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt
+from pipeline.bronze.coverage.fetches.fetched_copies import is_fetched
 from pipeline.detect.common.detector import (
     Detector,
     DetectorCoverage,

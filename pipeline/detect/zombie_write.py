@@ -48,13 +48,14 @@ from pipeline.detect.common.rows import (
     SequenceEvent,
 )
 from pipeline.detect.hangs.open_transactions import INSIDE_HANGING_TRANSACTION, identify_stray_write
+from pipeline.detect.markers.corrections import are_records_mistimed
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.keys import PartitionKey
 from pipeline.model.premises import Premise
 from pipeline.model.text import format_value
 from pipeline.replay.known_defects import advise_against_late_writes
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, once_per_input
 from schemas.codes import ControlType
 from schemas.gold import Effect
 
@@ -169,11 +170,16 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 
 def _is_corrected(facts: Facts, finding: Finding) -> bool:
+    if finding.is_of(AFTER_FENCE):
+        return are_records_mistimed(facts, finding)
     place = finding.partition_name, finding.first_offset
-    return finding.is_of(STALE_COORDINATOR) and any(
-        (txn.name, txn.marker_offset) == place and may_be_by_operator(txn)
-        for txn in facts.select(UNUSUAL_TXNS)
-    )
+    return finding.is_of(STALE_COORDINATOR) and place in _locate_operators_markers(facts)
+
+
+@once_per_input
+def _locate_operators_markers(facts: Facts) -> set[tuple[str, int | None]]:
+    txns = filter(may_be_by_operator, facts.select(UNUSUAL_TXNS))
+    return {(txn.name, txn.marker_offset) for txn in txns}
 
 
 def _describe_regressed(event: SequenceEvent) -> Finding:

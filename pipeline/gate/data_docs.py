@@ -28,6 +28,7 @@ from pipeline.gate.result import Checked
 from pipeline.model.errors import AuditError
 from pipeline.model.text import sanitise
 from pipeline.storage import store, threads
+from pipeline.storage.ownership import DATA_DOCS_FILES
 
 _FOLDER = "data_docs"
 _AS_TEXT = str.maketrans({sign: f"&#{ord(sign)};" for sign in "&<>\"'`$[]{}*\\"})
@@ -65,8 +66,7 @@ def write_data_docs(checks: Sequence[Checked], run_folder: str, run_id: str, as_
                 "Great Expectations could not render the Data Docs. Run the command without --data-docs."
             )
         folder = store.join(run_folder, _FOLDER)
-        if store.exists(folder):
-            store.remove_folder(folder)
+        store.remove_files(folder, DATA_DOCS_FILES)
 
         def upload(file: Path) -> None:
             store.write_bytes(store.join(folder, *file.relative_to(site).parts), file.read_bytes())

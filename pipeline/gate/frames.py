@@ -13,7 +13,7 @@ from pipeline.model.summary import Check
 from pipeline.model.text import format_span
 from pipeline.settings.sections import Gate
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.delivery import DELIVERY, InputCount

@@ -17,11 +17,12 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from pipeline.gate.profile import ENTRIES, TABLES, map_shares, to_numbers
+from pipeline.model.grouping import group_values, merge_spans
 from pipeline.model.query import Query, Select
 from pipeline.storage import data_files
 from pipeline.storage.commits import DataFile
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.search import Search
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.search import Search
 from schemas import silver
 from schemas.table import Table
 
@@ -45,9 +46,7 @@ class _Repeats(NamedTuple):
 def count_duplicate_keys(select: Select, tables: RunTables) -> dict[str, int]:
     """Returns for each checked table, by `layer.name`, how many of its rows repeat the key of another."""
     checked = [table for table in TABLES if not table.why_key_unchecked]
-    shares = defaultdict(list)
-    for table, share in map_shares(_check_share, checked, tables):
-        shares[table].append(share)
+    shares = group_values(map_shares(_check_share, checked, tables))
     return {
         table.full_name: sum(
             row.repeat_count
@@ -95,7 +94,7 @@ def _check_share(table: Table, files: list[DataFile]) -> _Share:
     ordered = np.frombuffer(hashes, np.uint64)
     ordered.sort()
     return _Share(
-        {log: _merge_overlapping(of_files) for log, of_files in ranges.items()},
+        {log: merge_spans(of_files) for log, of_files in ranges.items()},
         has_equal_hashes=bool((ordered[1:] == ordered[:-1]).any()),
     )
 
@@ -108,16 +107,6 @@ def _find_ranges(table: Table, piece: pa.Table) -> Iterator[tuple[Log, Range]]:
     logs = rows.group_by(log_columns, use_threads=False).aggregate([("at", "min"), ("at", "max")])
     for *log, first, last in zip(*logs.to_pydict().values(), strict=True):
         yield tuple(log), (first, last)
-
-
-def _merge_overlapping(ranges: list[Range]) -> list[Range]:
-    merged: list[Range] = []
-    for first, last in sorted(ranges):
-        if merged and first <= merged[-1][1]:
-            merged[-1] = _cover([merged[-1], (first, last)])
-        else:
-            merged.append((first, last))
-    return merged
 
 
 def _hash_rows(piece: pa.Table) -> NDArray[np.uint64]:

@@ -15,12 +15,12 @@ from types import MappingProxyType
 from typing import Literal
 
 from pipeline.gold.findings import measure_extent
+from pipeline.gold.registry.detectors import get_class
+from pipeline.gold.registry.pages import describe_unknown_class
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.summary import GrownFinding, SuppressionUsage
 from pipeline.model.text import sanitise
-from pipeline.registry.detectors import get_class
-from pipeline.registry.pages import describe_unknown_class
 from pipeline.settings.patterns import find_unmatched, fits, suggest
 from pipeline.settings.sections import Gate
 from pipeline.settings.suppressions import SHORT_ID_LENGTH, Suppression

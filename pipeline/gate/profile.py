@@ -19,13 +19,13 @@ import pyarrow.parquet as pq
 from numpy.typing import NDArray
 
 import schemas
-from pipeline.ingest.entry import RowOrigin, parse_details
+from pipeline.bronze.ingest.entry import RowOrigin, parse_details
 from pipeline.storage import data_files, parquet, threads, workers
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.search import Search
 from pipeline.storage.workers import Result
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.search import Search
 from schemas import bronze, silver
 from schemas.nights import PROGRESS
 from schemas.table import Table

@@ -2,7 +2,7 @@
 
 * A finding that would pass if it were proven also passes while it is not.
 * Any other unproven finding makes the verdict unknown if it is critical, if only the form of the input or a wrong
-  clock keeps it from being proven, or if its class has a rule for that (`pipeline.registry.doubt_rules`).
+  clock keeps it from being proven, or if its class has a rule for that (`pipeline.gold.registry.doubt_rules`).
 
 Tests: `tests/gate/test_unproven_verdicts.py`.
 """
@@ -13,15 +13,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from pipeline.certainty.advice import advise_settling
-from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.replica_divergence import is_about_outcomes
 from pipeline.gate.policy import can_fail, is_failing
+from pipeline.gold.certainty.advice import advise_settling
+from pipeline.gold.registry.detectors import get_class
+from pipeline.gold.registry.doubt_rules import apply_doubt_rules, make_finding_doubt
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, PROVEN, PROVEN_IF_COMPLETE, Finding
-from pipeline.registry.detectors import get_class
-from pipeline.registry.doubt_rules import apply_doubt_rules, make_finding_doubt
 from pipeline.settings.sections import Gate
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import CURRENT

@@ -25,7 +25,7 @@ from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import Effect, EndReason
 
 if TYPE_CHECKING:  # `blocked` imports this module, and runs without the packages for Delta.
-    from pipeline.tables.run_tables import RunTables
+    from pipeline.storage.tables.run_tables import RunTables
 
 MAX_LOOKED_UP = 10_000
 """A range with more records than this is not divided into the batches of its writer."""
@@ -33,7 +33,12 @@ NOT_EXACT = (
     "A range of this finding is not exact, so it can also hold records that are not affected. Sending all of it "
     f"again would create duplicates, and discarding all of it would lose records. See {cite_page('guides/repair.md')}."
 )
-_WITHDRAWN = (EndReason.RULE_CORRECTED, EndReason.DECLARATION_CHANGED, EndReason.REPLACED)
+_WITHDRAWN = (
+    EndReason.RULE_CORRECTED,
+    EndReason.REFUTED,
+    EndReason.DECLARATION_CHANGED,
+    EndReason.REPLACED,
+)
 
 
 class _Batch(NamedTuple):

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pipeline.detect import content_duplicate, hanging_transaction, lso_pinned
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.manual import cite_page
-from pipeline.registry.detectors import get_detector
 from pipeline.silver.facts import Facts
 
 ON_REDPANDA = Advice(
@@ -28,9 +28,7 @@ _FOR_ANY_BROKER = (content_duplicate.CODE, hanging_transaction.CODE, lso_pinned.
 
 def fit_to_brokers(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
     """Returns the same findings, with advice that holds for the kind of broker."""
-    if facts.plan.is_redpanda:
-        return list(map(_drop_steps_for_kafka, findings))
-    return list(findings)
+    return [_drop_steps_for_kafka(row) if facts.plan.is_redpanda else row for row in findings]
 
 
 def _drop_steps_for_kafka(finding: Finding) -> Finding:
@@ -39,4 +37,4 @@ def _drop_steps_for_kafka(finding: Finding) -> Finding:
     )
     if is_about_clients or finding.end_reason or finding.severity == INFO:
         return finding
-    return replace(finding, advice=ON_REDPANDA)
+    return replace(finding, advice=Advice(finding.advice.select_saving(), ON_REDPANDA))

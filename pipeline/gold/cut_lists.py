@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
 from pipeline.model import row_limit
 from pipeline.model.grouping import group_rows
 from pipeline.model.row_limit import RowCount

@@ -12,7 +12,7 @@ from pipeline.gold.partition_figures import ReplayedLog
 from pipeline.model.query import Select
 from pipeline.silver.run import ActiveRun
 from pipeline.silver.totals import PARTITION_TOTALS
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import silver
 
 Measure = Callable[[], Any]

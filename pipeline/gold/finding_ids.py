@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 import json
 
+from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.finding import Finding
-from pipeline.registry.detectors import get_class, get_detector
 
 _ID_FIELDS = (
     "code",

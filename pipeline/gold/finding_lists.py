@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from pipeline.detect.common.detector import Ending
+from pipeline.gold.registry.detectors import get_detector, get_fault_times
 from pipeline.model.finding import Coordinates, Finding
-from pipeline.registry.detectors import get_detector
 from pipeline.settings.patterns import fits
 from pipeline.settings.sections import Selection
 from schemas import gold
@@ -47,8 +47,11 @@ def is_selected(subject: Finding | Coordinates, selection: Selection) -> bool:
         return False
     if selection.producer_id is not None and subject.producer_id != selection.producer_id:
         return False
-    last = subject.last_timestamp_ms or subject.first_timestamp_ms
+    if isinstance(subject, Finding):
+        first, last = get_fault_times(subject)
+    else:
+        first = subject.first_timestamp_ms or subject.last_timestamp_ms
+        last = subject.last_timestamp_ms or subject.first_timestamp_ms
     if selection.since_ms is not None and last is not None and last < selection.since_ms:
         return False
-    first = subject.first_timestamp_ms or subject.last_timestamp_ms
     return not (selection.until_ms is not None and first is not None and first > selection.until_ms)

@@ -1,8 +1,7 @@
 """Runs the detectors, and completes their findings with what no detector has to provide.
 
-`pipeline/registry/detectors.py` lists the detectors. `pipeline/certainty` decides how certain their findings are.
-They then get an id, the file and position of their evidence, and the known causes here. Next,
-`pipeline/gold/lifecycle.py` compares them with those of earlier runs.
+`pipeline/gold/registry/detectors.py` lists the detectors. `pipeline/run/stages/finding_passes.py` calls these passes
+in order.
 """
 
 from __future__ import annotations
@@ -13,23 +12,26 @@ from dataclasses import replace
 from functools import reduce
 from typing import Any
 
-from pipeline.certainty.advice import fit_advice
-from pipeline.certainty.decision import decide_findings
-from pipeline.certainty.signs import CopySigns
 from pipeline.detect.common.applications import select_applications
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.replicas.elections import Elections, find_unclean_elections
-from pipeline.gold.affected_ranges import complete_ranges
+from pipeline.gold.certainty.advice import fit_advice
+from pipeline.gold.certainty.decision import decide_findings
+from pipeline.gold.certainty.signs import CopySigns
 from pipeline.gold.evidence import Position, locate_evidence
 from pipeline.gold.finding_ids import compute_finding_id
 from pipeline.gold.finding_lists import rank_finding, sort_by_severity
-from pipeline.gold.leader_changes import add_leader_changes
+from pipeline.gold.registry.detectors import (
+    DECLARED,
+    DETECTORS,
+    get_class,
+    get_detector,
+    get_fault_times,
+)
 from pipeline.model.advice import Advice
 from pipeline.model.affected_range import count_offsets, join_ranges
 from pipeline.model.finding import Evidence, Finding, Place
 from pipeline.model.text import sanitise
-from pipeline.registry.detectors import DECLARED, DETECTORS, get_class, get_detector
-from pipeline.registry.links import drop_explained, name_causes
 from pipeline.replay import known_defects
 from pipeline.replay.version_bounds import Version
 from pipeline.silver import broker_versions
@@ -41,69 +43,64 @@ MapDetectors = Callable[
 ]
 
 
-def detect(
+def run_detectors(
     facts: Facts, unmet_needs: Mapping[str, str | None], map_detectors: MapDetectors = map
 ) -> list[Finding]:
-    """Takes the facts of a run, and returns the findings of all detectors. They have no status yet.
+    """Takes the facts of a run, and returns the findings of all detectors.
 
     A detector does not run if `unmet_needs` holds a reason for its code. With the `map` of a thread pool, Spark works
     on the queries of several detectors at once.
     """
     detectors = [detector for detector in DETECTORS if unmet_needs.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
-    findings = [finding for of_detector in by_detector for finding in of_detector]
-    findings = weigh_findings(facts, drop_explained(facts, findings))
-    return complete_findings(facts, name_causes(facts, findings), facts.earlier_findings)
+    return [finding for of_detector in by_detector for finding in of_detector]
 
 
 def weigh_findings(facts: Facts | None, findings: list[Finding]) -> list[Finding]:
-    """Takes what detectors have found, and returns it with its certainty, and with advice that fits this certainty.
-
-    `facts` is None if the findings are not made of an audit's tables.
-    """
-    signs = CopySigns(facts, findings) if facts else None
-    decided = decide_findings(findings, DECLARED, signs)
-    return [fit_advice(finding, get_class(finding)) for finding in decided]
+    """Returns the findings with their certainty. `facts` is None if they are not made of an audit's tables."""
+    return decide_findings(findings, DECLARED, CopySigns(facts, findings) if facts else None)
 
 
-def complete_findings(
-    facts: Facts, findings: list[Finding], previous: Iterable[Finding] = ()
-) -> list[Finding]:
-    """Takes what detectors have found. Returns it with ids, evidence and known causes, and each fault only once.
-
-    A fault is found several times if the input has several copies of a cluster. An incremental audit does not read
-    old batches again, so it takes their evidence from the `previous` findings.
-    """
-    earlier_evidence = {
-        finding.finding_id: finding.evidence for finding in previous if facts.is_continued
-    }
+def name_known_causes(facts: Facts, findings: list[Finding]) -> list[Finding]:
+    """Returns the findings with the unclean elections and the defects of Kafka that may have caused them."""
     elections = find_unclean_elections(facts)
-    positions = locate_evidence(facts, findings, earlier_evidence)
     get_version = broker_versions.find_proven(facts)
     present_version = broker_versions.find_present(facts)
-    applications = select_applications(facts, findings)
-    by_id: dict[str, list[Finding]] = defaultdict(list)
-    for finding in _sort_newest_first(facts, complete_ranges(facts, findings)):
-        application = applications.get((finding.copy, finding.transactional_id))
-        finding = replace(
+    return [
+        replace(
             finding,
-            application=sanitise(str(application))
-            if application and application.sends_offsets
-            else None,
             advice=Advice(
                 _name_election(finding, elections),
                 complete_advice(finding, get_version, present_version),
             ),
         )
+        for finding in findings
+    ]
+
+
+def identify_findings(facts: Facts, findings: list[Finding]) -> list[Finding]:
+    """Returns the findings with their ids and evidence, and each fault only once.
+
+    A fault is found several times if the input has several copies of a cluster. An incremental audit does not read
+    old batches again, so it takes their evidence from the earlier findings.
+    """
+    earlier_evidence = {
+        row.finding_id: row.evidence for row in facts.earlier_findings if facts.is_continued
+    }
+    positions = locate_evidence(facts, findings, earlier_evidence)
+    applications = select_applications(facts, findings)
+    by_id: dict[str, list[Finding]] = defaultdict(list)
+    for finding in _sort_newest_first(facts, findings):
+        application = applications.get((finding.copy, finding.transactional_id))
+        name = sanitise(str(application)) if application and application.sends_offsets else None
         finding = _finish(
-            finding,
+            replace(finding, application=name or finding.application),
             lambda copy, place: positions.get(
                 (copy, place.topic, place.partition, place.offset), ()
             ),
         )
         by_id[finding.finding_id].append(finding)
-    merged = [reduce(_merge, same) for same in by_id.values()]
-    return sort_by_severity(add_leader_changes(facts, merged))
+    return sort_by_severity([reduce(_merge, same) for same in by_id.values()])
 
 
 def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
@@ -115,7 +112,7 @@ def complete_finding(code: str, finding: Finding, broker: int | None = None) -> 
     """Completes a finding whose evidence is a broker's answer instead of a file."""
     (finding,) = weigh_findings(None, [_apply_declaration(get_detector(code), finding)])
     finding = replace(finding, advice=finding.advice.fit_to_release(None))
-    return _finish(finding, lambda *_: [(broker, None, None)])
+    return fit_advice(_finish(finding, lambda *_: [(broker, None, None)]), get_class(finding))
 
 
 def _apply_declaration(detector: Detector, finding: Finding) -> Finding:
@@ -175,7 +172,8 @@ def complete_advice(
 
     It names no upgrade to a release below the `present` one.
     """
-    version = get_version(finding.copy, finding.last_timestamp_ms or finding.first_timestamp_ms)
+    _, fault_ms = get_fault_times(finding)
+    version = get_version(finding.copy, fault_ms)
     return known_defects.add_known_causes(
         finding.advice.fit_to_release(present), f"{finding.code}/{finding.label}", version, present
     )

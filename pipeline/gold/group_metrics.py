@@ -6,7 +6,7 @@ from pyspark.sql import DataFrame
 
 from pipeline.model.query import format_list
 from pipeline.silver.times import HOUR_MS
-from pipeline.tables.queries import chain_views
+from pipeline.storage.tables.queries import chain_views
 from schemas.codes import GROUP_RECORDS
 
 COMMIT_COLUMNS = (

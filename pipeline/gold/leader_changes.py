@@ -19,10 +19,10 @@ from typing import NamedTuple
 from pipeline.detect import hanging_transaction
 from pipeline.detect.marker_audit import lacks_marker
 from pipeline.detect.markers.classes import MISSING, TORN, VANISHED
+from pipeline.gold.registry.detectors import get_class
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, Span
-from pipeline.registry.detectors import get_class
 from pipeline.silver.facts import Facts
 
 

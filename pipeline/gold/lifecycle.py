@@ -2,8 +2,6 @@
 
 `docs/concepts/proofs.md` has the rules. They are the same for full and for incremental audits.
 
-`pipeline/stages/findings.py` then stores the findings and the proofs.
-
 That page leaves out these cases:
 
 * If a group does more damage under the same finding, the new ranges are added to its proof.
@@ -13,6 +11,7 @@ That page leaves out these cases:
 * In an incremental audit, a minor or unproven finding ends as soon as the cleaner has passed its records, and in an
   internal topic after 30 days at the latest.
 * A finding that came from a late repeat or a wrong clock is `rule_corrected` only if this run's logs show that.
+  If the run still finds it, but unproven, that finding takes its place.
 * `hanging_transaction/lost_commit` ends like a hang whose records were committed.
 * If all runs that name the cluster have expired, a run of another cluster keeps their proofs, and does not use them.
 
@@ -21,20 +20,22 @@ Tests: `tests/gold/test_lifecycle.py`, `tests/gold/test_proofs.py`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from types import MappingProxyType
 from typing import NamedTuple
 
 from pipeline.applications.classes import OVERTAKEN
+from pipeline.applications.detectors.delivery import is_about_lost_sends
+from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.detector import Lifetime, Need, Repair
+from pipeline.detect.duplicates import new_epochs
 from pipeline.detect.hangs.open_transactions import ENDS_WITH_MARKER
 from pipeline.gold import finding_lists
 from pipeline.gold import findings as finding_rows
-from pipeline.gold.affected_ranges import update_ranges
 from pipeline.gold.proofs import renewal, repairs
-from pipeline.gold.proofs.advice import recall_advice
+from pipeline.gold.proofs.cut_copies import ReadLogs, find_superseded
 from pipeline.gold.proofs.endings import (
     find_endings,
     find_settled_epochs,
@@ -44,7 +45,6 @@ from pipeline.gold.proofs.endings import (
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.outcomes import OpenRecords
 from pipeline.gold.proofs.proof import RULE_VERSION, Proof
-from pipeline.gold.proofs.reassessment import reassess
 from pipeline.gold.proofs.records import (
     OTHER_LOG,
     Presence,
@@ -54,11 +54,10 @@ from pipeline.gold.proofs.records import (
     is_about_group_records,
 )
 from pipeline.gold.proofs.reused_offsets import keep_marks, mark_truncated
-from pipeline.inputs.plan import UNKNOWN_CLUSTER
+from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CRITICAL, INFO, Finding
 from pipeline.model.grouping import group_rows
-from pipeline.registry.detectors import get_class, get_detector
 from pipeline.settings.applications import is_continued_by
 from pipeline.silver.facts import Facts
 from pipeline.silver.truncations import TRUNCATIONS
@@ -68,6 +67,11 @@ from schemas.truncations import TruncationStatus
 
 _REFUTED_END_SINCE = 2
 """The first `RULE_VERSION` that has the end `not_found_again`."""
+_Complete = Callable[[list[Finding]], list[Finding]]
+NOT_DECLARED = (
+    "this run declares no applications. Give it the settings of the earlier run with --conf. If you have removed the "
+    "declaration on purpose, run `accept {id}`"
+)
 
 
 class Memory(NamedTuple):
@@ -76,19 +80,27 @@ class Memory(NamedTuple):
     Attributes:
         previous_statuses: By id, for the findings of the previous completed run that had not ended.
         other_keys: The proofs that were made under another redaction key.
+        read_logs: Says what the run of a proof has read.
     """
 
     proofs: Sequence[Proof] = ()
     previous_statuses: Mapping[str, str] = MappingProxyType({})
     other_keys: Sequence[Proof] = ()
+    read_logs: ReadLogs = lambda run_id: ()
 
 
 class Followed(NamedTuple):
-    """The findings with their statuses, the proofs for the next run, and by id why some proofs were not checked."""
+    """The findings with their statuses, and the proofs for the next run.
+
+    Attributes:
+        unchecked: By id, why some proofs were not checked.
+        recalled: By id, the proofs of the findings that this run has not found itself.
+    """
 
     findings: list[Finding]
     proofs: list[Proof]
     unchecked: dict[str, str]
+    recalled: dict[str, Proof]
 
 
 def _rests_on_kafka(finding: Finding) -> bool:
@@ -110,23 +122,23 @@ class Comparison:
     def __init__(
         self, facts: Facts, unmet_needs: Mapping[str, str | None], memory: Memory, run_id: str
     ) -> None:
-        memory = memory._replace(proofs=[reassess(facts, proof) for proof in memory.proofs])
         self._facts = facts
         self._unmet_needs = unmet_needs
         self._run_id = run_id
-        self._logs = PresentLogs(facts)
+        self.logs = PresentLogs(facts)
         self._truncations = list(facts.select(TRUNCATIONS))
         proofs = map(self._remember_truncations, memory.proofs)
-        memory = memory._replace(proofs=[complete_records(self._logs, proof) for proof in proofs])
+        memory = memory._replace(proofs=[complete_records(self.logs, proof) for proof in proofs])
         self._memory = memory
-        self._fates = find_fates(self._logs, memory.proofs)
+        self._fates = find_fates(self.logs, memory.proofs)
+        self._superseded_ids = self._find_superseded()
         # The proof of a hang that has ended can prevent an abort, but never allows one.
         usable = (
             proof
             for proof in memory.proofs
             if proof.points_to_commit or not proof.finding.end_reason
         )
-        self._open = OpenRecords(self._logs, filter(self._is_valid, usable), memory.other_keys)
+        self._open = OpenRecords(self.logs, filter(self._is_valid, usable), memory.other_keys)
         self._absent = {
             proof.finding_id: proof for proof in memory.proofs if not proof.finding.end_reason
         }
@@ -139,20 +151,49 @@ class Comparison:
 
     def recall_facts(self) -> Facts:
         """Returns the facts of the run, together with what earlier runs have proven about the same logs."""
-        return replace(
-            self._facts,
-            recalled_outcomes=self._open.list_recalled(),
-            earlier_findings=[proof.finding for proof in self._select_valid().values()],
-        )
+        return replace(self._recall_findings(), recalled_outcomes=self._open.list_recalled())
 
-    def follow(self, findings: list[Finding]) -> Followed:
-        """Takes the findings of the detectors. Returns them with their statuses, and with the earlier findings."""
+    def _recall_findings(self) -> Facts:
+        earlier = [proof.finding for proof in self._select_valid().values()]
+        return replace(self._facts, earlier_findings=earlier)
+
+    def follow(self, findings: list[Finding], complete: _Complete) -> Followed:
+        """Takes the findings of the detectors. Returns them with their statuses, and with the earlier findings.
+
+        `complete` gives a finding that arises here its id and its evidence.
+        """
+        self._superseded_ids &= self._find_fully_checked()
         self._add_found(findings)
-        self._end_absent()
+        self._end_absent(complete)
         self._end_missing_markers()
         self._prefer_exact_classes()
         self._end_refuted()
         return self._conclude()
+
+    def _find_superseded(self) -> set[str]:
+        """Returns the ids of the proofs from a cut copy. The run decides about their faults without them."""
+        if self._truncations:
+            return set()
+        proofs = [
+            proof
+            for proof in self._memory.proofs
+            if self._fates[proof.finding_id] is Presence.PRESENT
+            and not self._unmet_needs.get(proof.finding.code, "unknown")
+            and not self._lacks_declaration(proof)
+        ]
+        return find_superseded(self.logs, proofs, self._memory.read_logs)
+
+    def _find_fully_checked(self) -> set[str]:
+        """Returns the ids of the superseded proofs whose detectors have checked all their partitions."""
+        return {
+            proof.finding_id
+            for proof in self._memory.proofs
+            if proof.finding_id in self._superseded_ids
+            and not self._facts.cuts
+            and self.logs.list_doubted(proof.finding.code).isdisjoint(
+                (records.topic, records.partition) for records in proof.records
+            )
+        }
 
     def _select_valid(self) -> dict[str, Proof]:
         return {key: proof for key, proof in self._absent.items() if self._is_valid(proof)}
@@ -162,18 +203,20 @@ class Comparison:
         findings = [finding for finding in findings if not self._is_left_alone(finding)]
         self._add(renewal.keep_earlier_ids(findings, self._select_valid()))
 
-    def _end_absent(self) -> None:
+    def _end_absent(self, complete: _Complete) -> None:
         absent = list(self._absent.values())
         valid = list(filter(self._is_valid, absent))
         all_findings = [proof.finding for proof in (*self._current.values(), *valid)]
-        reasons, torn = find_endings(self._logs, valid, all_findings)
+        reasons, torn = find_endings(self.logs, valid, all_findings)
         corrected = [proof for proof in absent if proof.is_corrected]
-        facts = replace(self._facts, earlier_findings=[proof.finding for proof in valid])
+        facts = self._recall_findings()
         corrected += (proof for proof in valid if self._is_withdrawn(facts, proof))
         if self._facts.plan.is_redpanda:
             corrected += (proof for proof in absent if _rests_on_kafka(proof.finding))
         for proof in (*corrected, *(state for state, _ in pair_with_hangs(absent, corrected))):
             reasons[proof.finding_id] = EndReason.RULE_CORRECTED
+        for finding_id in self._superseded_ids:
+            reasons.setdefault(finding_id, EndReason.REFUTED)
         present = (
             proof
             for proof in absent
@@ -181,14 +224,13 @@ class Comparison:
             and self._is_present(proof)
             and not self._has_other_declaration(proof)
         )
-        repaired_ids = repairs.find_repaired(self._logs, present, self._unmet_needs)
+        repaired_ids = repairs.find_repaired(self.logs, present, self._unmet_needs)
         for proof in absent:
             if reason := reasons.get(proof.finding_id) or self._find_end(proof, repaired_ids):
                 self._end(proof, reason)
         if torn:
             # They get their ids first, because they rest on the earlier proof of their hang.
-            torn = finding_rows.complete_findings(self._facts, torn)
-            self._add(finding_rows.weigh_findings(self._facts, torn))
+            self._add(finding_rows.weigh_findings(self._facts, complete(torn)))
 
     def _end_missing_markers(self) -> None:
         """A lost marker never arrives, so each full read finds it again. It still ends with the hang that it caused."""
@@ -228,7 +270,7 @@ class Comparison:
             self._end(proof, EndReason.NOT_FOUND_AGAIN)
 
     def _conclude(self) -> Followed:
-        result = Followed([], [], {})
+        result = Followed([], [], {}, {})
         for key, proof in self._current.items():
             result.findings.append(self._mark_current(proof.finding))
             if key not in self._absent:
@@ -237,6 +279,7 @@ class Comparison:
             result.proofs.append(proof)
             if key in self._current:
                 continue
+            result.recalled[key] = proof
             finding = self._recall(proof)
             if self._stays_open(proof):
                 result.findings.append(self._mark_current(finding))
@@ -260,13 +303,9 @@ class Comparison:
         for proof in self._ended:
             status = "resolved" if proof.finding.end_reason == EndReason.REPAIRED else "ended"
             result.findings.append(replace(self._recall(proof), status=status))
+            result.recalled[proof.finding_id] = proof
             result.proofs.append(proof)
-        proven_ms = {proof.finding_id: proof.as_of_ms for proof in result.proofs}
-        findings = [
-            update_ranges(self._logs, finding, proven_ms[finding.finding_id])
-            for finding in result.findings
-        ]
-        return result._replace(findings=finding_lists.sort_by_severity(findings))
+        return result._replace(findings=finding_lists.sort_by_severity(result.findings))
 
     def _remember_truncations(self, proof: Proof) -> Proof:
         """Only one run sees a truncation, so the proofs have to keep what it means for their ranges."""
@@ -294,20 +333,24 @@ class Comparison:
 
     def _is_left_alone(self, finding: Finding) -> bool:
         """Whether a detector's finding is about a topic that the run did not read, or about damage that has ended."""
-        if self._logs.is_unselected(finding) and get_detector(finding.code).rests_on_commits:
+        if self.logs.is_unselected(finding) and get_detector(finding.code).rests_on_commits:
             return True
         ended = self._expired.get(finding.finding_id)
         return ended is not None and renewal.is_same_damage(finding, ended.finding)
 
     def _add(self, findings: Iterable[Finding]) -> None:
         proofs = []
-        for proof in renewal.make_proofs(self._logs, findings, self._run_id):
+        facts = self._recall_findings()
+        for proof in renewal.make_proofs(self.logs, findings, self._run_id):
             key = proof.finding_id
             earlier = self._absent.get(proof.finding_id)
             proof = replace(proof, outcome=self._open.remember(proof.finding))
             if earlier and self._is_valid(earlier):
-                if renewal.knows_less(proof, earlier) and self._stays_open(earlier):
+                is_weaker = renewal.knows_less(proof, earlier) and self._stays_open(earlier)
+                if is_weaker and not self._is_withdrawn(facts, earlier):
                     continue
+                if self._lacks_declaration(earlier):
+                    continue  # Its declaration is for a run that has the settings.
                 proof = renewal.add_ranges(proof, self._recall_ranges(earlier))
                 proof = keep_marks(proof, earlier)
                 proof = renewal.renew(proof, earlier).with_finding(ranges=proof.finding.ranges)
@@ -315,7 +358,7 @@ class Comparison:
             if earlier and not (self._is_out_of_reach(earlier) and earlier.is_serious):
                 del self._absent[key]
             proofs.append(proof)
-        self._current |= {proof.finding_id: proof for proof in add_checksums(self._logs, proofs)}
+        self._current |= {proof.finding_id: proof for proof in add_checksums(self.logs, proofs)}
 
     def _recall_ranges(self, earlier: Proof) -> Sequence[AffectedRange]:
         """A group's damage adds up under one id. Its earlier ranges stay if the finding would have stayed alone."""
@@ -346,7 +389,9 @@ class Comparison:
     def _is_valid(self, proof: Proof) -> bool:
         """Whether the proof is about the logs of this run, and under its rules."""
         is_outdated = proof.is_corrected or self._has_other_declaration(proof)
-        return not is_outdated and self._fates[proof.finding_id] not in OTHER_LOG
+        if is_outdated or proof.finding_id in self._superseded_ids:
+            return False
+        return self._fates[proof.finding_id] not in OTHER_LOG
 
     def _is_withdrawn(self, facts: Facts, proof: Proof) -> bool:
         """Whether its detector has run, and now explains the damage of an earlier release's finding differently."""
@@ -385,7 +430,9 @@ class Comparison:
         return fate if isinstance(fate, EndReason) else None
 
     def _is_refuted(self, proof: Proof) -> bool:
-        """Whether the run has decided anew about a group's finding, and has not found it."""
+        """Whether the run has decided anew about a group's finding or a sign of duplicates, and has not found it."""
+        if proof.finding.is_of(new_epochs.EPOCH_OVERLAP):
+            return self._is_present(proof) and new_epochs.is_harmless(self._facts, proof.finding)
         if proof.lifetime is Lifetime.RUN:
             is_decided_anew = self._fates[proof.finding_id] in (
                 Presence.PRESENT,
@@ -397,13 +444,15 @@ class Comparison:
             )
         if not is_decided_anew or self._lacks_declaration(proof):
             return False
-        return repairs.has_checked_group(self._logs, proof, self._unmet_needs)
+        return repairs.has_checked_group(self.logs, proof, self._unmet_needs)
 
     def _is_present(self, proof: Proof) -> bool:
-        """A hang, a wrong store and a wrong setting outlive the records that showed them."""
+        """A hang, a wrong store, a wrong setting and a lost send outlive the records that showed them."""
         fate = self._fates[proof.finding_id]
         is_hang = proof.lifetime == ENDS_WITH_MARKER and proof.is_serious
-        outlives = is_hang or isinstance(proof.lifetime, Repair)
+        outlives = (
+            is_hang or isinstance(proof.lifetime, Repair) or is_about_lost_sends(proof.finding)
+        )
         return fate is Presence.PRESENT or (fate is EndReason.RECORDS_GONE and outlives)
 
     def _stays_open(self, proof: Proof) -> bool:
@@ -421,23 +470,23 @@ class Comparison:
                 is_about_group_records(proof.finding) and proof.rule_version >= _REFUTED_END_SINCE
             )
             may_hold = status != "not_seen" or was_unchecked
-            return may_hold and repairs.is_out_of_sight(self._logs, proof)
+            return may_hold and repairs.is_out_of_sight(self.logs, proof)
         if proof.finding.severity == INFO:
             return proof.lifetime is Lifetime.RECORDS
         if proof.lifetime == ENDS_WITH_MARKER:
             return self._open.find_open(proof.finding) is not None
-        return not repairs.list_absent_brokers(self._logs, proof)
+        return not repairs.list_absent_brokers(self.logs, proof)
 
     def _explain_unchecked(self, proof: Proof) -> str | None:
         """Inputs without a cluster id, such as pasted texts, may have nothing to do with each other."""
-        if brokers := repairs.list_absent_brokers(self._logs, proof):
+        if brokers := repairs.list_absent_brokers(self.logs, proof):
             return f"its evidence is on broker {', '.join(map(str, brokers))}, which is not in the copy"
-        is_fault = (
-            proof.is_proven
-            and proof.finding.severity != INFO
-            and proof.lifetime is not Lifetime.RUN
-        )
-        if not is_fault or proof.cluster_id == UNKNOWN_CLUSTER or self._lacks_declaration(proof):
+        if proof.finding.severity == INFO:
+            return None
+        if self._lacks_declaration(proof) and self._is_present(proof):
+            return NOT_DECLARED.format(id=proof.finding_id[:12])
+        is_fault = proof.is_proven and proof.lifetime is not Lifetime.RUN
+        if not is_fault or proof.cluster_id == UNKNOWN_CLUSTER:
             return None
         if self._fates[proof.finding_id] is Presence.OTHER:
             return "the input has other records in its place, and may be older or from an out-of-sync replica"
@@ -446,8 +495,7 @@ class Comparison:
     def _recall(self, proof: Proof) -> Finding:
         # An older or stale copy has other records too, but that says nothing about the next one.
         passing = (row for row in self._truncations if row.status != TruncationStatus.CONFIRMED)
-        proof = mark_truncated(self._facts, proof, passing)
-        finding = replace(proof.finding, advice=recall_advice(proof))
+        finding = mark_truncated(self._facts, proof, passing).finding
         is_hang = finding.code == hanging_transaction.CODE and not finding.end_reason
         if is_hang and self._is_valid(proof) and (txn := self._open.find_open(finding)):
             basis = self._open.recall(txn)

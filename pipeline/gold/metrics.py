@@ -1,6 +1,9 @@
 """`gold.metric`: figures of transactions over time, by application, for operators to draw and compare.
 
 `schemas.gold.METRIC` says what each figure means. Hours and days are in UTC.
+
+A night reads only a part of the hour in which it begins, and checks some transactions again. So it takes the rest of
+each hour or day that it touches from its earlier nights. Then no count is too high, and the last run has the whole.
 """
 
 from __future__ import annotations
@@ -8,15 +11,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import reduce
 
-from pyspark.sql import DataFrame
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.gold.group_metrics import COMMIT_COLUMNS, GROUP_RECORD_COLUMNS, compute_group_metrics
 from pipeline.gold.transaction_figures import measure_ids
+from pipeline.model.query import Span
 from pipeline.replay.application import identify_application
 from pipeline.silver.run import ActiveRun
 from pipeline.silver.times import DAY_MS, FRACTIONS, HOUR_MS, QUANTILES, STEPS, WITH_LATENCY
-from pipeline.tables.queries import add_labels, chain_views
+from pipeline.storage.tables.queries import add_labels, chain_views
+from pipeline.storage.tables.scan import Scan
+from pipeline.storage.tables.spark_reader import to_frame
 from schemas import bronze, gold, silver
 from schemas.delivery import DELIVERY
 
@@ -125,22 +131,73 @@ def _list_parts(run: ActiveRun) -> Iterator[DataFrame]:
     """Yields the metrics of transactions, groups and pipelines, as far as the run has any of these."""
     replicas = run.read(silver.REPLICA, _REPLICA_COLUMNS)
     if run.has_rows(silver.TRANSACTION, silver.TRANSACTION_PARTITION):
-        yield compute_metrics(
-            run.read(silver.TRANSACTION, _TRANSACTION_COLUMNS),
-            run.read(silver.TRANSACTION_PARTITION, _MARKER_COLUMNS),
-            replicas,
-            run.config.health.application_pattern,
-            id_count=measure_ids(run.select).ids,
-        )
+        yield _measure_transactions(run, replicas)
     if run.has_rows(silver.OFFSET_SUMMARY, bronze.GROUP_METADATA):
-        yield compute_group_metrics(
-            replicas,
-            run.read(silver.OFFSET_SUMMARY, COMMIT_COLUMNS),
-            run.read(bronze.GROUP_METADATA, GROUP_RECORD_COLUMNS),
-        )
+        yield _measure_groups(run, replicas)
     if run.config.pipelines:
         copy = min((log.copy for log in run.replicas), default=0)
         yield compute_pipeline_metrics(run.read(DELIVERY), copy)
+
+
+def _measure_transactions(run: ActiveRun, replicas: DataFrame) -> DataFrame:
+    transactions = run.tables.scan(silver.TRANSACTION, columns=_TRANSACTION_COLUMNS)
+    markers = run.tables.scan(silver.TRANSACTION_PARTITION, columns=_MARKER_COLUMNS)
+    id_count = measure_ids(run.select).ids
+    first_ms = None
+    if run.tables.list_earlier_nights(silver.TRANSACTION):
+        first_ms = _find_first_ms(
+            to_frame(run.spark, transactions), "least(ongoing_ms, prepare_ms)"
+        )
+    if first_ms is not None:
+        own_count = sum(file.row_count for file in transactions.files)
+        transactions = _add_earlier_nights(run, transactions, first_ms - first_ms % DAY_MS)
+        markers = _add_earlier_nights(run, markers, first_ms - first_ms % HOUR_MS)
+        # Each earlier transaction may have an id of its own.
+        id_count += sum(file.row_count for file in transactions.files) - own_count
+    metrics = compute_metrics(
+        to_frame(run.spark, transactions),
+        to_frame(run.spark, markers),
+        replicas,
+        run.config.health.application_pattern,
+        id_count,
+    )
+    return metrics if first_ms is None else metrics.where(_is_not_over(first_ms))
+
+
+def _measure_groups(run: ActiveRun, replicas: DataFrame) -> DataFrame:
+    """Whether a record is a rebalance depends on the group's record before it, which can be of any earlier night."""
+    metrics = compute_group_metrics(
+        replicas,
+        run.read(silver.OFFSET_SUMMARY, COMMIT_COLUMNS),
+        run.read(bronze.GROUP_METADATA, GROUP_RECORD_COLUMNS, Span.HISTORY),
+    )
+    if not run.tables.list_earlier_nights(bronze.GROUP_METADATA):
+        return metrics
+    own_records = run.read(bronze.GROUP_METADATA, ["max_timestamp_ms"])
+    first_ms = _find_first_ms(own_records, "max_timestamp_ms")
+    is_touched = F.lit(False) if first_ms is None else _is_not_over(first_ms)
+    return metrics.where((F.col("name") != "group_rebalances") | is_touched)
+
+
+def _find_first_ms(rows: DataFrame, time_sql: str) -> int | None:
+    (row,) = rows.agg(F.min(F.expr(time_sql)).alias("first_ms")).collect()
+    return None if row.first_ms is None else int(row.first_ms)
+
+
+def _add_earlier_nights(run: ActiveRun, own: Scan, since_ms: int) -> Scan:
+    """Returns the history of a table without the nights that ended before a time. So its cost is bounded."""
+    scan = run.tables.scan(own.search.table, Span.HISTORY, own.search.columns)
+    parts = [
+        part
+        for part in scan.parts
+        if part.run_id == run.run_id or run.tables.history.get_end_ms(part.run_id) >= since_ms
+    ]
+    return scan._replace(parts=parts)
+
+
+def _is_not_over(time_ms: int) -> Column:
+    """Whether the hour or day of a metric ends after a time."""
+    return F.try_add("bucket_start_ms", "bucket_ms") > time_ms
 
 
 def compute_pipeline_metrics(deliveries: DataFrame, copy: int) -> DataFrame:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from pipeline.gold import figures
 from pipeline.gold.figures import Amount, Lag, LagLine, Point, Producer, RecordsByProducer, Writes
+from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, Select
 from pipeline.silver.totals import HAS_DATA, LENGTH, PartitionTotals
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -81,9 +82,7 @@ def measure_lag(
     widths = [
         (line, totals.replica_id, _choose_width(totals)) for line, (*_, totals) in shown.items()
     ]
-    spans: dict[int, list[LagSpan]] = {line: [] for line in shown}
-    for span in select(_SPANS, shown=widths):
-        spans[span.line].append(span)
+    spans = group_rows(select(_SPANS, shown=widths), lambda span: span.line)
     highest = max(behind, key=lambda row: (row.peak, row.name))
     return Lag(
         lines=[

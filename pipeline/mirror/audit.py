@@ -10,7 +10,8 @@ from operator import itemgetter
 
 from pipeline.gate.policy import is_failing, suppress
 from pipeline.gate.unproven import fails_if_proven
-from pipeline.mirror.clusters.opening import SCRATCH, BeginStage, OpenedSides, fetch_sides
+from pipeline.gold.registry.mirror import CODE
+from pipeline.mirror.clusters.opening import BeginStage, OpenedSides, fetch_sides, remove_scratch
 from pipeline.mirror.compare.comparison import MirrorComparison, compare_sides
 from pipeline.mirror.compare.previous_run import note_changes
 from pipeline.mirror.report.metrics import format_mirror_metrics
@@ -25,15 +26,15 @@ from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
 from pipeline.model.version import VERSION
-from pipeline.registry.mirror import CODE
 from pipeline.report.files import format_finding_lines
 from pipeline.report.words import Row
 from pipeline.run import expiry
 from pipeline.run.latest import update_latest
+from pipeline.run.run_folders import REPORTS, check_run_name
 from pipeline.run.verdict import open_metrics
 from pipeline.settings.config import Config
 from pipeline.storage import store, unfinished
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import gold
 from schemas.mirror import MIRROR_OFFSET, MIRROR_PARTITION
 from schemas.table import Table
@@ -45,15 +46,14 @@ def audit_mirror(
     config: Config, opened: OpenedSides, core_count: int, begin_stage: BeginStage
 ) -> StoredMirrorRun:
     """The caller holds the output's lock, and has given `workers` its engine."""
-    scratch = store.join(config.output, SCRATCH)
-    store.remove_folder(scratch)  # A killed run leaves it behind.
+    remove_scratch(config.output)  # A killed run leaves it behind.
     try:
         groups = config.selection.group
         source, target = fetch_sides(opened, groups, core_count, begin_stage)
         begin_stage("comparing the records", 0)
         comparison = compare_sides(source, target, opened.topics, groups, core_count)
     finally:
-        store.remove_folder(scratch)
+        remove_scratch(config.output)
     begin_stage("writing the report", 0)
     run, tables = _conclude(config, comparison, _find(config, comparison))
     _store(run, tables, config)
@@ -133,8 +133,10 @@ def _conclude(
 
 def _store(run: StoredMirrorRun, tables: TableRows, config: Config) -> None:
     """The row of `gold.run` comes last, and makes the run complete."""
+    check_run_name(run.output, run.run_id)
+    # No resume file of a killed run with this name may stay.
     expiry.remove_results(run.output, run.run_id)
-    store.remove_folder(run.folder)  # No resume file of a killed run with this name may stay.
+    REPORTS.remove(run.output, run.run_id)
     for table, rows in tables.items():
         _write_table(run, table, rows)
     offsets = group_rows(tables[MIRROR_OFFSET], itemgetter("group_id"))
@@ -164,6 +166,7 @@ def _store(run: StoredMirrorRun, tables: TableRows, config: Config) -> None:
         "as_of_ms": run.summary["source"]["as_of_ms"],
         "is_completed": True,
         "summary": summary_text,
+        "audited_ms": config.now_ms,
     }
     _write_table(run, gold.RUN, [completion])
     update_latest(run.output, run.run_id)

@@ -16,7 +16,7 @@ from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
 from pipeline.report.words import Row
 from pipeline.storage import store
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import gold
 from schemas.mirror import Placement
 from schemas.table import Table

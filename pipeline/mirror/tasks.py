@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from pipeline.ingest.tasks import BIN_BYTES
+from pipeline.bronze.ingest.tasks import BIN_BYTES
 from pipeline.storage import workers
 from pipeline.storage.workers import Item, Result
 

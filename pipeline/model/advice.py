@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from itertools import count
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from pipeline.model.assumptions import Assumption
+from pipeline.model.assumptions import Assumption, read_assumptions
 from pipeline.model.escaping import quote_words
 from pipeline.model.manual import cite_page
 
@@ -68,10 +68,12 @@ class Step(NamedTuple):
         kind: Tells the steps of an answer apart, so that no code has to read their text.
         question: In an answer, a question for `show` about the same run. It is printed as a command.
         write_text: See `for_release`.
-        is_irreversible: It cannot be undone. `pipeline.certainty.advice` decides whether an unproven finding shows it.
+        is_irreversible: It cannot be undone. `pipeline.gold.certainty.advice` decides whether an unproven finding shows
+            it.
         settles: It is the check before such a step, and its result settles these assumptions. It is None for
             any other step. Some classes are never proven although they list no assumption, such as
             `committed_offset/no_group`. Their check has an empty tuple.
+        saves_records: It keeps records from being lost, so the finding always shows it.
     """
 
     text: str
@@ -85,6 +87,7 @@ class Step(NamedTuple):
     write_text: ReleaseText | None = None
     is_irreversible: bool = False
     settles: tuple[Assumption, ...] | None = None
+    saves_records: bool = False
 
     @classmethod
     def for_release(cls, write_text: ReleaseText, role: Role = Role.STEP, stage: int = 0) -> Step:
@@ -122,23 +125,19 @@ class Advice:
                     paragraphs[-1] = paragraphs[-1]._replace(
                         command=command, is_irreversible=is_irreversible
                     )
-                case Step(text, command):
-                    paragraphs.append(
-                        Step(
-                            text.strip(),
-                            command,
-                            role=part.role,
-                            write_text=part.write_text,
-                            is_irreversible=part.is_irreversible,
-                            settles=part.settles,
-                        )
-                    )
+                case Step(text):
+                    # Its cases become paragraphs, and the other fields only order the steps of an answer.
+                    plain = part._replace(cases=(), number=None, stage=0, kind="", question=None)
+                    paragraphs.append(plain._replace(text=text.strip()))
                 case Case(text):
                     paragraphs.append(Step(text, role=Role.CASE))
                 case str():
                     paragraphs.append(Step(part.strip(), role=Role.NOTE))
             if isinstance(part, Step):
-                paragraphs += (Step(text, role=Role.CASE) for text in part.cases)
+                paragraphs += (
+                    Step(text, role=Role.CASE, saves_records=part.saves_records)
+                    for text in part.cases
+                )
         filled = (paragraph for paragraph in paragraphs if paragraph.text or paragraph.command)
         object.__setattr__(self, "paragraphs", tuple(filled))
 
@@ -151,6 +150,36 @@ class Advice:
     @property
     def commands(self) -> list[str]:
         return [paragraph.command for paragraph in self.paragraphs if paragraph.command]
+
+    def select_saving(self) -> Advice:
+        """Returns the steps that save records, with their cases. A pass that replaces advice has to keep them."""
+        return self._from_paragraphs(step for step in self.paragraphs if step.saves_records)
+
+    def to_marks(self) -> list[dict[str, Any]]:
+        """Returns the column `advice_marks`."""
+        return [
+            {
+                "position": position,
+                "is_irreversible": step.is_irreversible,
+                "saves_records": step.saves_records,
+                "settles": None
+                if step.settles is None
+                else [item.stored_name for item in step.settles],
+            }
+            for position, step in enumerate(self.paragraphs)
+            if step.is_irreversible or step.saves_records or step.settles is not None
+        ]
+
+    def add_marks(self, marks: Iterable[Mapping[str, Any]]) -> Advice:
+        """Reverses `to_marks`."""
+        steps = list(self.paragraphs)
+        for mark in marks:
+            steps[mark["position"]] = steps[mark["position"]]._replace(
+                is_irreversible=mark["is_irreversible"],
+                saves_records=mark["saves_records"],
+                settles=None if mark["settles"] is None else read_assumptions(mark["settles"]),
+            )
+        return self._from_paragraphs(steps)
 
     def to_pieces(self) -> list[StoredPiece]:
         """Returns the stored form, in which a step begins with its number and a case with a dash."""

@@ -6,13 +6,20 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from operator import attrgetter
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from schemas.gold import Effect
 
 _get_start = attrgetter("topic", "partition", "effect", "first_offset")
 _get_end = attrgetter("topic", "partition", "effect", "last_offset")
 _get_subject = attrgetter("topic", "partition", "effect")
+
+
+class _InPartition(Protocol):
+    @property
+    def topic(self) -> str: ...
+    @property
+    def partition(self) -> int: ...
 
 
 class Writer(NamedTuple):
@@ -61,6 +68,11 @@ class AffectedRange(NamedTuple):
     ) -> AffectedRange:
         """Makes a range in which each offset is an affected record."""
         return cls(topic, partition, first, last, effect, last - first + 1, is_exact=True)
+
+    @classmethod
+    def from_bounds(cls, row: _InPartition, first: int, last: int, effect: Effect) -> AffectedRange:
+        """Makes a range that is not exact: an unknown number of its offsets are affected records."""
+        return cls(row.topic, row.partition, first, last, effect, record_count=None, is_exact=False)
 
     @classmethod
     def from_row(cls, row: Mapping[str, Any]) -> AffectedRange:

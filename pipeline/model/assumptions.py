@@ -4,8 +4,8 @@ A rule lists in `Finding.assumes` the assumptions that its evidence has left ope
 
     assumes=[*Assumption.TIMESTAMP_IS_ARRIVAL.unless(is_broker_time), Assumption.NO_PAUSE]
 
-`pipeline/certainty/decision.py` adds those that the kind of input leaves open, such as a dump or a wrong clock. The
-certainty and `refuted_by` follow from that list.
+`pipeline/gold/certainty/decision.py` adds those that the kind of input leaves open, such as a dump or a wrong clock.
+The certainty and `refuted_by` follow from that list.
 """
 
 from __future__ import annotations
@@ -78,6 +78,11 @@ class Assumption(Enum):
         "a neighbouring transaction that lacks its marker instead, or clocks that differ by more than clock_skew_ms",
         "Compare the application's log of that time with what a read_committed consumer gets.",
     )
+    TIMES_MATCH_MARKERS = Terms(
+        "The marker belongs to the decision that its time suggests, although the order allows another one.",
+        "a broker whose clock was wrong at that time",
+        "Compare the application's log of that time with what a read_committed consumer gets.",
+    )
     ABORT_WAS_WITHIN_COMMIT = Terms(
         "The aborted records belong to the transaction that their producer committed next.",
         "records that were written outside any transaction, or clocks that differ by more than clock_skew_ms",
@@ -135,6 +140,12 @@ class Assumption(Enum):
         "The application meant to write these records only once.",
         "an application that writes equal records on purpose",
         _ASK_TEAM,
+    )
+    NEW_EPOCH_REPEATS_RECORDS = Terms(
+        "The first records of the new epoch equal the last ones of an earlier epoch.",
+        "other records with older timestamps, for example after the producer's clock was set back",
+        "Audit the running cluster, or log files with their payloads, once into the same output.",
+        is_temporary=True,
     )
     CHECKPOINT_HELD_RECORDS = Terms(
         "A Flink job counts some of the aborted records as written.",
@@ -380,6 +391,25 @@ class Assumption(Enum):
         "a dead letter without headers, or one that has left Kafka",
         "Look for the records among the dead letters. For later ones, set the connector's "
         "`errors.deadletterqueue.context.headers.enable` to true.",
+    )
+    SENT_BEFORE_COPY = Terms(
+        "The producer had sent these rows before the copy.",
+        "rows that are newer than the copy, or that still wait in an outbox",
+        "Name a column with a time and its zone in the setting `time` of `sent`, and audit again.",
+        is_temporary=True,
+    )
+    SENT_TO_PRESENT_TOPIC = Terms(
+        "These sends went to the topic that the copy has.",
+        "a topic that was deleted and created again after them",
+        "If the topic was created again, leave the older rows out of the source. Otherwise declare `starts: earliest`.",
+        is_temporary=True,
+    )
+    IDS_ARE_SPELLED_ALIKE = Terms(
+        "The source spells these ids as the records do.",
+        "ids that differ only in leading zeros, separators or letter case",
+        "Compare some of these rows with the records of that time or offset. If only the spelling differs, convert "
+        "the ids in a `query`. Otherwise the sends are lost: send them again.",
+        is_temporary=True,
     )
     KEEPS_DELETED_KEYS = Terms(
         "The table must keep the rows of a key that the topic has deleted.",

@@ -27,6 +27,13 @@ class AbortedOutput(NamedTuple):
         return self.transactional_id or f"producer {self.producer_id}"
 
 
+class ComparedRange(NamedTuple):
+    """An element of `compared_ranges`. It ends just before `end_offset`."""
+
+    start_offset: int
+    end_offset: int
+
+
 class Delivery(NamedTuple):
     """`schemas.delivery` explains the fields."""
 
@@ -87,8 +94,10 @@ class Delivery(NamedTuple):
     input_before_start_count: int | None = None
     input_excluded_count: int | None = None
     input_replaced_count: int | None = None
+    input_earlier_count: int | None = None
     input_dropped_count: int | None = None
     input_unchecked_count: int | None = None
+    input_unacknowledged_count: int | None = None
     output_matched_count: int | None = None
     output_surplus_count: int | None = None
     output_earlier_count: int | None = None
@@ -101,7 +110,11 @@ class Delivery(NamedTuple):
     truncate_offset: int | None = None
     first_partition_count: int | None = None
     has_shared_ids: bool | None = None
+    compared_ranges: list[ComparedRange] | None = None
     aborted_outputs: list[AbortedOutput] | None = None
+    is_producer: bool | None = None
+    decided_start_ms: int | None = None
+    decided_end_ms: int | None = None
 
     @property
     def has_faults(self) -> bool:

@@ -7,7 +7,6 @@ Where a release stored only a sentence, this module translates it into values. N
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -19,6 +18,7 @@ from pipeline.model.advice import (
     Step,
     are_plain,
 )
+from pipeline.model.grouping import group_values
 
 SHARED_FOLDERS = {
     **dict.fromkeys(("coordinator_step", "transaction", "owner"), "silver/coordinator"),
@@ -52,6 +52,7 @@ _CHANGE_ISOLATION_AT_ONCE = (
 )
 SEGMENT_CACHE = "bronze/_readings"
 """Up to 1.3.0, full audits cached decoded segments in this folder of the output. A run removes it."""
+SEGMENT_CACHE_FILES = re.compile(r"[0-9a-f]{40}\.parquet")
 
 
 def rests_on_other_partition(explanation: str) -> bool:
@@ -100,7 +101,7 @@ def add_typed_values(summary: Any) -> None:
         {
             "kind": kinds.get(text) or _infer_doubt_kind(text),
             "message": text.removeprefix(_MAY_HANG),
-            "partitions": _group_by_topic(find_named_partitions(text)),
+            "partitions": dict(group_values(find_named_partitions(text))),
         }
         for text in summary.get("could_not_judge", ())
     ]
@@ -138,13 +139,6 @@ def find_named_partitions(text: str) -> tuple[tuple[str, int], ...]:
     return tuple((topic, int(number)) for topic, number in _PARTITION.findall(text))
 
 
-def _group_by_topic(partitions: Iterable[tuple[str, int]]) -> dict[str, list[int]]:
-    numbers = defaultdict(list)
-    for topic, partition in partitions:
-        numbers[topic].append(partition)
-    return dict(numbers)
-
-
 def recover_options(summary: Any) -> set[str]:
     """Returns the options of a run of output format 1, which stores no selection, but its command line."""
     return {word.partition("=")[0] for word in summary.get("judged_by", summary)["command_line"]}
@@ -168,6 +162,28 @@ def recover_advice(row: Mapping[str, Any]) -> Advice:
         steps.append(Step(text[end : match.start()], command, role=Role.RUNNING_TEXT))
         end = match.start() + len(command)
     return Advice(*steps, Step(text[end:], role=Role.RUNNING_TEXT))
+
+
+_IRREVERSIBLE_WORDS = frozenset(
+    ("abort", "forceTerminateTransaction", "--reset-offsets", "--delete-offsets")
+)
+_IRREVERSIBLE_TEXT = re.compile(
+    r"Rebuild the replica on |Of the rows of each |Compare the rows of each repeated |Before the group reads again, "
+)
+
+
+def guess_marks(advice: Advice) -> Advice:
+    """Releases up to 1.9.0 stored no `advice_marks`, so the commands and the first words of the steps have to tell."""
+
+    def mark(step: Step) -> Step:
+        words = (step.command or "").split()
+        if _IRREVERSIBLE_WORDS.intersection(words) or _IRREVERSIBLE_TEXT.match(step.text):
+            return step._replace(is_irreversible=True)
+        if "describe" in words or "--describe" in words:
+            return step._replace(settles=())
+        return step._replace(saves_records=step.text.startswith(("Save the ", "Back up the ")))
+
+    return Advice(*(Advice(mark(step)) for step in advice.paragraphs))
 
 
 def correct_advice(advice: Advice) -> Advice:

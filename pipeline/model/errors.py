@@ -6,6 +6,8 @@ finish. Findings (1) and "could not tell" (3) are results, not errors.
 
 from __future__ import annotations
 
+from pipeline.model.escaping import sanitise
+
 
 class AuditError(Exception):
     """A run cannot continue. The message is printed after `error: `, and says what happened and what to do.
@@ -37,6 +39,20 @@ class UnsupportedEnvironment(UsageError):
 
 class OutputConflict(UsageError):
     """The output root belongs to another cluster, or to a version with other tables."""
+
+
+class ForeignData(UsageError):
+    """Something that the audit did not write has a name that the audit needs."""
+
+    def __init__(self, what: str, other_choice: str = "another --output") -> None:
+        super().__init__(what, other_choice)
+
+    def __str__(self) -> str:
+        what, other_choice = self.args
+        return sanitise(
+            f"{what} is in the way, and nothing shows that the audit wrote it. The audit replaces only its own "
+            f"data. Move it elsewhere, or use {other_choice}."
+        )
 
 
 class UnknownCluster(UsageError):
@@ -75,8 +91,12 @@ class StorageError(AuditError):
         self.is_transient = is_transient
 
 
+class NodeError(StorageError):
+    """One executor cannot do what the driver can. The message names its host, its user and the path."""
+
+
 class InputReadError(StorageError):
-    """An object store did not deliver a file of the input. The message lacks its `path`, which may be private."""
+    """A store or a node did not deliver a file of the input. The message lacks its `path`, which may be private."""
 
     def __init__(self, cause: str, path: str, *, is_transient: bool = False) -> None:
         super().__init__(cause, path, is_transient=is_transient)

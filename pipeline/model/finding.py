@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, NotRequired, Protocol, TypedDict
 from pipeline.model.advice import Advice, are_plain
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption, derive_certainty, read_assumptions
-from pipeline.model.earlier_formats import correct_advice, recover_advice
+from pipeline.model.earlier_formats import correct_advice, guess_marks, recover_advice
 from schemas import gold
 
 CRITICAL, MAJOR, MINOR, INFO = gold.SEVERITIES
@@ -20,7 +20,16 @@ _NO_ADVICE = Advice()
 _PLAIN_COLUMNS = tuple(
     name
     for name in gold.FINDING.names
-    if name not in ("run_id", "class", "advice", "advice_steps", "evidence", "open_assumptions")
+    if name
+    not in (
+        "run_id",
+        "class",
+        "advice",
+        "advice_steps",
+        "advice_marks",
+        "evidence",
+        "open_assumptions",
+    )
 )
 
 
@@ -97,10 +106,9 @@ class Finding:
 
     Attributes:
         assumes: The assumptions that its evidence leaves open. These are stored as `open_assumptions`.
-        certainty: No detector sets it. `pipeline.certainty.decision` derives it from the class, the assumptions
+        certainty: No detector sets it. `pipeline.gold.certainty.decision` derives it from the class, the assumptions
             and the input.
         refuted_by: A detector names here only faults of the evidence. Ordinary behaviour belongs in `assumes`.
-        warning: What its reader has to know first, if the input has taken its proof. It is stored as part of `advice`.
         copy: The copy of the cluster. It is not stored.
         places: What proves it. These are stored as `evidence`.
         ranges: The affected records. These are stored in `gold.affected_range`.
@@ -137,7 +145,6 @@ class Finding:
     leader_change_offset: int | None = None
     is_lower_bound: bool | None = None
     evidence: tuple[Evidence, ...] = ()
-    warning: str = ""
     copy: int = 0
     places: Sequence[Place] = ()
     ranges: Sequence[AffectedRange] = ()
@@ -205,6 +212,7 @@ class Finding:
                 {"instruction": words, "command": command}
                 for words, command in self.advice.to_pieces()
             ],
+            "advice_marks": self.advice.to_marks(),
             "evidence": [item._asdict() for item in self.evidence],
             "open_assumptions": [assumption.stored_name for assumption in self.assumes] or None,
         }
@@ -232,5 +240,7 @@ def format_certainty(certainty: str) -> str:
 
 def _read_advice(row: Mapping[str, Any]) -> Advice:
     if (steps := row.get("advice_steps")) is None:
-        return recover_advice(row)
-    return Advice.from_pieces([(step["instruction"], step["command"] or None) for step in steps])
+        return guess_marks(recover_advice(row))
+    advice = Advice.from_pieces([(step["instruction"], step["command"] or None) for step in steps])
+    marks = row.get("advice_marks")
+    return guess_marks(advice) if marks is None else advice.add_marks(marks)

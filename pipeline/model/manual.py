@@ -9,6 +9,7 @@ from pipeline.model.installation import DOCS, HAS_COMMAND, LAUNCHER
 _PAGE_SUFFIXES = (".md", ".py", ".sh", ".yaml", ".conf", ".xml", ".properties")
 _MOVED_PAGES = {
     "cluster.md": "guides/cluster.md",
+    "concepts/clocks.md": "concepts/proofs.md",
     "copy-format.md": "reference/copy-format.md",
     "declared-applications.md": "guides/declared-applications.md",
     "fetch.md": "guides/fetch.md",

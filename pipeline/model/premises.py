@@ -1,8 +1,8 @@
 """What the proof of a finding can rest on, beyond the rows that its detector has read.
 
-Each `FindingClass` lists its premises in `rests_on`. `pipeline/certainty/decision.py` says which kind of input leaves
-each of them open. A premise is a question about the copy. A question about the application is an `Assumption`, which
-the detector opens itself.
+Each `FindingClass` lists its premises in `rests_on`. `pipeline/gold/certainty/decision.py` says which kind of input
+leaves each of them open. A premise is a question about the copy. A question about the application is an `Assumption`,
+which the detector opens itself.
 """
 
 from enum import Enum

@@ -1,4 +1,4 @@
-"""A question to the tables of a run, declared without Spark. `pipeline.tables.queries` has Spark answer it."""
+"""A question to the tables of a run, declared without Spark. `pipeline.storage.tables.queries` has Spark answer it."""
 
 from __future__ import annotations
 

@@ -165,6 +165,19 @@ class SuppressionUsage(TypedDict):
     expires: str
 
 
+class ProblemEntry(TypedDict):
+    """A row of the table of problems. `finding_id`, `certainty` and `title` are those of its first finding."""
+
+    finding_id: str
+    change: str
+    severity: str
+    certainty: str
+    is_failing: bool
+    title: str
+    where: str
+    records: str
+
+
 class JudgedBy(TypedDict):
     command_line: list[str]
     configuration: str
@@ -178,7 +191,7 @@ class MainJudgement(TypedDict):
 
 
 class StoredDoubt(TypedDict):
-    """A `pipeline.coverage.doubts.Doubt`. `partitions` has the numbers of its partitions by topic."""
+    """A `pipeline.bronze.coverage.doubts.Doubt`. `partitions` has the numbers of its partitions by topic."""
 
     kind: str
     message: str
@@ -307,6 +320,8 @@ class _Additions(TypedDict, total=False):
     has_unfinished_audit: bool
     lost_tables: list[str]
     uncompared_pipelines: list[UncomparedPipeline]
+    problem_count: int
+    problems: list[ProblemEntry]
 
 
 class ProofFacts(TypedDict):
@@ -427,6 +442,11 @@ def parse_summary(text: str | bytes) -> Summary:
         raise ValueError("a summary is a JSON object")
     add_typed_values(summary)
     return summary
+
+
+def get_audit_time_ms(summary: Summary) -> int | None:
+    """Returns when the audit ran. The first releases did not store that."""
+    return summary["timing"].get("now_ms") if "timing" in summary else None
 
 
 def get_scope(facts: RunFacts) -> AuditScope:

@@ -19,6 +19,12 @@ def format_count(count: int, singular: str, many: str = "") -> str:
     return f"{count:,} {plural(count, singular, many)}"
 
 
+def join_first(items: Sequence[object], count: int) -> str:
+    """Lists the first items and counts the others."""
+    more = f" and {len(items) - count:,} more" if len(items) > count else ""
+    return ", ".join(map(str, items[:count])) + more
+
+
 def format_value(value: object) -> str:
     """Formats a value that may be missing."""
     return "none" if value is None else str(value)

@@ -22,7 +22,7 @@ from pipeline.settings.values import quote_name
 from pipeline.spark import session
 from pipeline.spark_compat import create_frame
 from pipeline.storage.arrow import parse_ddl
-from pipeline.tables.job_names import name_subject
+from pipeline.storage.tables.job_names import name_subject
 from schemas.published import AFFECTED_RANGE, FINDING, METRIC, RUN, PublishedTable
 
 _PAUSES_S = (1, 2, 4, 8, 16)

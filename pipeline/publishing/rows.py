@@ -7,14 +7,14 @@ from collections.abc import Iterator, Sequence
 from itertools import dropwhile
 from typing import Any, NamedTuple
 
-from pipeline.inputs.plan import UNKNOWN_CLUSTER
+from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.errors import UnknownCluster
-from pipeline.model.summary import parse_summary
+from pipeline.model.summary import get_audit_time_ms, parse_summary
 from pipeline.run.verdict import rejudge
 from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.stored import read_runs_ahead
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.stored import read_runs_ahead
 from schemas import gold
 
 Row = dict[str, Any]
@@ -73,7 +73,7 @@ def _describe_run(row: Row) -> Row:
         "verdict": summary["verdict"],
         "exit_code": summary["exit_code"],
         "summary": json.dumps(summary, sort_keys=True),
-        "audited_ms": ("timing" in summary and summary["timing"].get("now_ms")) or row["as_of_ms"],
+        "audited_ms": get_audit_time_ms(summary) or row["as_of_ms"],
     }
 
 

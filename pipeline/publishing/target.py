@@ -13,10 +13,10 @@ from pyspark.sql import DataFrame, SparkSession
 from pipeline.model.errors import AuditError, UnsupportedEnvironment, UsageError
 from pipeline.model.installation import get_launcher
 from pipeline.model.manual import cite_page
-from pipeline.settings.values import quote_name, split_schema_name
+from pipeline.settings.values import quote_name, quote_parts, split_schema_name
 from pipeline.spark import session
 from pipeline.spark_compat import silence_query_log
-from pipeline.tables.job_names import name_subject
+from pipeline.storage.tables.job_names import name_subject
 from schemas import published
 from schemas.published import PublishedTable
 from schemas.table import Column
@@ -42,7 +42,7 @@ class TargetTable(NamedTuple):
     def sql_name(self) -> str:
         if self.path:
             return f"delta.{quote_name(self.path)}"
-        return f"{_quote_schema(self.target)}.{self.declaration.name}"
+        return f"{quote_parts(self.target)}.{self.declaration.name}"
 
     def read(self) -> DataFrame:
         return self.spark.table(self.sql_name)
@@ -97,8 +97,8 @@ def open_tables(spark: SparkSession, target: str) -> dict[PublishedTable, Target
         _check_mark(tables[table])
     if "/" not in target and len(existing) < len(tables):
         _check_is_permanent(spark, target)
-        if not spark.catalog.databaseExists(_quote_schema(target)):
-            spark.sql(f"CREATE SCHEMA IF NOT EXISTS {_quote_schema(target)}")
+        if not spark.catalog.databaseExists(quote_parts(target)):
+            spark.sql(f"CREATE SCHEMA IF NOT EXISTS {quote_parts(target)}")
     for table, stored in tables.items():
         name = stored.sql_name
         if table not in existing:
@@ -137,7 +137,7 @@ def _check_is_permanent(spark: SparkSession, target: str) -> None:
     *catalogs, _ = split_schema_name(target)
     if (catalogs or [spark.catalog.currentCatalog()]) != ["spark_catalog"]:
         return
-    if spark.catalog.databaseExists(name := _quote_schema(target)):
+    if spark.catalog.databaseExists(name := quote_parts(target)):
         location = spark.catalog.getDatabase(name).locationUri
     else:
         location = spark.conf.get("spark.sql.warehouse.dir") or ""
@@ -147,7 +147,3 @@ def _check_is_permanent(spark: SparkSession, target: str) -> None:
             f"folder. To publish to a folder, write ./{target}. To use your catalog, configure it in Spark, and "
             "create the schema there or set spark.sql.warehouse.dir"
         )
-
-
-def _quote_schema(target: str) -> str:
-    return ".".join(map(quote_name, split_schema_name(target)))

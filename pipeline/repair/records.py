@@ -16,7 +16,7 @@ import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from pipeline.ingest.shares import pack_shares, unpack_shares
+from pipeline.bronze.ingest.shares import pack_shares, unpack_shares
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import AuditError
 from pipeline.model.finding import Finding
@@ -33,7 +33,7 @@ from pipeline.replay.next_marker import (
 from pipeline.report.range_text import format_place
 from pipeline.run.nights.earlier_logs import read_stored_logs
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.batch import CONTROL_ABORT, Batch
 from pipeline.wire.record import decode_record_headers, decode_records

@@ -7,14 +7,14 @@ from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.fetch.audit_input import fetch_payloads
-from pipeline.cluster.fetch.batches import BatchReader, NotFetched
-from pipeline.cluster.fetch.cluster import Source, connect
-from pipeline.cluster.messages import PartitionInfo
-from pipeline.ingest.tasks import Task, list_tasks
-from pipeline.inputs.inventory import UNKNOWN_CLUSTER
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.fetch.audit_input import fetch_payloads
+from pipeline.bronze.cluster.fetch.batches import BatchReader, NotFetched
+from pipeline.bronze.cluster.fetch.cluster import Source, connect
+from pipeline.bronze.cluster.messages import PartitionInfo
+from pipeline.bronze.ingest.tasks import Task, list_tasks
+from pipeline.bronze.inputs.inventory import UNKNOWN_CLUSTER
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise

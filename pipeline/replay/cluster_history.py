@@ -6,12 +6,12 @@ Every `offset` is one of `__cluster_metadata`, and every time is of a controller
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import NamedTuple
 
+from pipeline.model.grouping import group_rows
 from pipeline.wire.internal_topics.metadata_records import Brokers
 
 CLEAN, ELIGIBLE, LAST_LEADER, UNCLEAN = "clean", "eligible", "last_leader", "unclean"
@@ -113,10 +113,7 @@ class ClusterHistory:
 
     @cached_property
     def _states(self) -> dict[tuple[str, int], list[PartitionState]]:
-        states = defaultdict(list)
-        for state in self.partitions:
-            states[state.topic_id, state.partition].append(state)
-        return states
+        return group_rows(self.partitions, lambda state: (state.topic_id, state.partition))
 
     def count_partitions(self, topic: str) -> int | None:
         """Returns the number of partitions at the end of the log, or None if it knows no such topic."""
@@ -135,13 +132,6 @@ class ClusterHistory:
         """Returns all partitions that exist at the end of the log."""
         live = {topic.topic_id for topic in self.live_topics.values()}
         return [states[-1] for (topic_id, _), states in self._states.items() if topic_id in live]
-
-    def is_fenced(self, broker_id: int, at_ms: int | None = None) -> bool:
-        """Whether a broker was fenced or not registered at the end of the log, or as last known at a time."""
-        for state in reversed(self.brokers):
-            if state.broker_id == broker_id and (at_ms is None or state.timestamp_ms <= at_ms):
-                return state.is_fenced
-        return True
 
     def resolve_setting(self, name: str) -> dict[str, str]:
         """Returns the last value of a setting by topic id. The log knows nothing of `server.properties`."""

@@ -617,11 +617,16 @@
 - id: librdkafka-4953
   title: A batch is sent again under a new epoch
   component: librdkafka
-  effect: At a leader change, an idempotent producer raises its epoch and sends a batch again that the broker has
-    already stored. The broker cannot recognise the duplicate.
-  classes: [content_duplicate/resent]
+  effect: After a leader change or a timeout, an idempotent producer raises its epoch and sends records again that the
+    broker has already stored. The broker cannot recognise the duplicates.
+  classes: [duplicate_batch/new_epoch, duplicate_batch/epoch_overlap]
   audit: finds
-  audit_note: The audit needs the setting `deep` to compare the records.
+  audit_note: The proof needs payloads. If the timestamps do not rise, or with LogAppendTime, it needs the setting
+    `deep`.
+  reproduced:
+    affected: 2.16.0
+    note: A follower was paused for longer than delivery.timeout.ms. The ticket describes a leader change instead.
+      The Java client 4.3.1 also raised its epoch under this fault, but wrote no duplicates.
 
 - id: librdkafka-empty-commit
   other_ids: [confluent-kafka-dotnet-1568]

@@ -164,7 +164,8 @@ class Defect(NamedTuple):
             return text
         if self.component is Component.BROKER and self.has_fix(at_least):
             return f"{text}; the brokers have that fix now"
-        choices = ", or ".join(upgrade.summarise() for upgrade in list_upgrades([self], at_least))
+        upgrades = list_upgrades(self, at_least=at_least)
+        choices = ", or ".join(upgrade.summarise() for upgrade in upgrades)
         return (
             text if choices in ("", self.fixed_in) else f"{text}; for an upgrade, choose {choices}"
         )
@@ -222,7 +223,8 @@ def _build_defect(entry: dict[str, Any]) -> Defect:
     entry["audit"] = Detection(entry["audit"])
     if reproduced := entry.get("reproduced"):
         entry["reproduced"] = Reproduction(**reproduced)
-    return Defect(**entry)
+    lists = {name: tuple(value) for name, value in entry.items() if isinstance(value, list)}
+    return Defect(**entry | lists)
 
 
 def get_defect(issue: int) -> Defect:
@@ -253,7 +255,8 @@ def plan_upgrade(
     return Upgrade(release, gained)
 
 
-def list_upgrades(defects: Sequence[Defect], at_least: Version | None = None) -> list[Upgrade]:
+@cache  # It takes milliseconds, and one failure of a broker can cause thousands of findings.
+def list_upgrades(*defects: Defect, at_least: Version | None = None) -> Sequence[Upgrade]:
     """Returns the nearest upgrade that fixes all of some defects of one component, from each release that has one.
 
     Defects without a fix are left out, and so is librdkafka, which has its own releases.
@@ -291,7 +294,7 @@ def advise_upgrade(*defects: Defect, at_least: Version | None = None) -> str:
     fixes = "fixes" if len(defects) > 1 else f"fix of {defects[0].id}"
     if at_least and all(defect.has_fix(at_least) for defect in defects):
         return f"The brokers now run Kafka {format_version(at_least)} or later, so they already have the {fixes}."
-    upgrades = list_upgrades(defects, at_least)
+    upgrades = list_upgrades(*defects, at_least=at_least)
     if not upgrades:
         return ""
     releases = " or ".join(upgrade.release for upgrade in upgrades)
@@ -304,7 +307,8 @@ def warn_of_version_2(at_least: Version | None = None) -> str:
     """Follows each advice to use transaction.version 2."""
     defects = [defect for defect in read_defects().values() if defect.needs_version_2]
     ids = ", ".join(defect.id for defect in defects)
-    choices = ", or ".join(upgrade.summarise() for upgrade in list_upgrades(defects, at_least))
+    upgrades = list_upgrades(*defects, at_least=at_least)
+    choices = ", or ".join(upgrade.summarise() for upgrade in upgrades)
     if not choices:
         return f"Version 2 needs clients of Kafka 4. The brokers have the fixes of its known defects ({ids})."
     return (
@@ -383,7 +387,6 @@ def add_known_causes(
 def _describe_known_causes(
     finding_class: str, version: Version | None, present: Version | None
 ) -> tuple[str, ...]:
-    """Choosing an upgrade takes milliseconds, and one failure of a broker can cause thousands of findings."""
     causes = [
         defect
         for defect in read_defects().values()

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from pipeline.model.grouping import merge_spans
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.version_bounds import ALL_NEW, Version, VersionEvidence
 from schemas.codes import METADATA_TOPIC
@@ -83,15 +84,9 @@ class ClusterVersions(NamedTuple):
 
     def spans(self, version: Version) -> list[tuple[int, int]]:
         """Returns the spans of time for which a version is proven. Overlapping spans are merged."""
-        spans: list[tuple[int, int]] = []
-        for first, until in sorted(
+        return merge_spans(
             (proof.from_ms, proof.until_ms) for proof in self.proofs if proof.version >= version
-        ):
-            if spans and first <= spans[-1][1]:
-                spans[-1] = (spans[-1][0], max(until, spans[-1][1]))
-            else:
-                spans.append((first, until))
-        return spans
+        )
 
 
 def prove_versions(

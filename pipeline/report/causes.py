@@ -23,8 +23,8 @@ from pipeline.detect.replicas.classes import (
     TRUNCATED_LOG,
 )
 from pipeline.detect.served_offset import POSSIBLY_USED, STILL_SERVED
+from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.finding import MAJOR, MINOR, ClassName, Finding
-from pipeline.registry.detectors import get_class, get_detector
 from schemas.gold import CURRENT, SEVERITIES
 
 _WithCause = tuple[Finding, Finding | None]

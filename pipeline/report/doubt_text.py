@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count
 from pipeline.report.words import join_some

@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from pipeline.applications.classes import WITHOUT_PLUS_ONE
-from pipeline.applications.detectors import streams_state
+from pipeline.applications.detectors import delivery, streams_state
 from pipeline.detect.markers.classes import FIRST_ENDED
+from pipeline.gold.registry.detectors import get_detector, get_offset_topic
 from pipeline.model.finding import INFO, PROVEN, Evidence, Finding, format_certainty
 from pipeline.model.text import format_bound, format_count
-from pipeline.registry.detectors import get_detector, get_offset_topic
 from pipeline.replay.application import application_name
 from pipeline.report.causes import find_effects, is_other_damage
 from pipeline.report.urgency import Urgency, rate_urgency
@@ -103,8 +103,11 @@ def covers(finding: Finding, topic: str, partition: int, offset: int) -> bool:
     return get_offset_topic(finding) == topic and start <= offset <= (last or first)
 
 
-def format_group(name: str) -> str:
+def format_group(finding: Finding) -> str:
     """A path may be the checkpoint of a Spark job, so it is not called a group."""
+    name = str(finding.group_id)
+    if delivery.is_about_producer(finding):
+        return f"producer {name}"
     return name if "/" in name else f"group {name}"
 
 
@@ -116,7 +119,7 @@ def format_location(finding: Finding) -> str:
     place = finding.topic if finding.partition is None else finding.partition_name
     parts = [] if finding.topic is None else [str(place)]
     if get_detector(finding.code).is_about_applications:
-        return " on ".join([format_group(str(finding.group_id)), *parts])
+        return " on ".join([format_group(finding), *parts])
     if finding.first_offset is not None:
         topic = get_offset_topic(finding)
         offset = f"offset {finding.first_offset}"

@@ -38,7 +38,7 @@ def find_mismatches(findings: Sequence[Row], expect: Row) -> list[str]:
 def is_alarm(finding: Row) -> bool:
     """Whether a finding reports a present fault. Information and minor remarks about health do not."""
     # The command line imports this module, and must start without loading the detectors and Arrow.
-    from pipeline.registry.detectors import get_detector
+    from pipeline.gold.registry.detectors import get_detector
 
     is_current = (finding.get("status") or "new") in CURRENT
     is_remark = get_detector(finding["code"]).is_about_health and finding["severity"] == "minor"

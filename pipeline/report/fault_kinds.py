@@ -6,14 +6,14 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pipeline.gold.affected_ranges import load_ranges
+from pipeline.gold.registry.detectors import get_class
 from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count
-from pipeline.registry.detectors import get_class
 from pipeline.report.problems import Problem
 from pipeline.report.record_counts import format_total_records
 from pipeline.report.words import MAX_NAMED, Line, format_period
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.gold import SEVERITIES
 
 MAX_FITTING = 10

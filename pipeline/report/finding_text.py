@@ -6,13 +6,13 @@ from collections.abc import Iterable, Sequence
 
 from rich.console import Console
 
+from pipeline.gold.registry import mirror
+from pipeline.gold.registry.detectors import get_class
 from pipeline.model.advice import Advice
 from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.manual import cite_page
 from pipeline.model.text import format_count, plural
-from pipeline.registry import mirror
-from pipeline.registry.detectors import get_class
 from pipeline.report.acceptance import draft_entries
 from pipeline.report.advice import (
     EARLIER_ADVICE,

@@ -11,8 +11,8 @@ from pipeline.model.summary import GrownFinding, Summary
 from pipeline.report.range_text import MAX_RANGES, format_place
 from pipeline.report.words import Line, mention_rest
 from pipeline.settings.suppressions import SHORT_ID_LENGTH
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.stored import read_completed_runs
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.stored import read_completed_runs
 from schemas import gold
 
 UNKNOWN_RECORDS = (

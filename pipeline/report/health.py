@@ -8,9 +8,9 @@ from typing import NamedTuple
 from pipeline.detect import hanging_transaction
 from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
 from pipeline.gold.figures import Figures, Ids, RecordsByProducer, Transactions, Version, Writes
+from pipeline.gold.registry.detectors import get_class
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_count, format_span
-from pipeline.registry.detectors import get_class
 from pipeline.replay.known_defects import warn_of_version_2
 from pipeline.report.figures.facts import NO_FIGURES, Replica, ReportTables
 from pipeline.report.topic_health import State, TopicHealth

@@ -56,6 +56,13 @@ _TEXTS = {
         "rule unique to gate.records.",
         units="batches",
     ),
+    Limit.UNORDERED_EPOCHS: _Text(
+        "duplicates at {} (set deep: true)",
+        "new epoch",
+        "A producer without transactions has raised its epoch, and may have sent records again. Its timestamps do not "
+        "rise, or are those of the broker, so the batch headers cannot show that. With deep: true, the audit compares "
+        "the records.",
+    ),
     Limit.OTHER_REPEATS: _Text(
         "duplicates that deep cannot find in {}",
         "partition",
@@ -92,8 +99,8 @@ _TEXTS = {
     Limit.TRANSACTION_INDEXES: _Text(
         "some aborts in the .txnindex of {}",
         "replica",
-        "The audit compares these files with the markers in one replica of each partition. On a running broker, it "
-        "does so only below the recovery point of a topic that is not compacted.",
+        "On a running broker, the audit checks these files only below the recovery point of a topic that is not "
+        "compacted. It checks further replicas only if it has read them in full, and their batches agree.",
     ),
     Limit.UNASKED_COORDINATORS: _Text(
         "the offsets served by {}",
@@ -117,6 +124,17 @@ _TEXTS = {
         "partition",
         "A broker lists aborted transactions only with their records, and those were not read again. "
         + _ASK_AGAIN,
+    ),
+    Limit.EARLIER_BATCHES: _Text(
+        "new damage in the older batches of {}",
+        "partition",
+        "An incremental audit does not read them again. To do so, give --read-all.",
+    ),
+    Limit.EARLIER_NIGHTS: _Text(
+        "the applications' commits of {}",
+        "earlier night",
+        "The checks of applications look back only as far as 1,000,000 commits and outputs reach. They miss a "
+        "pattern that takes longer to show, unless you give --read-all.",
     ),
     Limit.LATE_WRITES: _Text(
         "whether {} also committed a late write",

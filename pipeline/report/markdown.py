@@ -114,7 +114,8 @@ def _render_lines(
     yield from _render_list(
         "Detectors that checked only a part", run_text.list_partly_checked(summary)
     )
-    yield from _render_list("Limits of this run", limit_text.list_not_checked(summary))
+    limits = limit_text.list_not_checked(summary)
+    yield from _render_list("Limits of this run", limits, max_items=len(limits))
     yield from _render_list("Detectors that did not run", run_text.list_not_attempted(summary))
     yield from _render_list(
         "Suppressions that have no effect", run_text.list_idle_suppressions(summary)
@@ -135,8 +136,10 @@ def _render_labelled(lines: Iterable[Line]) -> list[str]:
     return [f"{label}: {_quote(text)}\n" for label, text in lines]
 
 
-def _render_list(title: str, texts: Iterable[str], source: str = "summary.json") -> Iterator[str]:
-    if items := shorten(list(map(_quote, texts)), MAX_ITEMS, _quote(source)):
+def _render_list(
+    title: str, texts: Iterable[str], source: str = "summary.json", max_items: int = MAX_ITEMS
+) -> Iterator[str]:
+    if items := shorten(list(map(_quote, texts)), max_items, _quote(source)):
         yield f"### {title}\n"
         yield from (f"- {item}" for item in items)
         yield ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pipeline.coverage.nights.night import EXPLANATIONS, FullRead
+from pipeline.bronze.coverage.nights.night import EXPLANATIONS, FullRead
 from pipeline.model.summary import NightFacts
 from pipeline.model.text import format_count
 from pipeline.report.words import join_some

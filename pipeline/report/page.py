@@ -47,7 +47,7 @@ from pipeline.report.timeline.plot import plot
 from pipeline.report.trend import build_trend
 from pipeline.report.uncompared import name_uncompared
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.gold import CURRENT
 
 TEMPLATES = Path(__file__).with_name("templates")

@@ -12,14 +12,14 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from pipeline.applications.detectors import declared_application, delivery
-from pipeline.coverage.doubts import read_doubts
+from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.gate.policy import is_failing
 from pipeline.gold.affected_ranges import load_ranges
+from pipeline.gold.registry.detectors import get_class, get_detector, get_offset_topic
 from pipeline.model.finding import INFO, MINOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.summary import Summary
-from pipeline.model.text import format_count, plural
-from pipeline.registry.detectors import get_class, get_detector, get_offset_topic
+from pipeline.model.text import format_count, format_offsets, join_first, plural
 from pipeline.report import run_text
 from pipeline.report.causes import find_effects, get_cause_key, is_other_damage
 from pipeline.report.examples import format_location, sort_findings
@@ -30,7 +30,7 @@ from pipeline.report.uncompared import (
 from pipeline.report.urgency import Urgency, rate_urgency
 from pipeline.report.words import Line, join_some
 from pipeline.settings.sections import Gate
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 from schemas.gold import CURRENT, SEVERITIES, EndReason
@@ -323,7 +323,7 @@ def build_rows(
             ProblemRow(
                 problem=problem,
                 title=f"{'New: ' if is_new else ''}{first.title.rstrip('.')}{more}.{_describe_other_damage(others)}",
-                where=_format_places([by_id[row.finding_id] for row in similar]),
+                where=_join_places(_format_place(by_id[row.finding_id]) for row in similar),
                 records=format_records([by_id[row.finding_id] for row in problem.findings]),
                 fails=("yes" if problem.is_failing else "no") + certainty,
                 consumers=f"{readers} {join_some(topics)}." if names else "",
@@ -348,13 +348,8 @@ def name_subject(problem: Problem) -> str:
     return _join_places(map(_name_subject, similar))
 
 
-def _format_places(findings: Sequence[Finding]) -> str:
-    return _join_places(map(_format_place, findings))
-
-
 def _join_places(places: Iterable[str]) -> str:
-    first, *others = dict.fromkeys(places)
-    return f"{first} and {len(others):,} more" if others else first
+    return join_first(list(dict.fromkeys(places)), 1)
 
 
 def _name_client(finding: Finding) -> str | None:
@@ -386,5 +381,4 @@ def _format_place(finding: Finding) -> str:
     last = max(span.last_offset for span in ranges)
     if is_own_offset and finding.first_offset is not None and first <= finding.first_offset <= last:
         return format_location(finding)
-    offsets = f"offset {first}" if first == last else f"offsets {first}..{last}"
-    return f"{finding.partition_name} {offsets}"
+    return f"{finding.partition_name} {format_offsets([(first, last)])}"

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from pipeline.applications.classes import WITHOUT_PLUS_ONE
-from pipeline.applications.detectors import streams_state
+from pipeline.applications.detectors import delivery, streams_state
 from pipeline.detect.markers.classes import VANISHED
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.affected_range import AffectedRange, join_ranges
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import format_bound
-from pipeline.registry.detectors import get_detector
 from pipeline.report.causes import is_other_damage
 from pipeline.report.examples import list_affected
 from pipeline.report.range_text import EFFECTS
@@ -38,7 +38,7 @@ def format_total_records(problems: Sequence[Sequence[Finding]]) -> str:
     problems = [_drop_less_certain(_drop_explanations(rows)) for rows in problems]
     findings = [finding for problem in problems for finding in problem]
     effects = list(dict.fromkeys(effect for rows in problems for effect in _list_effects(rows)))
-    if effects:
+    if effects and not _are_lost_sends(findings):
         return _format_joined_ranges(findings, effects)
     return _format_effects(findings)
 
@@ -56,6 +56,8 @@ def _drop_less_certain(findings: Sequence[Finding]) -> Sequence[Finding]:
 
 
 def _format_effects(findings: Sequence[Finding]) -> str:
+    if _are_lost_sends(findings):
+        return f"{sum(row.record_count or 0 for row in findings):,} {_name_effect(Effect.LOST)}"
     effects = _list_effects(findings)
     needs_joined_ranges = len(findings) > 1 and effects
     if any(row.record_count for row in findings) and not needs_joined_ranges:
@@ -65,6 +67,11 @@ def _format_effects(findings: Sequence[Finding]) -> str:
     if not effects:
         return "-" if get_detector(findings[0].code).is_about_health else NOT_COUNTED
     return _format_joined_ranges(findings, effects)
+
+
+def _are_lost_sends(findings: Sequence[Finding]) -> bool:
+    """A send without an offset has no range. But each lost send is in only one finding."""
+    return all(map(delivery.is_about_lost_sends, findings))
 
 
 def _name_effect(effect: Effect) -> str:

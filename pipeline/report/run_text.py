@@ -9,14 +9,15 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Literal
 
-from pipeline.coverage.doubts import (
+from pipeline.bronze.coverage.doubts import (
     MAY_HANG,
     Doubt,
     DoubtKind,
     read_doubts,
     select_for_groups,
 )
-from pipeline.inputs.inventory import TEXT
+from pipeline.bronze.inputs.inventory import TEXT
+from pipeline.gold.registry import mirror
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import INFO, PROVEN
 from pipeline.model.summary import (
@@ -29,7 +30,6 @@ from pipeline.model.summary import (
 )
 from pipeline.model.text import format_count, plural
 from pipeline.model.verdict import BROKEN_TABLES
-from pipeline.registry import mirror
 from pipeline.report.doubt_text import summarise_doubts
 from pipeline.report.growth import list_grown
 from pipeline.report.night_text import describe_night, list_night_warnings
@@ -221,9 +221,11 @@ def list_first_lines(summary: Summary) -> Iterator[Line]:
     yield from list_overview(summary)
 
 
-def list_warnings(summary: Summary, *, with_hangs: bool = True) -> Iterator[Line]:
+def list_warnings(
+    summary: Summary, *, with_hangs: bool = True, with_scope: bool = True
+) -> Iterator[Line]:
     """Yields what a reader must know together with the verdict: what may hang, and the limits of the verdict."""
-    if get_scope(summary) == "topics":
+    if with_scope and get_scope(summary) == "topics":
         topics = shorten(summary["scope_topics"], _MAX_TOPICS, "summary.json")
         yield Line("Topics", ", ".join(topics) or "none")
         yield NOT_ON_REDPANDA if summary.get("is_redpanda") else ONLY_IN_CLUSTER

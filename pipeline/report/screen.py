@@ -18,8 +18,8 @@ from pipeline.report.words import COMMAND
 
 WIDTH = 80
 COLOURS = {
-    **dict.fromkeys(("passed", "committed", "clear", "resolved"), "green"),
-    **dict.fromkeys(("failed", "critical", "blocked", "proven", "bad"), "red"),
+    **dict.fromkeys(("passed", "committed", "clear", "arrived", "resolved"), "green"),
+    **dict.fromkeys(("failed", "critical", "blocked", "lost", "repeated", "proven", "bad"), "red"),
     **dict.fromkeys(("unknown", "major", "aborted", "open", "timeouts", "warning"), "yellow"),
     **dict.fromkeys(
         (

@@ -14,7 +14,7 @@ from pipeline.applications.detectors import (
     delivery,
     streams_state,
 )
-from pipeline.coverage.nights.night import FullRead
+from pipeline.bronze.coverage.nights.night import FullRead
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.detect.slow_transaction import TIMED_OUT
 from pipeline.model.assumptions import Assumption
@@ -27,6 +27,7 @@ from pipeline.replay.application import Framework, identify_application
 from pipeline.report import defect_text, limit_text, run_text
 from pipeline.report.examples import format_reference
 from pipeline.report.problems import Problem, list_changes, list_leader_changes
+from pipeline.report.same_limits import SameLimits, drop_same_limits
 from pipeline.report.words import Line, join_some
 from schemas.gold import END_REASONS
 
@@ -44,7 +45,7 @@ class Brevity(IntEnum):
     DETAILS = auto()
     USUAL = auto()
     NO_ROUTINE = auto()
-    """Without the lines that say that all went as usual."""
+    """Without the lines that say that all went as usual. The limits of the previous run share one line."""
     SHORT = auto()
     """Without the reasons for what the kind of copy cannot show, and without what repeats the table."""
     NO_REMARKS = auto()
@@ -56,8 +57,14 @@ class Brevity(IntEnum):
 
 
 def list_lines(
-    summary: Summary, findings: Sequence[Finding], problems: Sequence[Problem], brevity: Brevity
+    summary: Summary,
+    findings: Sequence[Finding],
+    problems: Sequence[Problem],
+    brevity: Brevity,
+    same: SameLimits,
 ) -> Iterator[Line]:
+    """Of the `same` limits, it gives only the count."""
+    summary = drop_same_limits(summary, same)
     is_crowded = brevity is Brevity.CROWDED
     if is_crowded and "night" in summary:
         summary = {**summary, "night": _drop_routine(summary["night"], problems)}
@@ -70,9 +77,10 @@ def list_lines(
     if not is_crowded and any(_needs_declaration(summary, problem.first) for problem in problems):
         yield Line("Unproven", _HOW_TO_PROVE)
     yield from _list_partial(summary, brevity)
-    yield from (
-        _list_details(summary) if brevity is Brevity.DETAILS else _list_scope(summary, brevity)
-    )
+    if brevity is Brevity.DETAILS:
+        yield from _list_details(summary)
+    else:
+        yield from _list_scope(summary, brevity, same)
 
 
 def _drop_routine(night: NightFacts, problems: Sequence[Problem]) -> NightFacts:
@@ -159,7 +167,7 @@ def _list_partial(summary: Summary, brevity: Brevity) -> list[Line]:
     return [Line("Partial", text) for text in texts]
 
 
-def _list_scope(summary: Summary, brevity: Brevity) -> Iterator[Line]:
+def _list_scope(summary: Summary, brevity: Brevity, same: SameLimits) -> Iterator[Line]:
     extents = list(summary["detector_extents"].values())
     # For a team, the line Scope says what the other detectors would find.
     if get_scope(summary) == "cluster" and (count := extents.count(Extent.NOT_ATTEMPTED)):
@@ -167,6 +175,7 @@ def _list_scope(summary: Summary, brevity: Brevity) -> Iterator[Line]:
         yield Line("Not run", f"{detectors} did not run with this input and these settings.")
     if text := limit_text.summarise_not_checked(summary):
         yield Line("Limits", text)
+    yield from same.list_lines()
     if brevity < Brevity.NO_ROUTINE:
         yield from run_text.describe_coverage(summary, with_details=False)
     else:

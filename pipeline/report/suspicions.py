@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from pipeline.gold.registry.detectors import get_class
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
-from pipeline.registry.detectors import get_class
 from pipeline.report.words import Line, join_some
 from schemas.gold import CURRENT
 

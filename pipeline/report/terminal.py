@@ -15,13 +15,13 @@ from typing import NamedTuple, Protocol
 
 from rich.console import Console
 
-from pipeline.coverage.doubts import DoubtKind, list_messages, read_doubts
+from pipeline.bronze.coverage.doubts import DoubtKind, list_messages, read_doubts
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.advice import ANY_CLUSTER, Step
 from pipeline.model.escaping import quote_words
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import Summary
-from pipeline.registry.detectors import get_detector
 from pipeline.report import run_text
 from pipeline.report.advice import (
     format_question,
@@ -52,6 +52,7 @@ from pipeline.report.problems import (
     find_problems,
     is_first_step,
 )
+from pipeline.report.same_limits import SameLimits, drop_same_limits, read_same_limits
 from pipeline.report.screen import (
     COLOURS,
     make_console,
@@ -65,13 +66,15 @@ from pipeline.report.suspicions import is_suspicion, list_suspected
 from pipeline.report.urgency import list_open_transactions
 from pipeline.report.words import COMMAND, Line, shorten
 from pipeline.storage import store
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 
 MAX_SHOWN = 5
 """How many things that could not be checked the screen shows."""
 HEALTHY_LINES = 20
 """The height of the screen if no problem is serious. Only what must not give way can make it longer."""
+NIGHT_LINES = 10
+"""The same for a run that follows another one, passes, and has at most minor remarks."""
 INCIDENT_LINES = 40
 _REST_LINES = 2
 """The room for the line that sums up the problems without a row."""
@@ -98,6 +101,11 @@ class _Content(NamedTuple):
     rows: list[ProblemRow]
     kinds: list[FaultKind]
     pipelines: str
+    same_limits: SameLimits
+
+    def get_counted_limits(self, brevity: Brevity) -> SameLimits:
+        """Returns the limits that a screen of this brevity does not name."""
+        return self.same_limits if brevity >= Brevity.NO_ROUTINE else SameLimits()
 
 
 def show(
@@ -138,6 +146,7 @@ def render(
         rows=build_rows(tables, summary, listed),
         kinds=sum_up_kinds(tables, problems),
         pipelines=_describe_pipelines(tables, result),
+        same_limits=read_same_limits(summary, output),
     )
     brevity = Brevity.DETAILS if with_details else _choose_brevity(content, target.width)
     _print_screen(target, content, brevity)
@@ -157,11 +166,16 @@ def _describe_pipelines(tables: RunTables, result: Result) -> str:
     return ". ".join([text, *warn_of_wrong_reads(result.findings, delivered.topics)])
 
 
+def _choose_height(summary: Summary, problems: list[Problem]) -> int:
+    if summary["verdict"] == "failed" or any(row.severity in (CRITICAL, MAJOR) for row in problems):
+        return INCIDENT_LINES
+    is_healthy = summary["verdict"] == "passed" and all(row.is_remark for row in problems)
+    return NIGHT_LINES if is_healthy and summary["previous_run"] else HEALTHY_LINES
+
+
 def _choose_brevity(content: _Content, width: int) -> Brevity:
     """Returns the fullest form that fits, or else the shortest."""
-    is_incident = content.result.summary["verdict"] == "failed" or any(
-        problem.severity in (CRITICAL, MAJOR) for problem in content.problems
-    )
+    height = _choose_height(content.result.summary, content.problems)
     for brevity in (
         Brevity.USUAL,
         Brevity.NO_ROUTINE,
@@ -170,7 +184,7 @@ def _choose_brevity(content: _Content, width: int) -> Brevity:
         Brevity.BARE,
     ):
         count = _count_lines(partial(_print_screen, content=content, brevity=brevity), width)
-        if count <= (INCIDENT_LINES if is_incident else HEALTHY_LINES):
+        if count <= height:
             return brevity
     return Brevity.CROWDED if any(row.is_pressing for row in content.problems) else Brevity.BARE
 
@@ -186,7 +200,7 @@ def _print_screen(target: Console, content: _Content, brevity: Brevity) -> None:
     remarks = _select_remarks(content) if brevity >= Brevity.NO_REMARKS else []
     remark_ids = {problem.first.finding_id for problem in remarks}
     problems = [row for row in content.problems if row.first.finding_id not in remark_ids]
-    print_top = partial(_print_top, content=content)
+    print_top = partial(_print_top, content=content, brevity=brevity)
     print_bottom = partial(
         _print_bottom, content=content, problems=problems, remarks=remarks, brevity=brevity
     )
@@ -202,7 +216,7 @@ def _print_screen(target: Console, content: _Content, brevity: Brevity) -> None:
     print_bottom(target)
 
 
-def _print_top(target: Console, content: _Content) -> None:
+def _print_top(target: Console, content: _Content, brevity: Brevity) -> None:
     summary = content.result.summary
     headline = describe_result(summary, content.problems)
     if selection := run_text.describe_selection(summary):
@@ -212,7 +226,11 @@ def _print_top(target: Console, content: _Content) -> None:
     print_labelled(target, run_text.list_rule_lines(summary))
     if content.pipelines:
         print_labelled(target, [Line("Pipelines", content.pipelines)])
-    print_labelled(target, run_text.list_warnings(summary, with_hangs=False))
+    same = content.get_counted_limits(brevity)
+    warnings = run_text.list_warnings(
+        drop_same_limits(summary, same), with_hangs=False, with_scope=not same.has_same_topics
+    )
+    print_labelled(target, warnings)
     print_labelled(target, list_suspected(content.result.findings))
     print_labelled(target, _list_unmet_checks(summary))
 
@@ -233,7 +251,8 @@ def _print_bottom(
     print_labelled(target, _list_doubts(summary, brevity))
     if not problems and brevity < Brevity.BARE:
         print_whole(target, "")
-    print_labelled(target, list_lines(summary, result.findings, content.problems, brevity))
+    same = content.get_counted_limits(brevity)
+    print_labelled(target, list_lines(summary, result.findings, content.problems, brevity, same))
     print_whole(target, f"Report    {result.output_dir}/report.html")
     if summary.get("data_docs"):
         print_whole(target, f"Data Docs {result.output_dir}/{summary['data_docs']}")

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection
 from typing import Literal
 
-from pipeline.coverage.fetches.fetched_state import NO_OFFSET
+from pipeline.bronze.coverage.fetches.fetched_state import NO_OFFSET
 from pipeline.model.advice import ACL_WARNING
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.words import Row, format_utc, join_some

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from pipeline.ingest.redaction import find_comparable_runs
+from pipeline.bronze.ingest.redaction import find_comparable_runs
 from pipeline.model.earlier_formats import recover_options
 from pipeline.model.summary import Summary, parse_summary
 from pipeline.model.text import format_count

@@ -9,8 +9,9 @@ from pipeline.model.grouping import group_rows
 from pipeline.model.summary import Summary, UncomparedPipeline
 from pipeline.model.text import sanitise
 from pipeline.report.words import Line, join_some
+from pipeline.settings.applications import name_stored_application
 from pipeline.settings.patterns import fits
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.delivery import DELIVERY
 
 HOW_TO_COMPARE = (
@@ -30,7 +31,9 @@ def is_uncompared(rows: Sequence[Delivery]) -> bool:
 
 
 def _has_decided_records(row: Delivery) -> bool:
-    needs_no_output = row.input_dropped_count or row.input_dead_letter_count
+    needs_no_output = row.input_dead_letter_count or (
+        row.input_dropped_count and not row.is_producer
+    )
     return bool(row.input_arrived_count or row.input_missing_count or needs_no_output)
 
 
@@ -52,7 +55,7 @@ def find_uncompared_pipelines(tables: RunTables) -> list[UncomparedPipeline]:
 def name_uncompared(summary: Summary) -> list[str]:
     """Names those that the verdict covers. An application with several pipelines is named with the output."""
     entries = summary.get("declared_applications", ())
-    declared = [entry.get("checkpoint") or entry["group"] for entry in entries]
+    declared = list(map(name_stored_application, entries))
     return [
         row["group_id"] + (f" to {row['output']}" if declared.count(row["group_id"]) > 1 else "")
         for row in _select_judged(summary)

@@ -14,7 +14,7 @@ from pipeline.report.words import join_some
 from pipeline.settings.applications import read_stored_application
 from pipeline.settings.patterns import fits
 from pipeline.settings.record_rules import is_pattern
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.applications import GROUP_TOPIC
 
 

@@ -12,8 +12,8 @@ from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.coordinator_state import PREPARE_WITH_ALL_MARKERS
 from pipeline.detect.replicas.classes import MISSED_MARKER
 from pipeline.detect.served_offset import STILL_SERVED
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.finding import INFO, PROVEN, Finding
-from pipeline.registry.detectors import get_detector
 from schemas.gold import CURRENT
 
 

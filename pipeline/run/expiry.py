@@ -1,7 +1,7 @@
 """Removes old and unfinished runs from an output. It is the last step of an audit.
 
 A run leaves `gold.run` first, so no completed run ever lacks rows. If this step is killed, what it left behind counts
-as an unfinished run the next time.
+as an unfinished run the next time. Only the audit's own tables and files are changed (`ownership`, `run_folders`).
 """
 
 from __future__ import annotations
@@ -9,14 +9,12 @@ from __future__ import annotations
 import warnings
 from collections.abc import Callable, Collection
 
-from pipeline.model.errors import OutputConflict
 from pipeline.run.latest import withdraw_latest
-from pipeline.run.steps import handover
+from pipeline.run.run_folders import REPORTS, STEPS, RunFolders
 from pipeline.settings.config import Config
 from pipeline.storage import commits, store, threads
-from pipeline.storage.parquet import RUN
-from pipeline.tables import stored
-from pipeline.tables.history import has_progress
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.history import has_progress
 from schemas import gold
 
 _MAX_RUNS_AFTER_NIGHT = 100
@@ -56,7 +54,7 @@ def expire_runs(
 ) -> set[str]:
     """Keeps the newest completed runs, and returns the runs that were removed. The caller holds the lock."""
     completed = [row["run_id"] for row in stored.read_completed_runs(output)]
-    runs_by_table = _list_runs_by_table(output)
+    runs_by_table = stored.list_runs_by_table(output)
     unjudged = set().union(*runs_by_table.values()) - set(completed)
     if unjudged:
         # `ingest` and `replay` end with a summary, but without a row in `gold.run`.
@@ -64,14 +62,17 @@ def expire_runs(
     retained = list_retained_runs(output, completed[-1], keep_runs) if completed else []
     expired = {*completed, *unjudged} - set(retained)
     kept = {*completed, *set().union(*runs_by_table.values())} - expired
-    _remove_folders(store.join(output, handover.FOLDER), set(handover.list_runs(output)) - kept)
+    # A run of an empty input is in no table, so only its record shows that the folder is the audit's.
+    old_steps = {
+        run_id
+        for run_id in STEPS.list_runs(output) - kept
+        if run_id in expired or STEPS.has_record(output, run_id)
+    }
+    _remove_folders(STEPS, output, old_steps)
     if not expired:
         return expired
     commits.remove_runs(stored.locate(gold.RUN, output), expired)
-    reports = store.join(output, "runs")
-    _remove_folders(
-        reports, expired & {entry.name for entry in store.list_folder(reports) if entry.is_folder}
-    )
+    _remove_folders(REPORTS, output, expired & REPORTS.list_runs(output))
 
     def clean_table(folder: str) -> str | None:
         commits.remove_runs(folder, expired)
@@ -82,10 +83,8 @@ def expire_runs(
     return expired
 
 
-def _remove_folders(parent: str, names: Collection[str]) -> None:
-    threads.map_requests(
-        store.remove_folder, [store.join(parent, name) for name in sorted(names)], parent
-    )
+def _remove_folders(folders: RunFolders, output: str, runs: Collection[str]) -> None:
+    threads.map_requests(lambda run_id: folders.remove(output, run_id), sorted(runs), output)
 
 
 def remove_results(output: str, run_id: str) -> None:
@@ -93,34 +92,15 @@ def remove_results(output: str, run_id: str) -> None:
     if run_id in stored.list_runs(gold.RUN, output):
         commits.remove_runs(stored.locate(gold.RUN, output), [run_id])
         withdraw_latest(output, run_id)
-        store.remove_folder(store.join(output, "runs", run_id))
+        REPORTS.remove(output, run_id)
     proofs = stored.locate(gold.PROOF, output)  # They belong to the output.
+    bronze = store.join(output, "bronze")
     folders = [
-        folder for folder in _list_runs_by_table(output, ("gold", "silver")) if folder != proofs
+        folder
+        for folder in stored.list_table_folders(output)
+        if folder != proofs and store.parent(folder) != bronze
     ]
     threads.map_requests(lambda folder: commits.remove_runs(folder, [run_id]), folders, output)
-
-
-def _list_runs_by_table(
-    output: str, layers: Collection[str] = ("bronze", "silver", "gold")
-) -> dict[str, set[str]]:
-    """Lists the tables that the output holds, which includes those that only earlier versions wrote."""
-    folders = [
-        store.join(output, layer, entry.name)
-        for layer in layers
-        for entry in store.list_folder(store.join(output, layer))
-        if entry.is_folder
-    ]
-    runs = threads.map_requests(_list_runs, folders, output)
-    return {folder: own for folder, own in zip(folders, runs, strict=True) if own is not None}
-
-
-def _list_runs(folder: str) -> set[str] | None:
-    try:
-        files = commits.list_files(folder)
-    except OutputConflict:
-        return None  # A table of another layout is the user's own.
-    return None if files is None else {file.partition[RUN] for file in files}
 
 
 def _sort_by_summary_time(output: str, runs: Collection[str]) -> list[str]:

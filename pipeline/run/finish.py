@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import cast
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, read_doubts, store_doubts
-from pipeline.model.earlier_formats import SEGMENT_CACHE
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, read_doubts, store_doubts
+from pipeline.gold.registry.detectors import DETECTORS
+from pipeline.model.earlier_formats import SEGMENT_CACHE, SEGMENT_CACHE_FILES
 from pipeline.model.summary import Policy, Summary, count_findings
 from pipeline.model.verdict import Verdict
-from pipeline.registry.detectors import DETECTORS
 from pipeline.run import expiry
 from pipeline.run.latest import update_latest
 from pipeline.run.steps.handover import TABLES, StepRecord
@@ -17,12 +17,15 @@ from pipeline.run.steps.step import AuditStep
 from pipeline.run.steps.step_text import StepResult
 from pipeline.run.verdict.conclusion import AuditResult, write_files, write_result, write_summary
 from pipeline.run.verdict.describe import describe_run
+from pipeline.run.view_files import write_view_files
 from pipeline.silver.run import ActiveRun
 from pipeline.storage import store, unfinished
+from pipeline.storage.tables.history_parts import write_history_parts
+from pipeline.storage.tables.run_tables import RunTables
 
 
 def finish_run(run: ActiveRun, result: AuditResult, step: AuditStep) -> AuditResult:
-    """Writes the reports and the row of `gold.run`, which makes the run complete."""
+    """Writes the reports, the history views, and the row of `gold.run`, which makes the run complete."""
     step.begin_stage("writing the report")
     other_runs = [row for row in step.history if row["run_id"] != run.run_id]
     result.summary["timing"] = {
@@ -35,13 +38,19 @@ def finish_run(run: ActiveRun, result: AuditResult, step: AuditStep) -> AuditRes
     write_files(
         run.tables, result, run.config, [row for row in other_runs if row["run_id"] in retained_ids]
     )
+    write_history_parts(run.tables)
+    write_view_files(run.output, is_private=run.config.redact)
     write_result(result, run.output, sequence=other_runs[-1]["sequence"] + 1 if other_runs else 1)
     update_latest(run.output, run.run_id)
     unfinished.clear(run.output)
-    if "latest" in expiry.expire_runs(run.output, keep_runs, result.warnings.append):
+    expired_ids = expiry.expire_runs(run.output, keep_runs, result.warnings.append)
+    if "latest" in expired_ids:
         update_latest(run.output, run.run_id)  # A run of that name shared the folder.
+    if not expired_ids.isdisjoint(run.tables.history.list_nights()):
+        # Separate steps cannot know in advance which nights expire.
+        write_history_parts(RunTables(run.output, run.run_id))
     if store.exists(old_cache := store.join(run.output, SEGMENT_CACHE)):
-        store.remove_folder(old_cache)
+        store.remove_files(old_cache, SEGMENT_CACHE_FILES)
     return result
 
 

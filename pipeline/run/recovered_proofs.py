@@ -10,22 +10,22 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.ingest.redaction import get_key_name
 from pipeline.detect import hanging_transaction
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.gold.findings import measure_extent
 from pipeline.gold.proofs.proof import RULE_VERSION, InputKind, Proof, ProvenOutcome
 from pipeline.gold.proofs.records import has_own_offsets, locate_records
 from pipeline.gold.proofs.renewal import knows_less, note_count
-from pipeline.ingest.redaction import get_key_name
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.summary import parse_summary
-from pipeline.registry.detectors import get_detector
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.run.verdict.main_judgement import read_findings
 from pipeline.settings.applications import read_stored_application
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold, silver
 
 _FIRST_TRUSTED = (1, 2)
@@ -37,6 +37,7 @@ _RULE_VERSIONS: dict[tuple[int, ...], int] = {
     (1, 6): 4,
     (1, 7): 4,
     (1, 8): 5,
+    (1, 9): 5,
 }
 """The `RULE_VERSION` of each earlier release that stored proofs."""
 _PLACE = ("topic", "partition", "producer_id", "first_offset")

@@ -11,8 +11,8 @@ import hashlib
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
-from pipeline.inputs.inventory import Plan, SourceFile
-from pipeline.inputs.log_ends import read_newest_ms
+from pipeline.bronze.inputs.inventory import Plan, SourceFile
+from pipeline.bronze.inputs.log_ends import read_newest_ms
 from pipeline.settings.config import Config
 
 

@@ -6,14 +6,15 @@ import math
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from pipeline.coverage.fetches.fetched_copies import list_notes
-from pipeline.ingest import redaction
-from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
-from pipeline.inputs.state_dirs import read_state_dirs
+from pipeline.bronze.coverage.fetches.fetched_copies import list_notes
+from pipeline.bronze.ingest import redaction
+from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
+from pipeline.bronze.inputs.state_dirs import read_state_dirs
 from pipeline.model.errors import UnknownCluster, UsageError
 from pipeline.model.summary import parse_summary
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.run import expiry
+from pipeline.run.run_folders import check_run_name
 from pipeline.run.run_name import run_name
 from pipeline.run.steps import handover
 from pipeline.run.steps.handover import Origin
@@ -57,9 +58,11 @@ def start_run(step: AuditStep) -> StartedRun:
         check_same_cluster(step.history, plan.cluster_id)
         if config.publish and plan.cluster_id == UNKNOWN_CLUSTER:
             raise UnknownCluster
+    run_id = config.run_id or run_name(plan, config)
+    check_run_name(config.output, run_id)
     redaction.claim(config.output, config.redact)
     origin = Origin(
-        run_id=config.run_id or run_name(plan, config),
+        run_id=run_id,
         input_fingerprint=plan.fingerprint(),
         settings_hash=settings_hash,
         redaction=redacting and redacting.summarise(),
@@ -104,8 +107,10 @@ def _find_input(step: AuditStep) -> Plan:
         step.begin_stage("finding files")
         return build_plan(config.inputs, cluster_id=config.cluster_id)
 
-    from pipeline.cluster.fetch import again as fetch_again  # Kafka's protocol is slow to import.
-    from pipeline.cluster.fetch import audit_input as fetch_input
+    from pipeline.bronze.cluster.fetch import (
+        again as fetch_again,  # Kafka's protocol is slow to import.
+    )
+    from pipeline.bronze.cluster.fetch import audit_input as fetch_input
 
     check_same_cluster(step.history, fetch_input.check_cluster(config))
     redaction.claim(config.output, config.redact)

@@ -10,21 +10,23 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.ingest.redaction import ONE_RUN_KEY, get_key_name
+from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.detect import visibility
 from pipeline.detect.served_aborts.findings import is_served
 from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs.proof import LogRange, Proof
-from pipeline.ingest.redaction import ONE_RUN_KEY, get_key_name
-from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.summary import ProofFacts, parse_summary
 from pipeline.model.text import format_count
+from pipeline.run.nights.last_reads import read_replayed_rows
 from pipeline.run.recovered_proofs import recover_proofs
 from pipeline.run.steps.handover import Origin
 from pipeline.storage import commits, data_files
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from pipeline.storage.unfinished import list_runs as list_unfinished
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
 from schemas import gold
 
 
@@ -60,7 +62,19 @@ class StoredProofs:
         self.doubts += self._doubt_key()
 
     def recall(self, earlier_runs: Sequence[dict[str, Any]]) -> Memory:
-        return Memory(self._usable, read_unended(self._tables, earlier_runs), self._other_keys)
+        statuses = read_unended(self._tables, earlier_runs)
+        return Memory(self._usable, statuses, self._other_keys, self._read_logs)
+
+    def _read_logs(self, run_id: str) -> list[ReplicaFacts]:
+        """A night that continued others may have known each log from its first record."""
+        run = next((row for row in self._runs if row["run_id"] == run_id), None)
+        if run is None or run_id == self._run_id:
+            return []
+        rows = read_replayed_rows(self._output, run_id)
+        night = parse_summary(run["summary"]).get("night")
+        if night and night["continued_from"]:
+            rows = [row | {"history_start_offset": 0} for row in rows]
+        return list(map(ReplicaFacts.from_row, rows))
 
     def write(self, proofs: Sequence[Proof]) -> ProofFacts:
         """Stores the run's proofs with those that it could not use, and returns their counts for the summary."""

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from pipeline.coverage.fetches.fetched_copies import list_notes
-from pipeline.coverage.fetches.visits import find_visits
-from pipeline.inputs.inventory import LogDir, Plan
+from pipeline.bronze.coverage.fetches.fetched_copies import list_notes
+from pipeline.bronze.coverage.fetches.visits import find_visits
+from pipeline.bronze.inputs.inventory import LogDir, Plan
 from pipeline.model.advice import Advice
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding

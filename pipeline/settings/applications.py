@@ -6,7 +6,7 @@ import hashlib
 import json
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Annotated, Any, Literal, NamedTuple, Self
 
@@ -19,6 +19,7 @@ from pydantic import (
     PlainValidator,
     SerializerFunctionWrapHandler,
     TypeAdapter,
+    ValidationInfo,
     field_validator,
     model_serializer,
     model_validator,
@@ -33,6 +34,7 @@ from pipeline.settings.locations import (
     hide_refused,
 )
 from pipeline.settings.record_rules import default_to, read_identity
+from pipeline.settings.sends import SendSource
 from pipeline.settings.validation import WithoutBlanks
 from pipeline.settings.values import (
     ANY_CASE,
@@ -52,6 +54,11 @@ _NOT_COMPARED = {"max_delay", "max_pause", "delivery", "deletes"}
 _ADDITIONS = ("dead_letters", "starts", "version")
 """These can be added without that. Changing or removing one ends what was found with it."""
 _BEFORE_ADDITION = " +"
+_OF_PRODUCER = {
+    *("producer", "sent", "outputs", "by", "max_delay", "max_pause", "delivery", "tombstones"),
+    *("deduplicates", "starts", "outputs_per_input"),
+}
+"""The settings that a producer can have. Stored settings always have the last one."""
 PLACEHOLDERS = {
     "group": "<consumer-group>",
     "outputs": "<output-topic>",
@@ -156,7 +163,9 @@ class TableOutput(WithoutBlanks):
         return location
 
     def redact(self, make_pseudonym: Callable[[str], str]) -> TableOutput:
-        return self.model_copy(update={"table": self.table and self.table.redact(make_pseudonym)})
+        table = self.table and self.table.redact(make_pseudonym)
+        query = self.query and replace(self.query, is_private=True)
+        return self.model_copy(update={"table": table, "query": query})
 
 
 _TABLES = TypeAdapter(tuple[TableOutput, ...])
@@ -208,13 +217,31 @@ def _read_event_id(value: Any, *, is_table: bool) -> EventId:
     return EventId(source, target)
 
 
+def _read_send_id(value: Any) -> EventId:
+    """For a producer, it is the input that has columns. So `value.id` alone also names the column `id`."""
+    if not isinstance(value, dict):
+        record, columns = _read_event_id(value, is_table=True)
+    elif value.keys() == {"input", "output"}:
+        sides = {"input": value["output"], "output": value["input"]}
+        record, columns = _read_event_id(sides, is_table=True)
+    else:
+        raise ValueError(
+            "write {input: COLUMN, output: PART}, for example {input: id, output: value.id}"
+        )
+    if "record" in record.split(","):
+        raise ValueError("name the key, a field or a header instead of the whole record")
+    return EventId(columns, record)
+
+
+def _read_by(value: Any, info: ValidationInfo) -> EventId:
+    if info.data.get("producer"):
+        return _read_send_id(value)
+    return _read_event_id(value, is_table=bool(_list_tables(info.data.get("outputs"))))
+
+
 EventIds = Annotated[
     EventId,
-    PlainValidator(
-        lambda value, info: _read_event_id(
-            value, is_table=bool(_list_tables(info.data.get("outputs")))
-        )
-    ),
+    PlainValidator(_read_by),
     PlainSerializer(lambda by: by._asdict()),
 ]
 
@@ -234,6 +261,8 @@ class DeclaredApplication(WithoutBlanks):
         group: the full name of its consumer group. The group must read every record, and its commits are its
             position. An entry with only this key declares nothing else.
         checkpoint: instead of `group`, the `checkpointLocation` of a Spark job.
+        producer: instead of `group`, a name for a [producer](../guides/producers.md), whose input is its sends.
+        sent: for a producer, its own record of what it has sent.
         inputs: the topics whose records must arrive. By default, these are all that it reads, except for its outputs
             and the repartition topics of Kafka Streams.
         outputs: the topics or the tables that it writes. Their records or rows are added up.
@@ -253,12 +282,14 @@ class DeclaredApplication(WithoutBlanks):
         version: with `upserts`, a whole number or a time of each record, and its column. It is written like `by`.
             Of several fields, the first that differs decides. See [Versions](pipeline-tables.md#versions).
         dead_letters: the topics that get the records which it cannot process.
-        starts: with `earliest`, it began at the start of its input, so records before its first output are lost too.
+        starts: with `earliest`, it began at the start of its input, so records before its first commit are checked too.
         deletes: with `allowed`, rows that a `DELETE` or a `MERGE` has removed from the table are only counted.
     """
 
     group: Text | None = default_to(None)
     checkpoint: FolderLocation | None = default_to(None)
+    producer: Text | None = default_to(None)
+    sent: SendSource | None = default_to(None)
     inputs: Topics = default_to(())
     outputs: Annotated[
         TableOutput | tuple[str, ...] | tuple[TableOutput, ...], BeforeValidator(_read_outputs)
@@ -313,10 +344,42 @@ class DeclaredApplication(WithoutBlanks):
             values["by"] = {"input": values["by"], "output": output.pop("by")}
         return values | {"outputs": output["topic"] if output.keys() == {"topic"} else output}
 
+    @model_validator(mode="before")
+    @classmethod
+    def _add_fixed_id(cls, values: Any) -> Any:
+        """`kafka-verifiable-producer.sh` logs the whole value of each record."""
+        sent = values.get("sent") if isinstance(values, dict) else None
+        if not (isinstance(sent, dict) and sent.get("format")):
+            return values
+        fixed = {"input": "value", "output": "value"}
+        if values.get("by", fixed) not in (fixed, "value"):
+            raise ValueError("with this format the id is the whole value, so leave out by")
+        return {**values, "by": "value"}
+
+    def _check_producer(self) -> None:
+        for name in ("producer", "sent", "outputs", "by"):
+            if not getattr(self, name):
+                raise ValueError(f"the setting {name} is missing")
+        assert self.sent
+        if others := self.model_fields_set - _OF_PRODUCER:
+            hint = ". Select its rows with a query in sent" if "where" in others else ""
+            raise ValueError(f"a producer cannot have the setting {min(others)}{hint}")
+        if self.outputs_per_input != OutputsPerInput(min=1, max=1):
+            raise ValueError("each send is one record, so leave out outputs_per_input")
+        if self.tables:
+            raise ValueError("the outputs of a producer are topics. Name its table in sent")
+        if self.sent.offset and self.output_topics[1:] and not self.sent.topic:
+            raise ValueError(
+                "with several outputs, an offset needs its topic. Name that column in sent"
+            )
+
     @model_validator(mode="after")
     def _check_combination(self) -> Self:
+        if self.producer or self.sent:
+            self._check_producer()
+            return self
         if self.group is None and self.checkpoint is None:
-            raise ValueError("the setting group or checkpoint is missing")
+            raise ValueError("the setting group or checkpoint is missing, or else producer")
         if self.group and self.checkpoint:
             raise ValueError("set either group or checkpoint, but not both")
         has_ratio = self.group and "outputs_per_input" in self.model_fields_set
@@ -395,11 +458,16 @@ class DeclaredApplication(WithoutBlanks):
     @property
     def name(self) -> str:
         """The `group_id` of its findings and rows."""
-        return self.checkpoint.name if self.checkpoint else self.group or ""
+        return self.checkpoint.name if self.checkpoint else self.group or self.producer or ""
 
     @property
     def tables(self) -> tuple[TableOutput, ...]:
         return _list_tables(self.outputs)
+
+    @property
+    def locations(self) -> list[Location]:
+        """Its tables, or the source of its sends."""
+        return [self.sent.location] if self.sent else [table.location for table in self.tables]
 
     @property
     def output_topics(self) -> tuple[str, ...]:
@@ -422,6 +490,13 @@ class DeclaredApplication(WithoutBlanks):
     @property
     def pause_limit_ms(self) -> int:
         return self.max_delay if self.max_pause is None else self.max_pause
+
+    def is_only_writer(self, declared: Iterable[DeclaredApplication]) -> bool:
+        """Whether every output needs an input. Without an upper limit, the application may also write by a timer."""
+        own = set(self.output_names)
+        return self.outputs_per_input.max is not None and all(
+            other == self or own.isdisjoint(other.output_names) for other in declared
+        )
 
     @property
     def fingerprint(self) -> str:
@@ -475,7 +550,8 @@ class DeclaredApplication(WithoutBlanks):
 
     @property
     def has_sql(self) -> bool:
-        return bool(self.where) or any(table.query for table in self.tables)
+        has_query = any(source and source.query for source in (*self.tables, self.sent))
+        return bool(self.where) or has_query
 
     @property
     def reads_input(self) -> bool:
@@ -495,6 +571,8 @@ class DeclaredApplication(WithoutBlanks):
         changes = {
             "group": self.group and name(self.group),
             "checkpoint": self.checkpoint and self.checkpoint.redact(name),
+            "producer": self.producer and name(self.producer),
+            "sent": self.sent and self.sent.redact(name),
             "inputs": tuple(map(topic, self.inputs)),
             "dead_letters": tuple(map(topic, self.dead_letters)),
             "outputs": tables[0] if isinstance(self.outputs, TableOutput) else tables or topics,
@@ -509,6 +587,11 @@ def _hash_text(text: str) -> str:
 def is_continued_by(stored: str, present: str) -> bool:
     """Whether a declaration is the stored one, with or without further additions."""
     return set(stored.split(_BEFORE_ADDITION)) <= set(present.split(_BEFORE_ADDITION))
+
+
+def name_stored_application(entry: Mapping[str, Any]) -> str:
+    """Returns `DeclaredApplication.name` without validating the entry."""
+    return str(entry.get("checkpoint") or entry.get("group") or entry.get("producer"))
 
 
 def read_stored_application(entry: Mapping[str, Any]) -> DeclaredApplication:
@@ -538,8 +621,17 @@ def locate_conditions(
 def _refuse_repeats(
     applications: tuple[DeclaredApplication, ...],
 ) -> tuple[DeclaredApplication, ...]:
+    groups = {entry.group for entry in applications}
+    for entry in applications:
+        if entry.producer and entry.producer in groups:
+            raise ValueError(
+                f"the producer {entry.producer} needs another name than the declared group"
+            )
     pairs = Counter(
-        (f"group {entry.group}" if entry.group else f"checkpoint {entry.name}", output)
+        (
+            f"{'group' if entry.group else 'producer' if entry.producer else 'checkpoint'} {entry.name}",
+            output,
+        )
         for entry in applications
         for output in entry.output_names or [""]
     )

@@ -56,6 +56,8 @@ _PATHS = (
     ("gate", "records", "formats", "schema"),
     ("applications", "checkpoint"),
     ("applications", "outputs", "table"),
+    ("applications", "sent", "table"),
+    ("applications", "sent", "file"),
 )
 _NOT_IN_FINGERPRINT = {
     "inputs",
@@ -197,7 +199,7 @@ class Config(Strict):
 
     @property
     def pipelines(self) -> list[DeclaredApplication]:
-        """The applications whose records are compared one by one."""
+        """The applications whose records are compared one by one, including the producers."""
         return [entry for entry in self.applications if entry.is_compared]
 
     @property

@@ -33,11 +33,13 @@ class Location:
         target: What to open: an absolute path, an address, a name in Spark's catalog, or SQL. It is None if
             the settings were stored by an earlier step, and the name does not lead to it.
         declared_at: The file and the line of a condition, as the beginning of a message.
+        is_private: The run is redacted, so no message may hold a part of `target`.
     """
 
     name: str
     target: str | None = field(repr=False)
     declared_at: str = field(default="", repr=False, compare=False)
+    is_private: bool = field(default=False, repr=False, compare=False)
 
     def redact(self, make_pseudonym: Callable[[str], str]) -> Location:
         is_public = _PLACEHOLDER.fullmatch(self.name)

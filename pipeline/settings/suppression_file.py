@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import codecs
 import fcntl
 import os
 import shutil
 import stat
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from json import detect_encoding
 from pathlib import Path
 
 from pipeline.model.errors import ConfigError
@@ -16,13 +16,6 @@ from pipeline.model.text import sanitise
 from pipeline.settings import suppressions
 from pipeline.settings.suppression_text import NewEntry, Terms, insert_entries
 from pipeline.settings.suppressions import Suppression
-
-_ENCODINGS = {
-    codecs.BOM_UTF8: "utf-8",
-    codecs.BOM_UTF16_LE: "utf-16-le",
-    codecs.BOM_UTF16_BE: "utf-16-be",
-    b"": "utf-8",
-}
 
 
 @contextmanager
@@ -73,9 +66,8 @@ class SuppressionFile:
 
     def _extend_content(self, entries: Sequence[NewEntry], terms: Terms) -> bytes:
         content = self._path.read_bytes() if self._path.exists() else b""
-        mark = next(filter(content.startswith, _ENCODINGS))
-        text = insert_entries(content.removeprefix(mark).decode(_ENCODINGS[mark]), entries, terms)
-        content = mark + text.encode(_ENCODINGS[mark])
+        encoding = detect_encoding(content)
+        content = insert_entries(content.decode(encoding), entries, terms).encode(encoding)
         if len(content) > suppressions.MAX_BYTES:
             reason = f"it would exceed {suppressions.MAX_BYTES:,} bytes. Remove the entries that have no effect"
             raise _refuse(self._path, reason)

@@ -176,6 +176,11 @@ def quote_name(name: str) -> str:
     return "`" + name.replace("`", "``") + "`"
 
 
+def quote_parts(name: str) -> str:
+    """Quotes each part of a name such as `main.audit`."""
+    return ".".join(map(quote_name, split_schema_name(name)))
+
+
 def _split_inputs(texts: tuple[str, ...]) -> tuple[str, ...]:
     """Splits paths at commas, except in addresses and in names that exist."""
     paths = []

@@ -6,10 +6,10 @@ decides instead (`pipeline.settings.values`).
 
 from __future__ import annotations
 
-import codecs
 import re
 import unicodedata
 from contextlib import suppress
+from json import detect_encoding
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -23,7 +23,7 @@ MAX_VALUES = 1_000_000
 """Each key and each value takes about 500 bytes of memory, however short it is in the file."""
 _MAX_NAME_LENGTH = 500
 """No setting lies below a longer dotted key. Each of its values would need a copy of that key."""
-_CONFLICT_MARK = re.compile(r"^\ufeff?(<{7}|={7}|>{7})(?!\S)", re.MULTILINE)
+_CONFLICT_MARK = re.compile(r"^(<{7}|={7}|>{7})(?!\S)", re.MULTILINE)
 _NULL = "tag:yaml.org,2002:null"
 _TAG_PROBLEM = "YAML takes ! for the start of a tag. If a value begins with !, put it in quotes."
 _TAGGED_VALUE = re.compile(r"[ -]*[\w.]+: +!(?!!)")
@@ -33,6 +33,8 @@ _ODD_SPACE = re.compile(
     re.ASCII,
 )
 """Web pages and chats put such characters around keys. YAML takes them for letters."""
+_UTF_16_TEXT = re.compile(rb"(?:[\t-~]\0){2}")
+_UTF_8_SETTING = re.compile(rb"[a-z_]{2}:(?: [ -~]*)?(?:\r?\n(?!\0)|\Z)")
 
 
 class Blank(str):
@@ -163,14 +165,30 @@ def _read_text(path: str, max_bytes: int) -> str:
         ) from None
     if len(content) > max_bytes:
         raise ConfigError(f"{shown}: the file is larger than the limit of {max_bytes:,} bytes.")
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    encoding = detect_encoding(content)
+    _refuse_two_encodings(content, encoding, shown)
     try:
-        return content.decode("utf-16" if is_utf16 else "utf-8")
+        return content.decode(encoding)
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
         raise ConfigError(
             f"{shown}:{line}: the file is not valid UTF-8. Save it with that encoding."
         ) from None
+
+
+def _refuse_two_encodings(content: bytes, encoding: str, shown: str) -> None:
+    """Windows PowerShell appends UTF-16 to any file, and other shells append UTF-8."""
+    if encoding.startswith("utf-8"):
+        first, later, match = "UTF-8", "UTF-16", _UTF_16_TEXT.search(content)
+    else:
+        first, later, match = encoding[:6].upper(), "UTF-8", _UTF_8_SETTING.search(content)
+    if match:
+        line = content[: match.start() + 1].decode(encoding, "replace").count("\n") + 1
+        raise ConfigError(
+            f"{shown}:{line}: this line seems to be in {later}, but the file begins in {first}. "
+            "Appending with >> in PowerShell can cause that. Write the added lines again in an editor, and save the "
+            "file as UTF-8."
+        )
 
 
 def _refuse_conflict(text: str, shown: str) -> None:

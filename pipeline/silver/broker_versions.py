@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 
+from pipeline.bronze.coverage.fetches.visits import find_visits
 from pipeline.replay import version_times
 from pipeline.replay.log_coverage import ALWAYS, Coverage
 from pipeline.replay.version_bounds import (
@@ -14,7 +15,7 @@ from pipeline.replay.version_bounds import (
     VersionEvidence,
     parse_version,
 )
-from pipeline.replay.version_times import ClusterVersions, Level
+from pipeline.replay.version_times import TRANSACTION_VERSION, ClusterVersions, Level
 from pipeline.silver.facts import Facts
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 
@@ -38,20 +39,20 @@ def find_formats(facts: Facts) -> list[VersionEvidence]:
 def find_known(facts: Facts) -> dict[int, ClusterVersions]:
     """Returns what is known of all brokers of each copy. If the user gave their version, no time is unknown."""
     formats = find_formats(facts)
-    levels: dict[int, list[Level]] = defaultdict(list)
-    with_all_levels = set()
-    for segment in facts.segments:
-        replica = facts.replica_by_id.get(segment.replica_id)
-        if replica is not None and replica.is_replayed and replica.topic == METADATA_TOPIC:
-            levels[replica.copy] += segment.feature_levels
-            # A log that began with a snapshot may be empty and still count as complete, so offset 0 is needed too.
-            if segment.first_offset == 0 and replica.is_complete:
-                with_all_levels.add(replica.copy)
+    levels = _list_levels(facts)
+    # A log that began with a snapshot may be empty and still count as complete, so offset 0 is needed too.
+    from_zero = {segment.replica_id for segment in facts.segments if segment.first_offset == 0}
+    with_all_levels = {
+        log.copy
+        for log in facts.replicas
+        if log.is_replayed and log.topic == METADATA_TOPIC
+        if log.is_complete and log.replica_id in from_zero
+    }
     cut = {log.copy for log in facts.replicas if log.topic == TXN_TOPIC and not log.is_complete}
     return {
         copy: version_times.prove_versions(
             copy,
-            sorted(levels[copy], key=lambda level: level.offset),
+            levels.get(copy, []),
             formats,
             has_all_levels=copy in with_all_levels or facts.config.kafka_version is not None,
             has_all_states=copy not in cut and facts.coverage.everything[copy].is_read,
@@ -59,6 +60,28 @@ def find_known(facts: Facts) -> dict[int, ClusterVersions]:
         )
         for copy in sorted({replica.copy for replica in facts.replicas})
     }
+
+
+def _list_levels(facts: Facts) -> dict[int, list[Level]]:
+    """Returns the feature levels in the metadata log of each copy, the oldest first."""
+    levels: dict[int, list[Level]] = defaultdict(list)
+    for segment in facts.segments:
+        replica = facts.replica_by_id.get(segment.replica_id)
+        if replica is not None and replica.is_replayed and replica.topic == METADATA_TOPIC:
+            levels[replica.copy] += segment.feature_levels
+    return {copy: sorted(own, key=lambda level: level.offset) for copy, own in levels.items()}
+
+
+def find_transaction_versions(facts: Facts) -> dict[int, int]:
+    """Returns the last transaction.version of each copy for which the cluster or its metadata log has told it."""
+    logged = {
+        copy: level.level
+        for copy, levels in _list_levels(facts).items()
+        for level in levels
+        if level.feature == TRANSACTION_VERSION
+    }
+    asked = {copy: visit.transaction_version for copy, visit in find_visits(facts.plan).items()}
+    return logged | asked
 
 
 def find_copies_at_least(facts: Facts, version: Version) -> list[int]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from operator import attrgetter
 
-from pipeline.coverage.fetches.fetched_state import build_fetched_states
-from pipeline.inputs.inventory import Plan
+from pipeline.bronze.coverage.fetches.fetched_state import build_fetched_states
+from pipeline.bronze.inputs.inventory import Plan
 from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.wire.internal_topics.metadata_records import MIN_ISR, UNCLEAN_ELECTION
 from schemas import cluster

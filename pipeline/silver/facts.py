@@ -8,12 +8,13 @@ from dataclasses import dataclass, field
 from functools import cached_property, wraps
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pipeline.coverage.copied_log import CopiedLog, describe_copied_logs
-from pipeline.coverage.files.missing_pieces import MissingPiece, find_missing_pieces
-from pipeline.coverage.files.segments import Segment, Unreadable
-from pipeline.coverage.nights.night import FullRead, Night, NightLog
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.inputs.inventory import Plan
+from pipeline.bronze.coverage.copied_log import CopiedLog, describe_copied_logs
+from pipeline.bronze.coverage.files.missing_pieces import MissingPiece, find_missing_pieces
+from pipeline.bronze.coverage.files.segments import Segment, Unreadable
+from pipeline.bronze.coverage.nights.night import FullRead, Night, NightLog
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.fetch_notes import FetchedLog
+from pipeline.bronze.inputs.inventory import Plan
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.memo import Memo, Value
@@ -26,7 +27,7 @@ from pipeline.settings.config import Config
 from pipeline.silver.topic_graph import TopicGraph
 
 if TYPE_CHECKING:  # `blocked` imports this module, and runs without the packages for Delta.
-    from pipeline.tables.history import History
+    from pipeline.storage.tables.history import History
 
 
 class EarlierEnd(NamedTuple):
@@ -121,9 +122,13 @@ class Facts:
 
     def get_night_log(self, replica_id: int) -> NightLog:
         """Returns where the audit began in the partition of a replica. Without `night`, all offsets are 0."""
-        replica = self.replica_by_id[replica_id]
-        replayed = self.replayed_logs[replica.copy, replica.topic, replica.partition]
+        replayed = self.replayed_logs[self.replica_by_id[replica_id].key]
         return self.night.logs[replayed.replica_id] if self.night else NightLog(FullRead.NO_STATE)
+
+    def get_fetched_log(self, log: ReplicaFacts) -> FetchedLog | None:
+        """Returns what the fetch has noted about a replica, or None unless it was fetched."""
+        notes = self.plan.log_dir_by_path[log.log_dir].fetch
+        return notes.get_log(log.topic, log.partition) if notes else None
 
     def get_topic_graph(self, copy: int) -> TopicGraph:
         """Returns where records can flow in one copy. The first call reads the ledger."""
@@ -186,9 +191,7 @@ class Facts:
     @once_per_input
     def replayed_logs(self) -> dict[tuple[int, str, int], ReplicaFacts]:
         """(copy, topic, partition) -> the replica that stands for it."""
-        return {
-            (log.copy, log.topic, log.partition): log for log in self.replicas if log.is_replayed
-        }
+        return {log.key: log for log in self.replicas if log.is_replayed}
 
     @cached_property
     def coordinator_lives(self) -> dict[tuple[int, int, int | None], CoordinatorActivity]:

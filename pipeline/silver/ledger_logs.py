@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from pipeline.coverage.nights.night import NightLog
-from pipeline.inputs.inventory import Plan, compute_stable_id
+from pipeline.bronze.coverage.nights.night import NightLog
+from pipeline.bronze.inputs.inventory import Plan, compute_stable_id
 from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Query
 from pipeline.replay.log_coverage import ALWAYS, NEVER

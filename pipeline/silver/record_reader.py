@@ -10,10 +10,10 @@ from typing import Any
 
 import pyarrow as pa
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.ingest.read_file import scan_part
-from pipeline.ingest.tasks import Task, list_tasks, sum_costs
-from pipeline.inputs.fetch_rate import count_payload_tasks, count_readers
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.ingest.read_file import scan_part
+from pipeline.bronze.ingest.tasks import Task, list_tasks, sum_costs
+from pipeline.bronze.inputs.fetch_rate import count_payload_tasks, count_readers
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.storage import workers

@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from pyspark.sql import DataFrame
 
-from pipeline.coverage.files.segments import Segment, sum_digests
-from pipeline.coverage.nights.night import Night
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.files.segments import Segment, sum_digests
+from pipeline.bronze.coverage.nights.night import Night
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.query import Query, Select
 from pipeline.replay.log_coverage import ALWAYS
 from schemas import silver

@@ -8,10 +8,10 @@ from typing import Any, NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.coverage.nights.night import Night
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.ingest.bronze import Ingested
-from pipeline.inputs.plan import Plan
+from pipeline.bronze.coverage.nights.night import Night
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.ingest.bronze import Ingested
+from pipeline.bronze.inputs.plan import Plan
 from pipeline.model.memo import Memo
 from pipeline.model.query import Query, Select, Span
 from pipeline.model.row_limit import RowCount
@@ -22,11 +22,16 @@ from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.storage import threads
 from pipeline.storage.parquet import Function
-from pipeline.tables import stored, writer
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.scan import Scan
-from pipeline.tables.search import Search
-from pipeline.tables.spark_reader import MapPieces, format_replica_filter, plan_scan_tasks, to_frame
+from pipeline.storage.tables import stored, writer
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.scan import Scan
+from pipeline.storage.tables.search import Search
+from pipeline.storage.tables.spark_reader import (
+    MapPieces,
+    format_replica_filter,
+    plan_scan_tasks,
+    to_frame,
+)
 from schemas.table import Table
 
 

@@ -24,19 +24,25 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 from pyspark.sql.types import ArrayType
 
-from pipeline.coverage.nights.night import Night
-from pipeline.ingest.shares import count_cores, send_to_shares
+from pipeline.bronze.coverage.nights.night import Night
+from pipeline.bronze.ingest.shares import count_cores, send_to_shares
 from pipeline.silver.array_rows import ArrayRows, build_batches
 from pipeline.silver.record_reader import batch_rows
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch
 from pipeline.storage.parquet import TableRows
-from pipeline.tables.log_reader import PLACES, READER_COLUMNS, BronzeFile, LogReader, find_places
-from pipeline.tables.packed import Key, PackedMapping, Value
-from pipeline.tables.search import Search, may_hold
-from pipeline.tables.spark_reader import plan_file_tasks
-from pipeline.tables.writer import TaskRows
+from pipeline.storage.tables.log_reader import (
+    PLACES,
+    READER_COLUMNS,
+    BronzeFile,
+    LogReader,
+    find_places,
+)
+from pipeline.storage.tables.packed import Key, PackedMapping, Value
+from pipeline.storage.tables.search import Search, may_hold
+from pipeline.storage.tables.spark_reader import plan_file_tasks
+from pipeline.storage.tables.writer import TaskRows
 from schemas.table import Table
 
 _BATCHES_PER_REPLICA = 2_000

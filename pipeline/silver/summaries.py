@@ -26,7 +26,7 @@ from pipeline.replay.columns import HIGH, LOW, Longs
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_longs
 from pipeline.storage.parquet import GROUP_BATCHES, GROUP_ROWS, TableRows
-from pipeline.tables.writer import TaskRows
+from pipeline.storage.tables.writer import TaskRows
 from schemas.summaries import ROW_COUNT
 from schemas.table import Table
 

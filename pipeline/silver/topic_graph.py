@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterable
 from enum import Enum, auto
 from typing import NamedTuple
 
-from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
+from pipeline.bronze.inputs.store_folder import CHANGELOG_SUFFIX
 from pipeline.model.query import Query, Select, Span
 
 

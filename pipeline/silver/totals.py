@@ -30,6 +30,8 @@ HAS_LATER_MARKER = f"""reason_code = '{Reason.LATER_EPOCH}'
     OR (marker_type = {ControlType.COMMIT:d} AND marker_epoch - 1 > max_epoch)"""
 """A commit raises the epoch by at most one. Some brokers have raised it further for an abort."""
 HAS_MIXED_EPOCHS = f"min_epoch < max_epoch OR {HAS_LATER_MARKER}"
+HAS_NEW_EPOCH = "NOT is_transactional AND min_epoch < max_epoch"
+"""All batches of a producer without transactions are one row."""
 LENGTH = "if(marker_ms >= 0, try_subtract(marker_offset, first_offset), NULL)"
 """The lag that a transaction causes just before its marker. The longest one makes the peak of its partition."""
 
@@ -140,6 +142,7 @@ class PartitionTotals(NamedTuple):
         undated_commits: Commits that did not raise the epoch, and whose records have no time from a broker.
         clock_ahead_ms: The lowest and the highest value of that column.
         has_empty_commit: A commit that did not raise the epoch has ended no records here.
+        has_new_epoch: A producer without transactions has written with several epochs.
     """
 
     copy: int
@@ -156,6 +159,7 @@ class PartitionTotals(NamedTuple):
     has_unjudged_markers: bool
     clock_ahead_ms: list[int | None]
     has_empty_commit: bool
+    has_new_epoch: bool
     old_markers: int
     new_markers: int
     markers_without_coordinator: int
@@ -191,6 +195,7 @@ PARTITION_TOTALS = Query(
         any(alignment IN {format_list(UNJUDGED_ALIGNMENTS)}) AS has_unjudged_markers,
         array(min(clock_ahead_ms), max(clock_ahead_ms)) AS clock_ahead_ms,
         count_if({IS_EMPTY_COMMIT}) > 0 AS has_empty_commit,
+        count_if({HAS_NEW_EPOCH}) > 0 AS has_new_epoch,
         {count_rows(f"alignment IN {format_list(OLD_ALIGNMENTS)}")} AS old_markers,
         {count_rows(f"alignment = '{MarkerAlignment.IN_FLIGHT}'")} AS new_markers,
         {count_rows(f"alignment = '{MarkerAlignment.NOT_COPIED}'")} AS markers_without_coordinator,

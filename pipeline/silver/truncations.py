@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from pipeline.coverage.fetches.fetched_copies import summarise_fetch
-from pipeline.coverage.files.clean_stops import group_into_logs
-from pipeline.coverage.nights.log_outlines import (
+from pipeline.bronze.coverage.fetches.fetched_copies import summarise_fetch
+from pipeline.bronze.coverage.files.clean_stops import group_into_logs
+from pipeline.bronze.coverage.nights.log_outlines import (
     LogKey,
     LogOutline,
     OutlinedReplica,
@@ -16,8 +16,8 @@ from pipeline.coverage.nights.log_outlines import (
     choose_newest,
     outline_log,
 )
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.inputs.inventory import LOG, UNKNOWN_CLUSTER, Plan, Replica
+from pipeline.bronze.inputs.fetch_notes import FetchedLog
+from pipeline.bronze.inputs.inventory import LOG, UNKNOWN_CLUSTER, Replica
 from pipeline.model.query import Query
 from pipeline.replay.leader_epochs import find_divergence
 from pipeline.silver.facts import Facts
@@ -136,22 +136,18 @@ def _outline_partitions(facts: Facts, run_id: str, copied_ms: int) -> list[Outli
             run_id=run_id,
             copied_ms=copied_ms,
             start_offset=facts.copied_logs[replica.replica_id].deleted_below,
-            epoch_starts=_list_epoch_starts(plan, folder, replica),
+            epoch_starts=_list_epoch_starts(folder, facts.get_fetched_log(replica)),
         )
         if outline:
             by_partition[outline.key].append(OutlinedReplica(replica, outline))
     return list(map(choose_newest, by_partition.values()))
 
 
-def _list_epoch_starts(
-    plan: Plan, folder: Replica, replica: ReplicaFacts
-) -> Sequence[tuple[int, int]]:
+def _list_epoch_starts(folder: Replica, fetched: FetchedLog | None) -> Sequence[tuple[int, int]]:
     """Returns what the broker itself said. Unlike the end of the files, that does not change if the copy is cut.
 
     A leader tells no end offset before its high watermark has reached the start of its epoch (KIP-207).
     """
-    notes = plan.log_dir_by_path[replica.log_dir].fetch
-    fetched = notes and notes.get_log(replica.topic, replica.partition)
     if fetched and fetched.end_offset is not None and fetched.leader_epoch >= 0:
         return [(fetched.leader_epoch, fetched.end_offset)]
     return folder.leader_epochs

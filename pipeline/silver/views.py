@@ -14,9 +14,9 @@ from pipeline.silver.producers.partitions import name_replica
 from pipeline.silver.producers.producer_state import DERIVED, DERIVED_FROM
 from pipeline.silver.stateful import group_sorted
 from pipeline.storage.parquet import KIND, RUN, with_run
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables, scan_all_runs
-from pipeline.tables.spark_reader import to_frame
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables, scan_all_runs
+from pipeline.storage.tables.spark_reader import to_frame
 from schemas import bronze, get_physical_table, silver
 from schemas.codes import NAMES_BY_COLUMN
 from schemas.table import NAME_SUFFIX, ByLog, DerivedFrom, Table

@@ -19,10 +19,10 @@ from pipeline.model.installation import qualify_module
 ARCHIVES = ("pyspark.zip", "py4j-*-src.zip")
 PRELOADED = (
     "pyspark.worker",
-    qualify_module("pipeline.ingest.worker"),
-    qualify_module("pipeline.stages.coordinators"),
-    qualify_module("pipeline.stages.offsets"),
-    qualify_module("pipeline.stages.producers"),
+    qualify_module("pipeline.bronze.ingest.worker"),
+    qualify_module("pipeline.run.stages.coordinators"),
+    qualify_module("pipeline.run.stages.offsets"),
+    qualify_module("pipeline.run.stages.producers"),
 )
 
 

@@ -5,32 +5,35 @@ from __future__ import annotations
 import logging
 import os
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
-from pyarrow import ArrowException, fs
+from py4j.protocol import Py4JJavaError
 from pyspark import SparkContext
+from pyspark.accumulators import Accumulator, AddingAccumulatorParam
+from pyspark.errors.exceptions.captured import CapturedException
 from pyspark.sql import SparkSession
 
-from pipeline.ingest.shares import count_cores
-from pipeline.inputs.input_check import resolve_local_path
+from pipeline.bronze.ingest.shares import count_cores
+from pipeline.bronze.inputs.input_check import resolve_local_path
 from pipeline.model.address import Store, parse_address
-from pipeline.model.credentials import redact
-from pipeline.model.errors import StorageError, UsageError
+from pipeline.model.errors import AuditError, NodeError, StorageError
 from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise
 from pipeline.spark import session
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import files, store, workers
-from pipeline.tables.job_names import name_jobs
+from pipeline.storage import nodes, store, workers
+from pipeline.storage.tables.cluster_failures import find_failed_host, find_node_error, quote_error
+from pipeline.storage.tables.job_names import name_jobs
 
 Result = TypeVar("Result")
 
 STAGE = "waiting for an executor"
-INPUT_UNREADABLE = "it is missing or unreadable there"
-INPUT_REFUSED = "the storage refuses access or does not answer"
+_SPARKS_PYTHON = "python3"
+_NO_PYTHON = re.compile(r'Cannot run program "([^"\n]+)"')
+_NO_MODULE = re.compile(r"(?m)^\s*ModuleNotFoundError: No module named '([\w.]+)'")
+_LOST_FILE = re.compile("FileNotFoundException|FILE_NOT_EXIST|Mkdirs failed|Permission denied")
 _KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
 _REGION = ("AWS_REGION", "AWS_DEFAULT_REGION")
 _ENDPOINT = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
@@ -54,9 +57,9 @@ def ensure_access(
     is_shared: bool,
     copy: str | None = None,
 ) -> Iterator[None]:
-    """Raises `StorageError` unless an executor sees the same inputs, output and fetched copy as the driver.
+    """Raises `StorageError` if an executor does not see the same inputs, output and fetched copy as the driver.
 
-    Without this check, it would report every file as unreadable, or write the tables to its own disk.
+    That is checked before the block, and by each of its tasks (`storage.nodes`).
 
     Executors get the driver's S3 region and endpoint if they have none. They get its keys only if they have no
     credentials and fail without them. The variables travel with the tasks, because Spark's settings are written to
@@ -65,24 +68,129 @@ def ensure_access(
     folders = {"--output": output}
     if copy:
         folders["--copy"] = make_absolute(copy)
-    keys = {}
-    can_send = not is_shared and not session.is_connect(spark)
-    if can_send and _should_send_variables(spark.sparkContext, [*inputs, *folders.values()]):
-        missing = _call_on_executor(spark, _list_missing_variables)
-        variables = {name: os.environ[name] for name in missing if os.environ.get(name)}
-        keys = {name: variables.pop(name) for name in _KEYS if name in variables}
-        spark.sparkContext.environment |= variables
     with ExitStack() as stack:
-        problem = _probe_access(spark, inputs, folders)
-        if problem and keys:
+        stack.enter_context(_explain_failed_task())
+        keys = {}
+        can_send = not is_shared and not session.is_connect(spark)
+        if can_send:
+            _choose_python(spark)
+        if can_send and _should_send_variables(spark.sparkContext, [*inputs, *folders.values()]):
+            missing = _call_on_executor(spark, _list_missing_variables)
+            variables = {name: os.environ[name] for name in missing if os.environ.get(name)}
+            keys = {name: variables.pop(name) for name in _KEYS if name in variables}
+            spark.sparkContext.environment |= variables
+        expected = nodes.Watch(
+            nodes.share_inputs(map(make_absolute, inputs)),
+            tuple(stack.enter_context(nodes.share_folder(*pair)) for pair in folders.items()),
+        )
+        try:
+            _probe_executors(spark, expected)
+        except NodeError:
+            if not keys:
+                raise
             stack.enter_context(_send_keys(spark, keys))
-            problem = _probe_access(spark, inputs, folders)
-        if problem:
-            raise StorageError(
-                f"{sanitise(problem).rstrip('.')}. Executors need the same folders as the driver, "
-                f"or their own access to the object store. See {cite_page('guides/cluster.md')}."
-            )
+            _probe_executors(spark, expected)
+        with _watch_tasks(spark, expected):
+            yield
+
+
+@contextmanager
+def ensure_target_access(spark: SparkSession, target: str) -> Iterator[None]:
+    """Raises `NodeError` if the target of publishing is a folder on a disk, and an executor cannot write to it.
+
+    Delta's own tasks write there, and they check nothing. So the executors are checked again after the block.
+    """
+    folder = _find_local_folder(spark, target)
+    if folder is None:
         yield
+        return
+    # Several drivers may publish at once.
+    marker_name = f"{nodes.MARKER}-{spark.sparkContext.applicationId}"
+    with _explain_failed_task(), nodes.share_folder("the target", folder, marker_name) as shared:
+        _choose_python(spark)
+        expected = nodes.Watch(folders=(shared,))
+        _probe_executors(spark, expected)
+        with _probe_after_lost_file(spark, expected):
+            yield
+        _probe_executors(spark, expected)
+
+
+def _find_local_folder(spark: SparkSession, target: str) -> str | None:
+    """With Spark Connect, the folder is the server's. A path without a scheme is in Hadoop's default file system."""
+    if "/" not in target or session.is_local(spark) or session.is_connect(spark):
+        return None
+    default = spark._jsc.hadoopConfiguration().get("fs.defaultFS")
+    is_local = (default if target.startswith("/") else target).startswith("file:")
+    return make_absolute(target) if is_local else None
+
+
+def _choose_python(spark: SparkSession) -> None:
+    """Unless the user has named a Python, executors run the driver's. If they lack it, Spark's default applies."""
+    context = spark.sparkContext
+    if not session.has_default_python(spark) or context.pythonExec == _SPARKS_PYTHON:
+        return
+    try:
+        _call_on_executor(spark, nodes.identify_node)
+    except Exception as error:
+        if not _NO_PYTHON.search(str(error)):
+            raise
+        context.pythonExec = _SPARKS_PYTHON
+
+
+@contextmanager
+def _explain_failed_task() -> Iterator[None]:
+    """Makes one line of an error of Spark, if the cause is a node."""
+    try:
+        yield
+    except AuditError:
+        raise
+    except Exception as error:
+        if message := find_node_error(error):
+            raise NodeError(message) from error
+        if problem := _find_python_problem(str(error)):
+            host = find_failed_host(error)
+            executor = (
+                f"the executor on {host}" if host else "an executor, whose host is in Spark's log,"
+            )
+            raise NodeError(
+                f"{sanitise(f'{executor} {problem}')}. Install the audit on every node, and name its Python "
+                f"after --spark with --conf spark.pyspark.python=PATH. See {cite_page('guides/cluster.md')}."
+            ) from error
+        raise
+
+
+def _find_python_problem(text: str) -> str | None:
+    if match := _NO_PYTHON.search(text):
+        return f"cannot start the Python {match[1]}"
+    if match := _NO_MODULE.search(text):
+        return f"runs a Python that lacks the module {match[1]}"
+    if "PYTHON_VERSION_MISMATCH" in text:
+        return "runs another minor version of Python than the driver"
+    return None
+
+
+@contextmanager
+def _watch_tasks(spark: SparkSession, expected: nodes.Watch) -> Iterator[None]:
+    with ExitStack() as stack:
+        stack.enter_context(_probe_after_lost_file(spark, expected))
+        if not session.is_connect(spark):  # It has no accumulators.
+            reads: Accumulator[Any] = spark.sparkContext.accumulator([], AddingAccumulatorParam([]))
+            stack.enter_context(nodes.repeat_failed_reads(lambda: reads.value))
+            expected = expected._replace(report=reads.add)
+        with nodes.watch(expected):
+            yield
+
+
+@contextmanager
+def _probe_after_lost_file(spark: SparkSession, expected: nodes.Watch) -> Iterator[None]:
+    """Spark's own readers and the driver do not know why they miss a file. A late executor may explain it."""
+    try:
+        yield
+    except Exception as error:
+        is_explained = isinstance(error, AuditError) or find_node_error(error)
+        if not is_explained and _LOST_FILE.search(str(error)):
+            _probe_executors(spark, expected)
+        raise
 
 
 def _should_send_variables(context: SparkContext, addresses: Sequence[str]) -> bool:
@@ -117,6 +225,8 @@ def _send_keys(spark: SparkSession, keys: dict[str, str]) -> Iterator[None]:
     spark.sparkContext.environment |= keys
     try:
         yield
+    except (Py4JJavaError, CapturedException) as error:
+        raise RuntimeError(quote_error(error)) from error  # Only a running JVM can give its text.
     finally:
         session.end(spark)
         logger.setLevel(level)
@@ -132,18 +242,16 @@ def _logs_network_traffic(spark: SparkSession) -> bool:
     return any(re.search(r":(TRACE|ALL)\b", logger) for logger in (on_driver, on_executor))
 
 
-def _probe_access(
-    spark: SparkSession, inputs: Sequence[str], folders: Mapping[str, str]
-) -> str | None:
-    """Returns what an executor cannot reach. An input that the driver cannot see either is left to the planning."""
-    inputs = [make_absolute(path) for path in inputs if _find_obstacle(path) is None]
-    # The caller holds the locks of these folders.
-    probes = {option: store.join(folder, ".executor-probe") for option, folder in folders.items()}
-    with ExitStack() as stack:
-        for probe in probes.values():
-            store.write_bytes(probe, b"")
-            stack.callback(store.remove, probe)
-        return _call_on_executor(spark, partial(_find_problem, inputs, probes))
+def _probe_executors(spark: SparkSession, expected: nodes.Watch) -> None:
+    """Runs a short task for each core that the cluster has now. Raises `NodeError`."""
+
+    def try_access(number: int) -> None:
+        nodes.try_access(expected, with_stores=number == 0)
+
+    with ExitStack() as stack, name_jobs(spark, STAGE):
+        for folder in expected.folders:
+            stack.callback(nodes.check_trial_folders, folder)
+        list(SparkTasks(spark).map(try_access, range(count_cores(spark))))
 
 
 def _call_on_executor(spark: SparkSession, function: Callable[[], Result]) -> Result:
@@ -154,41 +262,6 @@ def _call_on_executor(spark: SparkSession, function: Callable[[], Result]) -> Re
 def make_absolute(address: str) -> str:
     """Returns an address that means the same to executors, which have working folders of their own."""
     return address if store.is_remote(address) else resolve_local_path(store.normalise(address))
-
-
-def _find_problem(inputs: Sequence[str], probes: Mapping[str, str]) -> str | None:
-    """Runs on an executor. A probe is a file that the driver has just written into the folder of an option."""
-    for option, probe in probes.items():
-        folder = store.parent(probe)
-        try:
-            if not store.exists(probe):
-                return f"an executor does not see the driver's files in {option} {folder}"
-            if store.is_remote(probe):
-                store.write_bytes(probe, b"")  # The executor's credentials may only allow reading.
-        except UsageError as error:
-            return f"an executor cannot reach {option} {folder}: {error}"
-        except StorageError as error:
-            return f"an executor cannot reach {option} {str(error).replace(probe, folder)}"
-    for path in inputs:
-        if obstacle := _find_obstacle(path):
-            return f"an executor cannot reach --input {redact(path)}: {obstacle}"
-    return None
-
-
-def _find_obstacle(path: str) -> str | None:
-    """Returns why this process cannot see an input, or None if it can."""
-    if not store.is_remote(path):
-        is_readable = os.access(resolve_local_path(path), os.R_OK)
-        return None if is_readable else INPUT_UNREADABLE
-    try:
-        system, key = files.open_file_system(path)
-        is_missing = system.get_file_info(key).type == fs.FileType.NotFound
-    except UsageError as error:
-        return str(error)
-    except (ArrowException, OSError, ValueError):
-        # The library's message may repeat a secret of the address.
-        return INPUT_REFUSED
-    return "it is missing there" if is_missing else None
 
 
 def use_for_tasks(spark: SparkSession) -> AbstractContextManager[None]:

@@ -16,6 +16,7 @@ from pipeline.model.manual import cite_page
 DEFAULT_MASTER = "local[*]"
 _FLAGS = {
     "spark.master": "--master",
+    "spark.remote": "--remote",
     "spark.driver.extraJavaOptions": "--driver-java-options",
     "spark.driver.extraClassPath": "--driver-class-path",
     "spark.submit.deployMode": "--deploy-mode",
@@ -27,13 +28,18 @@ _VARIABLES = {
 }
 _PROPERTY = re.compile(r"\s*([^\s=:]+)\s*[=:]?(.*)")
 _NOT_A_RUN = frozenset({"--help", "-h", "--version", "--kill", "--status"})
+_JAVA_VARIABLES = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS", "SPARK_SUBMIT_OPTS")
+_COLLECTOR = re.compile(
+    r"-XX:[+-]Use(Serial|Parallel|ConcMarkSweep|G1|Z|Shenandoah|Epsilon)GC\b|-XX:(Flags|VMOptionsFile)=|(?<!\S)@"
+)
+"""Matches a flag that chooses a garbage collector, or a file of flags that might."""
 
 
 def check(options: Sequence[str]) -> None:
     """Refuse what cannot work, before a JVM is started.
 
     Raises:
-        UsageError: the cluster deploy mode (this process is the driver), a program file, or an option
+        UsageError: the cluster deploy mode (this process is the driver), `--remote`, a program file, or an option
             that makes spark-submit do something else than run.
     """
     if find_setting("spark.submit.deployMode", options) == "cluster":
@@ -41,6 +47,12 @@ def check(options: Sequence[str]) -> None:
             "the deploy mode is cluster, but this command runs the Spark driver on this "
             "machine. Add --spark --deploy-mode client, or pass "
             f"{ROOT / 'jobs' / 'main.py'} to spark-submit yourself. See {cite_page('guides/cluster.md')}."
+        )
+    if find_setting("spark.remote", options) and not os.environ.get("SPARK_REMOTE"):
+        raise UsageError(
+            "--remote and spark.remote cannot be used, because this command would start a driver of its own. "
+            "To use Spark Connect, set the environment variable SPARK_REMOTE=sc://HOST:PORT instead. "
+            f"See {cite_page('guides/cluster.md')}."
         )
     for option in options:
         if option in _NOT_A_RUN:
@@ -79,6 +91,16 @@ def find_setting(name: str, options: Sequence[str]) -> str | None:
     if name not in settings and name in _VARIABLES:
         return _read_variable(_VARIABLES[name])
     return settings.get(name)
+
+
+def names_collector(options: Sequence[str]) -> bool:
+    """Whether the platform's flags for the driver's JVM choose a garbage collector."""
+    texts = [find_setting("spark.driver.defaultJavaOptions", options)]
+    texts += map(_read_variable, _JAVA_VARIABLES)
+    file = find_conf_folder() / "java-opts"
+    if os.access(file, os.R_OK):
+        texts.append(file.read_text(encoding="utf-8", errors="replace"))
+    return any(_COLLECTOR.search(text) for text in texts if text)
 
 
 def find_spark_home() -> Path:

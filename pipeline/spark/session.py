@@ -31,7 +31,13 @@ from pipeline.model.installation import CODE_FOLDERS, CONF, IMPORT_ROOT, IS_WHEE
 from pipeline.model.text import sanitise
 from pipeline.spark import java, versions
 from pipeline.spark.allocator import choose_worker_settings
-from pipeline.spark.options import find_conf_folder, find_master, find_setting, is_submitted
+from pipeline.spark.options import (
+    find_conf_folder,
+    find_master,
+    find_setting,
+    is_submitted,
+    names_collector,
+)
 from pipeline.spark.tuning import PLANNED_ONCE_BYTES, choose_settings
 from pipeline.spark_compat import check_pyspark
 
@@ -72,7 +78,6 @@ _SETTINGS = {
     "spark.sql.session.timeZone": "UTC",
     "spark.sql.maxConcurrentOutputFileWriters": "16",
     "spark.databricks.delta.snapshotPartitions": "2",
-    "spark.databricks.delta.stats.collect": "false",
     "spark.databricks.delta.writeChecksumFile.enabled": "false",
     "spark.sql.codegen.cache.maxEntries": "500",
     "spark.sql.debug.maxToStringFields": "200",
@@ -83,6 +88,7 @@ _SETTINGS = {
 _UI = "spark.ui.enabled"
 _PAGE_SIZE = "spark.buffer.pageSize"
 _OWN_JVM = "spark.kafkaAudit.ownsJvm"
+_DEFAULT_PYTHON = "spark.kafkaAudit.hasDefaultPython"
 _DELTA_EXTENSION = "io.delta.sql.DeltaSparkSessionExtension"
 _DELTA_CATALOG = "org.apache.spark.sql.delta.catalog.DeltaCatalog"
 
@@ -191,6 +197,11 @@ def _choose_local_settings(conf: SparkConf, input_bytes: int) -> dict[str, str]:
 def is_own(spark: SparkSession) -> bool:
     """Whether `build` has started the session's context on this machine."""
     return is_local(spark) and is_scratch(spark.conf.get("spark.sql.warehouse.dir") or "")
+
+
+def has_default_python(spark: SparkSession) -> bool:
+    """Whether `build` has given the executors the driver's Python, because the user has named none."""
+    return spark.conf.get(_DEFAULT_PYTHON, None) == "true"
 
 
 def _names_delta(spark: SparkSession) -> bool:
@@ -310,7 +321,8 @@ def _launch(
     versions.check_spark_home()
     os.environ.update(java.build_environment())
     # PySpark reads only the variable. spark-submit would set it for a program that it starts.
-    os.environ["PYSPARK_PYTHON"] = find_setting("spark.pyspark.python", options) or sys.executable
+    users_python = find_setting("spark.pyspark.python", options)
+    os.environ["PYSPARK_PYTHON"] = users_python or sys.executable
     os.environ["PYTHONPATH"] = os.pathsep.join(
         filter(None, (str(IMPORT_ROOT), os.environ.get("PYTHONPATH", "")))
     )
@@ -320,7 +332,10 @@ def _launch(
         os.environ["PYTHONSAFEPATH"] = "1"
     if find_master(options).startswith("local"):
         os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
-    _start(_build_start_settings(options, input_bytes, java_flags), options, log)
+    settings = _build_start_settings(options, input_bytes, java_flags)
+    if users_python is None:
+        settings[_DEFAULT_PYTHON] = "true"
+    _start(settings, options, log)
 
 
 def end(spark: SparkSession) -> None:
@@ -356,9 +371,11 @@ def find_delta_jars() -> list[str]:
     return jars
 
 
-def _choose_tuning_flags(input_bytes: int) -> list[str]:
+def _choose_tuning_flags(options: Sequence[str], input_bytes: int) -> list[str]:
     """Returns the flags that make the JVM faster. `benchmarks/README.md` says what each gains."""
-    flags = ["-XX:+UseParallelGC", *_HUGE_PAGES]
+    flags = list(_HUGE_PAGES)
+    if not names_collector(options):  # A JVM refuses to start with two.
+        flags.append("-XX:+UseParallelGC")
     if input_bytes < FIRST_TIER_BYTES:
         # One tier would also shrink the cache for compiled code to 48 MiB, and one audit fills most of that.
         flags += ["-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=160m"]
@@ -381,7 +398,7 @@ def _build_start_settings(
         "-Xlog:disable",  # The JVM would print its own warnings on standard output.
         f"-Dlog4j2.configurationFile={logging.absolute().as_uri()}",
         f"-Djava.io.tmpdir={_get_temp_folder()}",
-        *_choose_tuning_flags(input_bytes),
+        *_choose_tuning_flags(options, input_bytes),
         *java_flags,
     )
     settings = {

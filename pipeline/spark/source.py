@@ -15,7 +15,6 @@ down: Spark 4.2 keeps those of one query for the next on the same DataFrame.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
 from itertools import chain
 from typing import Any, NamedTuple
@@ -25,14 +24,22 @@ import pyarrow.compute as pc
 from pyspark.sql import SparkSession
 from pyspark.sql.types import StructType
 
-from pipeline.ingest.entry import get_row_kind, parse_details, to_logical_schema
-from pipeline.ingest.plan_rows import PlanItem, build_plan_batches, list_plan_items
-from pipeline.ingest.read_file import read_task
-from pipeline.ingest.segment_stats import merge_parts, resolve_overlaps
-from pipeline.ingest.tasks import PART_BYTES, READ_KINDS, Task, balance_tasks, list_tasks, sum_costs
-from pipeline.inputs.inventory import Plan
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.ingest.entry import get_row_kind, parse_details, to_logical_schema
+from pipeline.bronze.ingest.plan_rows import PlanItem, build_plan_batches, list_plan_items
+from pipeline.bronze.ingest.read_file import read_task
+from pipeline.bronze.ingest.segment_stats import merge_parts, resolve_overlaps
+from pipeline.bronze.ingest.tasks import (
+    PART_BYTES,
+    READ_KINDS,
+    Task,
+    balance_tasks,
+    list_tasks,
+    sum_costs,
+)
+from pipeline.bronze.inputs.inventory import Plan
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import UsageError
+from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.spark_compat import check_data_sources
 from pipeline.storage.arrow import build_arrow_schema
@@ -150,10 +157,8 @@ class _Reader(DataSourceReader):
         if self._view.table == bronze.SEGMENT:
             # Overlaps can be found only among all segments of a replica.
             whole = {file.segment_id for file in self._plan.files}
-            by_replica = defaultdict(list)
-            for task in list_tasks(self._plan, self._view.files, whole):
-                by_replica[task.replica_id].append(task)
-            return list(by_replica.values())
+            tasks = list_tasks(self._plan, self._view.files, whole)
+            return list(group_rows(tasks, lambda task: task.replica_id).values())
         tasks = list_tasks(self._plan, self._view.files)
         tasks = [task for task in tasks if self._view.topic in (task.topic, None)]
         return balance_tasks(tasks, 1 + sum_costs(tasks) // PART_BYTES)

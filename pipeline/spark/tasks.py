@@ -10,13 +10,14 @@ import pyarrow as pa
 from pyspark import cloudpickle
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.ingest.shares import pack_shares, unpack_shares
+from pipeline.bronze.ingest.shares import pack_shares, unpack_shares
 from pipeline.model.attempts import pace_attempts
 from pipeline.model.errors import AuditError, StorageError
 from pipeline.spark_compat import collect_arrow
+from pipeline.storage import nodes
 from pipeline.storage.parquet import Function
+from pipeline.storage.tables.job_names import name_code, name_subject
 from pipeline.storage.workers import Result, Share
-from pipeline.tables.job_names import name_code, name_subject
 
 _PAUSES_S = (2, 10)
 """The waits before a share runs again, after the client of a store has used up its own retries."""
@@ -49,10 +50,16 @@ class SparkTasks(NamedTuple):
     def _run_job(
         self, function: Callable[[Share], Result], shares: Sequence[Share]
     ) -> Iterator[Result | AuditError]:
+        def run_share(share: Share) -> Iterator[Result]:
+            yield function(share)
+
+        run_watched = nodes.watch_task(run_share)
+
         def run_task(numbered: tuple[int, Share]) -> Iterator[tuple[int, Result | AuditError]]:
             number, share = numbered
             try:
-                yield number, function(share)
+                (result,) = run_watched(share)
+                yield number, result
             except AuditError as error:
                 yield number, error  # Spark would make a Java stack trace of it.
 

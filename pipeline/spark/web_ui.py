@@ -18,7 +18,7 @@ def is_safe_to_show(config: Config) -> bool:
     if config.redact or any(map(_has_private_plans, config.applications)):
         return False
     locations = [entry.checkpoint for entry in config.applications if entry.checkpoint]
-    locations += [table.location for entry in config.applications for table in entry.tables]
+    locations += [place for entry in config.applications for place in entry.locations]
     addresses = [
         *config.inputs,
         *config.state_dirs,

@@ -22,6 +22,7 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 from deltalake import (
     CommitProperties,
     DeltaTable,
@@ -39,9 +40,10 @@ from pipeline.model.attempts import retry
 from pipeline.model.earlier_formats import INDEXED_COLUMNS, lacks_statistics
 from pipeline.model.errors import OutputConflict, StorageError
 from pipeline.model.text import sanitise
-from pipeline.storage import cache, clients, delta_environment, retention, store, threads
+from pipeline.storage import cache, clients, delta_environment, ownership, retention, store, threads
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.failures import describe_failure, postpone_damage
+from pipeline.storage.ownership import RUN_FOLDER, TableIdentity
 from pipeline.storage.parquet import KIND, RUN, File, with_run
 from pipeline.storage.workers import Result
 from schemas.table import Table
@@ -56,6 +58,8 @@ _MAX_OPEN_FILES = 2_000
 """A table with more files is not kept open, because `deltalake` holds the statistics of each."""
 _REPEAT_FOR_S = 8
 _PAUSE_S = 1
+_DATA_FILE = re.compile(rf"{RUN_FOLDER}/part-[^/]+\.parquet")
+"""Matches the files that tasks write, and those that `OPTIMIZE` and `DELETE` make of them."""
 _MISREAD_IN_PATHS = re.compile(r"%[0-9A-Fa-f]{2}|[\\\x00-\x1f\x7f]")
 
 COMMIT_HOOK: Callable[[str], None] | None = None
@@ -70,7 +74,7 @@ class DataFile(NamedTuple):
         address: Where it is.
         partition: The values of `run_id` and, in a table with parts, of `kind`.
         live_rows: For each row, whether it still counts; None if the file has no deletion vector.
-        row_count: Its rows according to the log; 0 if the log does not say.
+        row_count: Its rows according to the log, or to its footer if the log has no statistics.
         replica_bounds: Its lowest and its highest `replica_id`; None where the log does not say.
         size_bytes: Its size according to the log.
         command_id: Names the block of `remember_listings` that listed it, or else the listing. Kept bytes count only
@@ -98,9 +102,10 @@ class _KnownTable:
     exists: bool | None = None
     files: list[DataFile] | None = None
     delta: DeltaTable | None = None
+    identity: TableIdentity | None = None
 
     def forget(self) -> None:
-        self.exists = self.files = self.delta = None
+        self.exists = self.files = self.delta = self.identity = None
 
 
 _lock = threading.RLock()
@@ -283,12 +288,38 @@ def list_files(folder: str) -> list[DataFile] | None:
         if store.is_remote(folder) or is_table(folder):
             try:
                 with _open_newest(folder, known, will_commit=False) as delta:
+                    known.identity = _identify(delta)
                     known.files = _read_files(delta, folder)
                 known.exists = True
             except StorageError as error:
                 if error.is_transient or is_table(folder):
                     raise
         return known.files
+
+
+def check_owner(folder: str) -> None:
+    """Raises `ForeignData` unless a folder holds one of the audit's tables, or is free for one."""
+    with _hold_table(folder) as known:
+        if known.identity is None and is_table(folder):
+            with _open_newest(folder, known, will_commit=False) as delta:
+                known.identity = _identify(delta)
+        if known.identity is None:
+            ownership.check_unused(folder)
+        else:
+            ownership.check_table(folder, known.identity)
+
+
+def _identify(delta: DeltaTable) -> TableIdentity:
+    columns = frozenset(field.name for field in delta.schema().fields)
+    return TableIdentity(delta.metadata().name, columns)
+
+
+@contextmanager
+def _open_own(folder: str, known: _KnownTable) -> Iterator[DeltaTable]:
+    """Opens a table in order to change it. Raises `ForeignData` if the audit did not write it."""
+    with _open_newest(folder, known, will_commit=True) as delta:
+        ownership.check_table(folder, _identify(delta))
+        yield delta
 
 
 def read_logs_ahead(folders: Sequence[str]) -> None:
@@ -316,7 +347,7 @@ def _read_files(delta: DeltaTable, folder: str) -> list[DataFile]:
             live_rows[os.path.basename(uri.as_py())] = mask.values
     actions = pa.table(delta.get_add_actions())
     command_id = _command_id or uuid.uuid4().hex
-    return [
+    files = [
         DataFile(
             store.join(folder, unquote(action["path"])),
             action["partition"],
@@ -332,6 +363,19 @@ def _read_files(delta: DeltaTable, folder: str) -> list[DataFile]:
             _list_replica_bounds(actions, "max"),
         )
     ]
+    # Statistics are optional in Delta, so a user's `OPTIMIZE` may leave them out.
+    uncounted = [file.address for file in files if not file.row_count]
+    counts = dict(zip(uncounted, threads.map_requests(_count_rows, uncounted, folder), strict=True))
+    return [file._replace(row_count=counts.get(file.address, file.row_count)) for file in files]
+
+
+def _count_rows(address: str) -> int:
+    """A lost or damaged file has no rows. Whoever reads it then reports the cause."""
+    try:
+        with store.reach(address) as (system, path), system.open_input_file(path) as file:
+            return int(pq.read_metadata(file).num_rows)
+    except (FileNotFoundError, pa.ArrowInvalid):
+        return 0
 
 
 def _list_replica_bounds(actions: pa.Table, side: str) -> list[int | None]:
@@ -392,18 +436,15 @@ def _try_commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -
         for file in files
     ]
     added = [_describe_added(folder, action) for action in actions]
+    mark = ownership.make_mark(folder)
     with _hold_table(folder) as known:
         store.check_guards()
         earlier: list[DataFile] = []
         if known.exists is not False and has_commit(folder):
-            with _open_newest(folder, known, will_commit=True) as delta:
+            with _open_own(folder, known) as delta:
                 earlier = _read_files(delta, folder)
                 grown = _grow_schema(delta.schema(), schema, folder)
-                if lacks_statistics(delta.metadata().configuration):
-                    cleanup = _secure_retention(delta)
-                    delta.alter.set_table_properties(
-                        _ALL_STATISTICS, post_commithook_properties=cleanup
-                    )
+                _upgrade_table(delta, mark, table.history_note)
                 has_arrived = added and added[0].address in (file.address for file in earlier)
                 if not has_arrived:
                     _overwrite(delta, grown, [run_id], actions)
@@ -415,13 +456,28 @@ def _try_commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -
                     schema,
                     actions,
                     partition_by=partition_by,
-                    description=table.doc,
+                    name=mark,
+                    description=f"{table.doc} {table.history_note}".strip(),
                     configuration=_PROPERTIES,
                     storage_options=_choose_options(folder, will_commit=True),
                 )
         known.exists = True
         known.files = added + [file for file in earlier if file.partition[RUN] != run_id]
         call_hook("after", table)
+
+
+def _upgrade_table(delta: DeltaTable, mark: str, note: str) -> None:
+    """Gives a table of an earlier release its mark, a note in its description, and the statistics that it lacks."""
+    if delta.metadata().name is None:
+        delta.alter.set_table_name(mark, post_commithook_properties=_secure_retention(delta))
+    if note not in (description := delta.metadata().description or ""):
+        cleanup = _secure_retention(delta)
+        delta.alter.set_table_description(
+            f"{description} {note}".strip(), post_commithook_properties=cleanup
+        )
+    if lacks_statistics(delta.metadata().configuration):
+        cleanup = _secure_retention(delta)
+        delta.alter.set_table_properties(_ALL_STATISTICS, post_commithook_properties=cleanup)
 
 
 def _describe_added(folder: str, action: AddAction) -> DataFile:
@@ -460,7 +516,7 @@ def _try_removal(folder: str, runs: Collection[str]) -> None:
         if any(file.partition[RUN] in runs for file in list_files(folder) or ()):
             store.check_guards()
             known.files = None
-            with _open_newest(folder, known, will_commit=True) as delta:
+            with _open_own(folder, known) as delta:
                 _overwrite(delta, delta.schema(), sorted(runs), [])
 
 
@@ -527,7 +583,7 @@ def vacuum(folder: str) -> str | None:
 
 def _try_vacuum(folder: str) -> str | None:
     store.check_guards()
-    with _hold_table(folder) as known, _open_newest(folder, known, will_commit=True) as delta:
+    with _hold_table(folder) as known, _open_own(folder, known) as delta:
         if unreadable := retention.list_unreadable(delta.metadata().configuration):
             values = " and ".join(f"{name} = {text!r}" for name, text in unreadable.items())
             return sanitise(
@@ -535,11 +591,14 @@ def _try_vacuum(folder: str) -> str | None:
                 f"property {values}. Set a value such as 'interval 90 days'."
             )
         _secure_retention(delta)
-        # A full vacuum also removes what killed tasks left. It is not trusted with files of deletion vectors.
-        delta.vacuum(dry_run=False, full=not _has_deletion_vectors(delta))
+        if unused := delta.vacuum(dry_run=True, full=True):
+            # A full vacuum also removes what killed tasks left. But it takes any other file too, even behind a link,
+            # and it is not trusted with files of deletion vectors.
+            are_own = all(store.is_own_file(folder, name, _DATA_FILE) for name in unused)
+            delta.vacuum(dry_run=False, full=are_own and not _has_deletion_vectors(delta))
     if not store.is_remote(folder):
         for path, _, _ in os.walk(folder, topdown=False):
-            if not os.listdir(path):
+            if re.fullmatch(RUN_FOLDER, os.path.relpath(path, folder)) and not os.listdir(path):
                 os.rmdir(path)
     return None
 

@@ -27,7 +27,7 @@ from pipeline.model.address import Address, Store, parse_address
 from pipeline.model.attempts import pace_attempts, retry
 from pipeline.model.errors import InputReadError
 from pipeline.model.text import sanitise
-from pipeline.storage import azure, clients
+from pipeline.storage import azure, clients, failed_reads
 from pipeline.storage.failures import TRANSIENT, FailureCause, find_cause
 from pipeline.storage.places import (
     ExportPlace,
@@ -69,7 +69,7 @@ def open_input(path: str) -> Iterator[Opened]:
     place = decode_place(path)
     if isinstance(place, LocalPlace):
         with _open_local(place.path) as stream:
-            yield _Local(stream.fileno(), 0, None)
+            yield _Local(stream, place.path, 0, None)
     elif isinstance(place, RemotePlace):
         with _open_remote(place) as source:
             yield _Remote(source, place.address, place.key)
@@ -79,9 +79,9 @@ def open_input(path: str) -> Iterator[Opened]:
         raise OSError(errno.EINVAL, "an export does not hold the bytes of its log")
     elif place.kind is PlaceKind.TAR:
         with _open_local(place.archive) as stream:
-            yield _Local(stream.fileno(), place.position, place.size)
+            yield _Local(stream, place.archive, place.position, place.size)
     elif place.kind is PlaceKind.TAR_GZ:
-        unpacked = _open_gzip(place.archive, _read_version(place.archive))
+        unpacked = _open_gzip(place.archive, _read_archive_version(place.archive))
         yield _Forward(cast(IO[bytes], unpacked), place.position, place.size)
     else:
         with _open_member(place.archive, place.position) as member:
@@ -97,21 +97,26 @@ def _open_remote(place: RemotePlace) -> fs.NativeFile:
 
 
 def _open_local(path: str) -> IO[bytes]:
-    return _retry_locally(lambda: open(path, "rb", buffering=0))
+    return _read_locally(lambda: open(path, "rb", buffering=0), path)
 
 
 def _open_member(archive: str, number: int) -> IO[bytes]:
     """Opens a member of a zip archive. Its local header may contradict the directory at the end."""
     try:
-        opened = _open_zip(archive, _read_version(archive))
+        opened = _open_zip(archive, _read_archive_version(archive))
         return opened.open(opened.infolist()[number])
     except (*UNPACK_ERRORS, IndexError, RuntimeError):
         raise OSError(errno.EIO, _DAMAGED) from None
 
 
-def _read_version(file: str | int) -> object:
+def _read_archive_version(archive: str) -> object:
+    with _open_local(archive) as stream:
+        return _read_version(stream.fileno())
+
+
+def _read_version(descriptor: int) -> object:
     """Returns a value that changes when a local file is written to or replaced."""
-    status = os.stat(file)
+    status = os.fstat(descriptor)
     return status.st_ino, status.st_size, status.st_mtime_ns
 
 
@@ -132,10 +137,11 @@ def describe_error(error: WireError | OSError) -> tuple[str, str]:
 
 
 class _Local:
-    def __init__(self, descriptor: int, start: int, size: int | None) -> None:
-        self._descriptor = descriptor
+    def __init__(self, stream: IO[bytes], path: str, start: int, size: int | None) -> None:
+        self._descriptor = stream.fileno()
+        self._path = path
         self._start = start
-        self.size = os.fstat(descriptor).st_size if size is None else size
+        self.size = os.fstat(self._descriptor).st_size if size is None else size
 
     @property
     def version(self) -> object:
@@ -143,7 +149,8 @@ class _Local:
 
     def read_at(self, position: int, length: int) -> bytes:
         length = max(min(length, self.size - position), 0)
-        return _retry_locally(lambda: os.pread(self._descriptor, length, self._start + position))
+        at = self._start + position
+        return _read_locally(lambda: os.pread(self._descriptor, length, at), self._path, at, length)
 
 
 class _Remote:
@@ -259,11 +266,17 @@ def _can_use_client_of_outputs(address: Address) -> bool:
     return address.store in (Store.GOOGLE, Store.HDFS) and "@" not in address.authority
 
 
-def _retry_locally(read: Callable[[], _Result]) -> _Result:
+def _read_locally(
+    read: Callable[[], _Result], path: str, position: int = 0, length: int = 1
+) -> _Result:
     def may_pass(error: Exception) -> bool:
         return isinstance(error, OSError) and error.errno in _PASSING_ERRORS
 
-    return retry(read, may_pass, _LOCAL_PAUSES_S)
+    try:
+        return retry(read, may_pass, _LOCAL_PAUSES_S)
+    except OSError as error:
+        failed_reads.note(path, error, position, length)
+        raise
 
 
 def _request(send: Callable[[], _Result], address: str, key: str) -> _Result:

@@ -20,7 +20,7 @@ from deltalake import DeltaTable
 from deltalake.exceptions import CommitFailedError
 
 from pipeline.model.attempts import pace_attempts
-from pipeline.model.errors import OutputLocked, StorageError
+from pipeline.model.errors import ForeignData, OutputLocked, StorageError
 from pipeline.model.text import sanitise
 from pipeline.storage import commits, store, trial
 
@@ -165,6 +165,8 @@ class _Keeper:
 
 
 def _read(table: DeltaTable) -> Lease:
+    if [field.name for field in table.schema().fields] != ["unused"]:
+        raise ForeignData(f"the table {table.table_uri}")
     return Lease(**json.loads(table.metadata().description or "{}"))
 
 

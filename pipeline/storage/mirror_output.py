@@ -5,20 +5,20 @@ from __future__ import annotations
 from pipeline.model.errors import OutputConflict
 from pipeline.model.text import sanitise
 from pipeline.storage import store
+from pipeline.storage.ownership import MIRROR_NOTE
 
 FOLDER = "mirror"
 """Where the runs of `mirror` go in an output that audits use."""
-_NOTE = "gold/_mirror"
 _OF_AUDITS = ("bronze", "gold", "fetched", ".unfinished")
 
 
 def is_claimed(output: str) -> bool:
-    return store.exists(store.join(output, _NOTE))
+    return store.exists(store.join(output, MIRROR_NOTE))
 
 
 def claim(output: str) -> None:
     if not is_claimed(output):
-        store.write_bytes(store.join(output, _NOTE), b"This output holds runs of mirror.\n")
+        store.write_bytes(store.join(output, MIRROR_NOTE), b"This output holds runs of mirror.\n")
 
 
 def choose_root(output: str, *, is_default: bool) -> str:

@@ -34,7 +34,7 @@ class PlaceKind(StrEnum):
 
 
 TEXT_KINDS = (PlaceKind.TEXT, PlaceKind.PACKED_TEXT)
-"""The sections of dump texts, which only `pipeline.inputs.text_stream` reads."""
+"""The sections of dump texts, which only `pipeline.bronze.inputs.text_stream` reads."""
 
 
 class LocalPlace(NamedTuple):

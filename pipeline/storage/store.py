@@ -21,7 +21,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import lru_cache
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, NamedTuple
 
 from pipeline.model.address import Address, Store, parse_address
@@ -39,6 +39,8 @@ _FOLDERS = re.compile(r"(/(?!\.\.?(/|\Z))[\w.=-]+)*/?", re.ASCII)
 _AUTHORITY = re.compile(r"[\w.:-]+", re.ASCII)
 _UNUSABLE = re.compile("[\0\ud800-\udfff]")
 """Python reads the bytes of a path that are not UTF-8 as such surrogates."""
+_STAGED = re.compile(r"(?<![^/])\.([^/]+)\.tmp\Z")
+"""Matches the name under which `_write_locally` prepares a file."""
 _AUTHORITY_FORMS = {Store.AZURE: azure.FORM, Store.HDFS: "NAMENODE"}
 
 write_guards: list[Callable[[], None]] = []
@@ -136,11 +138,23 @@ def locate(text: str) -> tuple[fs.FileSystem, str]:
 def reach(address: str) -> Iterator[tuple[fs.FileSystem, str]]:
     """Like `locate`, and explains what fails on a remote store while the block runs."""
     try:
-        yield locate(address)
+        with _name_full_disk(address):
+            yield locate(address)
     except OSError as error:
         if isinstance(error, FileNotFoundError) or not is_remote(address):
             raise
         raise describe_failure(address, error) from None
+
+
+@contextmanager
+def _name_full_disk(address: str) -> Iterator[None]:
+    """The error of a write to an open file lacks the path."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno in (errno.ENOSPC, errno.EDQUOT) and error.filename is None:
+            raise OSError(error.errno, os.strerror(error.errno), address) from error
+        raise
 
 
 @contextmanager
@@ -254,7 +268,8 @@ def write_files(folder: str | Path, files: Mapping[str, Iterable[str]]) -> None:
 def _write_all(folder: str, files: Mapping[str, Iterable[bytes]]) -> None:
     check_guards()
     if not is_remote(folder):
-        _write_locally(Path(normalise(folder)), files)
+        with _name_full_disk(folder):
+            _write_locally(Path(normalise(folder)), files)
         return
     contents = {join(folder, name): b"".join(pieces) for name, pieces in files.items()}
     uploads = list(contents.items())
@@ -315,8 +330,54 @@ def remove(address: str) -> None:
         system.delete_file(path)
 
 
+def is_link(address: str) -> bool:
+    """The audit makes no links, so a link is always the user's."""
+    return not is_remote(address) and os.path.islink(normalise(address))
+
+
+def list_tree(folder: str) -> list[str]:
+    """Lists the files and links below a folder by their relative paths, without following a link below it."""
+    if not is_remote(folder):
+        root = Path(normalise(folder))
+        paths = (
+            Path(parent, name)
+            for parent, folders, files in os.walk(root)
+            for name in (*folders, *files)
+        )
+        return sorted(
+            str(path.relative_to(root)) for path in paths if path.is_symlink() or not path.is_dir()
+        )
+    names = []
+    for entry in list_folder(folder):
+        if entry.is_folder:
+            names += [f"{entry.name}/{name}" for name in list_tree(join(folder, entry.name))]
+        else:
+            names.append(entry.name)
+    return names
+
+
+def is_own_file(folder: str, name: str, own_names: re.Pattern[str]) -> bool:
+    """Whether a file has one of these names, or is left from a killed write of such a file. A link never is."""
+    if not own_names.fullmatch(_STAGED.sub(r"\1", name)):
+        return False
+    path = PurePosixPath(name)
+    return not any(is_link(join(folder, str(part))) for part in (path, *path.parents[:-1]))
+
+
+def remove_files(folder: str, own_names: re.Pattern[str]) -> None:
+    """Removes the files whose relative paths match. The folder goes too, unless it holds something else."""
+    if is_link(folder):
+        return
+    names = list_tree(folder)
+    own = [name for name in names if is_own_file(folder, name, own_names)]
+    if own == names:
+        remove_folder(folder)
+    else:
+        threads.map_requests(remove, [join(folder, name) for name in own], folder)
+
+
 def remove_folder(folder: str) -> None:
-    """Removes a folder with all that it holds, if it exists."""
+    """Removes a folder with all that it holds, if it exists. If users know its name, call `remove_files`."""
     check_guards()
     if not exists(folder):
         return

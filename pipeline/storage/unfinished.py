@@ -2,33 +2,42 @@
 
 from __future__ import annotations
 
+from pipeline.model.errors import ForeignData
 from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import sanitise
 from pipeline.storage import store
+from pipeline.storage.ownership import has_traces
 
 STEPS = "steps"
 """The folder in which a step leaves what the next one needs."""
 _NAME = ".unfinished"
+_FIRST_LINE = "An audit has started and has not finished."
 
 
 def mark(output: str, run_id: str | None = None) -> None:
     """Notes that an audit starts, and its run if that is known."""
     run_ids = sorted({*list_runs(output), run_id or ""} - {""})
-    lines = ["An audit has started and has not finished.", *run_ids, ""]
+    lines = [_FIRST_LINE, *run_ids, ""]
     store.write_bytes(store.join(output, _NAME), "\n".join(lines).encode())
 
 
 def mark_attempt(output: str, run_id: str | None = None) -> None:
     """Notes an audit that may fail before it gets the lock. A folder without results is left untouched."""
     is_noted = run_id in list_runs(output) if run_id else is_marked(output)
-    if not is_noted and store.exists(store.join(output, "gold", "run")):
+    if not is_noted and store.exists(store.join(output, "gold", "run")) and has_traces(output):
         mark(output, run_id)
 
 
 def list_runs(output: str) -> list[str]:
     """Returns the runs that began after the newest completed one. A completed run may have been begun again."""
-    return store.read_text(store.join(output, _NAME)).splitlines()[1:] if is_marked(output) else []
+    if not is_marked(output):
+        return []
+    address = store.join(output, _NAME)
+    first_line, _, rest = store.read_bytes(address).decode(errors="replace").partition("\n")
+    if first_line not in (_FIRST_LINE, ""):
+        raise ForeignData(address)
+    return rest.splitlines()
 
 
 def clear(output: str) -> None:

@@ -14,14 +14,14 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from pipeline.coverage.certainty_limits import find_unreliable_copies
+from pipeline.bronze.coverage.certainty_limits import find_unreliable_copies
 from pipeline.model.errors import UsageError
 from pipeline.model.query import Argument, Query, RowT
 from pipeline.silver.facts import Facts
 from pipeline.silver.producers.partitions import Partitions, describe_partitions
 from pipeline.spark_compat import collect_arrow, create_frame
-from pipeline.tables import queries
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables import queries
+from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.transforms.columns import BATCHES, TRANSACTION_STATE
 from pipeline.transforms.gaps import find_cut_replicas
 from schemas.codes import TXN_TOPIC

@@ -7,15 +7,20 @@ from typing import NamedTuple
 
 from pyspark.sql import DataFrame
 
-from pipeline.coverage import report
-from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.coverage.fetches.visits import find_visits, list_unanswered
-from pipeline.coverage.files.missing_pieces import AHEAD, END, MissingPiece, find_missing_pieces
-from pipeline.coverage.files.segments import Segment, Unreadable
-from pipeline.coverage.replicas.missing_brokers import find_missing_brokers
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage import report
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.fetches.visits import find_visits, list_unanswered
+from pipeline.bronze.coverage.files.missing_pieces import (
+    AHEAD,
+    END,
+    MissingPiece,
+    find_missing_pieces,
+)
+from pipeline.bronze.coverage.files.segments import Segment, Unreadable
+from pipeline.bronze.coverage.replicas.missing_brokers import find_missing_brokers
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.inventory import Plan
 from pipeline.detect.damaged_log import count_damage
-from pipeline.inputs.inventory import Plan
 from pipeline.model.query import Select
 from pipeline.settings.config import Config
 from schemas.codes import TXN_TOPIC

@@ -12,6 +12,7 @@ from pyspark.sql import functions as F
 from pyspark.sql.types import DayTimeIntervalType, IntegralType, StructType
 
 from pipeline.model.errors import UsageError
+from pipeline.settings.values import quote_name
 from pipeline.silver.array_rows import build_batches
 from pipeline.silver.stateful import LogReplay, replay_steps, split_groups
 from pipeline.spark_compat import convert_schema
@@ -71,7 +72,7 @@ def map_groups_with_state(
     _check_key(rows, names)
     # After a join on the key, Spark drops a repartition by that key as needless. If the join then becomes a broadcast,
     # a group stays in several tasks. No earlier step has distributed the rows by this hash.
-    place = F.xxhash64(F.lit("map_groups_with_state"), *map(_quote, names))
+    place = F.xxhash64(F.lit("map_groups_with_state"), *map(quote_name, names))
     return _replay_in_place(rows.repartition(place), names, order, replay, schema)
 
 
@@ -106,11 +107,7 @@ def _replay_in_place(
 
     # mypy does not know that the only sequences which callers pass are lists and tuples.
     order = order if isinstance(order, list | tuple) else [order]  # type: ignore[list-item]
-    return rows.sortWithinPartitions(*map(_quote, key), *order).mapInArrow(replay_each, schema)
-
-
-def _quote(name: str) -> str:
-    return f"`{name.replace('`', '``')}`"
+    return rows.sortWithinPartitions(*map(quote_name, key), *order).mapInArrow(replay_each, schema)
 
 
 def _use_known_zones(batch: pa.RecordBatch) -> pa.RecordBatch:

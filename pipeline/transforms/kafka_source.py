@@ -8,8 +8,8 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.ingest.entry import get_row_kind, to_logical_schema
-from pipeline.ingest.read_export import decode_records
+from pipeline.bronze.ingest.entry import get_row_kind, to_logical_schema
+from pipeline.bronze.ingest.read_export import decode_records
 from pipeline.model.errors import UsageError
 from pipeline.transforms.columns import OFFSET_COMMITS, TRANSACTION_STATE
 from pipeline.transforms.groups import Pieces

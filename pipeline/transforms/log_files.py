@@ -7,42 +7,50 @@ that, each Spark action decodes those files again that have rows for it. `log_ta
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
 from itertools import chain
 from typing import Any, NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.coverage.certainty_limits import CHANGED_TEXTS
-from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.coverage.files.clean_stops import verify_clean_stops
-from pipeline.coverage.files.missing_pieces import MIXED, find_missing_pieces
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts, describe_replicas
-from pipeline.ingest.bronze import Ingested, read_segments
-from pipeline.ingest.entry import WHOLE_LOG_DIR, Row, parse_details
-from pipeline.ingest.plan_rows import build_plan_batches
-from pipeline.ingest.shares import pickle_share
-from pipeline.ingest.tasks import PART_BYTES, READ_KINDS, Task, balance_tasks, list_tasks, sum_costs
-from pipeline.inputs.file_marks import mark_files
-from pipeline.inputs.input_check import describe_missing_logs
-from pipeline.inputs.inventory import EXPORT, Plan, Skipped, SourceFile
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.coverage.certainty_limits import CHANGED_TEXTS
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.files.clean_stops import verify_clean_stops
+from pipeline.bronze.coverage.files.missing_pieces import MIXED, find_missing_pieces
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts, describe_replicas
+from pipeline.bronze.ingest.bronze import Ingested, read_segments
+from pipeline.bronze.ingest.entry import WHOLE_LOG_DIR, Row, parse_details
+from pipeline.bronze.ingest.plan_rows import build_plan_batches
+from pipeline.bronze.ingest.shares import pickle_share
+from pipeline.bronze.ingest.tasks import (
+    PART_BYTES,
+    READ_KINDS,
+    Task,
+    balance_tasks,
+    list_tasks,
+    sum_costs,
+)
+from pipeline.bronze.inputs.file_marks import mark_files
+from pipeline.bronze.inputs.input_check import describe_missing_logs
+from pipeline.bronze.inputs.inventory import EXPORT, Plan, Skipped, SourceFile
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import UsageError
+from pipeline.model.grouping import group_values
 from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Select
 from pipeline.model.text import sanitise
+from pipeline.run.stages.coverage import measure_logs
 from pipeline.run.start import filter_plan_by_topics
 from pipeline.run.topic_scope import adopt_scope
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.spark.executors import use_for_tasks
-from pipeline.stages.coverage import measure_logs
 from pipeline.storage import workers
 from pipeline.storage.arrow import parse_ddl
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.transforms import gaps
 from pipeline.transforms.columns import TRANSACTION_STATE
 from pipeline.transforms.extent import FrameQueries
@@ -81,8 +89,8 @@ class LogFiles:
         self._warn = warn
         self._warned: set[str] = set()
         self._parts: dict[int, list[tuple[Task, SurveyedPart]]] = {}
-        self._surveys: dict[_Topics, _Survey] = {}
-        self._gaps: dict[_Topics, list[Doubt]] = {}
+        self._survey = cache(self._survey_topics)
+        self._find_gaps = cache(self._compute_gaps)
         with use_for_tasks(spark):
             plan = build_plan(config.inputs, cluster_id=config.cluster_id)
             self._config = adopt_scope(config, plan)
@@ -163,19 +171,14 @@ class LogFiles:
     def _all_topics(self) -> set[str]:
         return {file.topic for file in self._logs}
 
-    def _survey(self, topics: _Topics) -> _Survey:
+    def _survey_topics(self, topics: _Topics) -> _Survey:
         """Returns the survey of some topics. Without the first logs, the rules could take the input for empty."""
-        if topics not in self._surveys:
-            files = self._files
-            if topics is not None:
-                first_ids = {file.replica_id for file in self._first_logs}
-                files = [
-                    file
-                    for file in self._logs
-                    if file.topic in topics or file.replica_id in first_ids
-                ]
-            self._surveys[topics] = self._survey_files(files)
-        return self._surveys[topics]
+        if topics is None:
+            return self._survey_files(self._files)
+        first_ids = {file.replica_id for file in self._first_logs}
+        return self._survey_files(
+            [file for file in self._logs if file.topic in topics or file.replica_id in first_ids]
+        )
 
     def _survey_files(self, files: Sequence[SourceFile]) -> _Survey:
         parts: list[tuple[Task, SurveyedPart]] = []
@@ -218,10 +221,8 @@ class LogFiles:
                 [(task, self._marks.get(task.segment_id)) for task in share] for share in shares
             ]
             results = workers.collect_tasks(survey_share, marked)
-        parts = defaultdict(list)
-        for task, part in zip(chain(*shares), chain(*results), strict=True):
-            parts[task.segment_id].append((task, part))
-        self._parts |= parts
+        parts = zip(chain(*shares), chain(*results), strict=True)
+        self._parts |= group_values((task.segment_id, (task, part)) for task, part in parts)
 
     def _survey_and_warn(self, topics: _Topics) -> _Survey:
         """Returns the survey of some topics, and warns once of what was not read of them.
@@ -248,11 +249,6 @@ class LogFiles:
                 sanitise(f"{subject}: {example}. The DataFrame {frame} lists all such places.")
             )
             self._warned.update(new)
-
-    def _find_gaps(self, topics: _Topics) -> list[Doubt]:
-        if topics not in self._gaps:
-            self._gaps[topics] = self._compute_gaps(topics)
-        return self._gaps[topics]
 
     def _compute_gaps(self, topics: _Topics) -> list[Doubt]:
         """Returns the gaps that name one of some topics, or no partition at all."""

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.ingest.entry import (
+from pipeline.bronze.ingest.entry import (
     Entries,
     EntryRows,
     Row,
@@ -21,14 +21,14 @@ from pipeline.ingest.entry import (
     to_entry_batch,
     to_logical_schema,
 )
-from pipeline.ingest.equal_parts import EqualParts
-from pipeline.ingest.read_file import read_entries
-from pipeline.ingest.shares import unpickle_share
-from pipeline.ingest.tasks import Task
-from pipeline.inputs.file_marks import FileMark, is_unchanged
+from pipeline.bronze.ingest.equal_parts import EqualParts
+from pipeline.bronze.ingest.read_file import read_entries
+from pipeline.bronze.ingest.shares import unpickle_share
+from pipeline.bronze.ingest.tasks import Task
+from pipeline.bronze.inputs.file_marks import FileMark, is_unchanged
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise
-from pipeline.tables.log_reader import drop_overlaps
+from pipeline.storage.tables.log_reader import drop_overlaps
 from schemas import bronze
 from schemas.table import Table
 

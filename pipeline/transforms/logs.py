@@ -9,14 +9,14 @@ from typing import Any, Protocol
 
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.coverage.doubts import Doubt
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.doubts import Doubt
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Select, format_list
 from pipeline.model.text import sanitise
 from pipeline.silver.facts import Facts
 from pipeline.storage.arrow import parse_ddl
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.transforms import columns
 from pipeline.transforms.extent import Extent, FrameQueries, measure_extent
 from pipeline.transforms.layout import Layout

@@ -18,8 +18,8 @@ from pipeline.replay.known_defects import is_fixed
 from pipeline.replay.version_bounds import parse_version
 from pipeline.settings.config import Config
 from pipeline.silver.offsets.offset_rows import CommittedOffsetReplay
-from pipeline.tables.queries import chain_views
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.queries import chain_views
+from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.transforms.columns import BATCHES, GROUP_RECORDS, OFFSET_COMMITS
 from pipeline.transforms.extent import Extent, check_extent
 from pipeline.transforms.groups import Pieces, apply_rule, keep_table, replay_groups, run_replay

@@ -14,8 +14,6 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.certainty.decision import Decision, Rule, decide
-from pipeline.certainty.signs import Sign
 from pipeline.detect import hanging_transaction, lso_pinned, zombie_write
 from pipeline.detect.common.producer_faults import REGRESSED, STALE_MARKER, list_fenced_writes
 from pipeline.detect.common.rows import UNUSUAL_TXNS, PartitionTxnRow
@@ -25,6 +23,8 @@ from pipeline.detect.hangs.hang_assumptions import (
     find_running_copies,
 )
 from pipeline.detect.hangs.open_transactions import HANGING, UNDECIDED, is_at_risk, spans_offset
+from pipeline.gold.certainty.decision import Decision, Rule, decide
+from pipeline.gold.certainty.signs import Sign
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO
 from pipeline.model.query import build_row
@@ -43,8 +43,8 @@ from pipeline.replay.producer.arrays import INPUT
 from pipeline.silver.producers import listed_transactions
 from pipeline.silver.producers.partitions import PartitionReplay, Partitions, add_owners
 from pipeline.storage.parquet import TableRows
-from pipeline.tables.queries import chain_views
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.queries import chain_views
+from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.transforms.columns import BATCHES, TRANSACTION_STATE
 from pipeline.transforms.coordinators import replay_coordinators
 from pipeline.transforms.extent import LOG, Extent, check_extent

@@ -8,11 +8,11 @@ from typing import Any
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
-from pipeline.certainty.decision import decide
-from pipeline.certainty.signs import Sign
 from pipeline.detect import duplicate_batch
 from pipeline.detect.common.producer_faults import REGRESSED, REPEATS, find_duplicates
 from pipeline.detect.common.rows import Repeated, SequenceEvent
+from pipeline.gold.certainty.decision import decide
+from pipeline.gold.certainty.signs import Sign
 from pipeline.model.assumptions import Assumption
 from pipeline.model.query import build_row, format_list
 from pipeline.replay.next_marker import format_next_marker

@@ -7,11 +7,11 @@ from operator import attrgetter
 
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.coverage.certainty_limits import CHANGED_TEXTS
-from pipeline.coverage.doubts import Doubt, read_doubts
-from pipeline.coverage.files.segments import Segment
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.ingest.segment_stats import resolve_overlaps
+from pipeline.bronze.coverage.certainty_limits import CHANGED_TEXTS
+from pipeline.bronze.coverage.doubts import Doubt, read_doubts
+from pipeline.bronze.coverage.files.segments import Segment
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.ingest.segment_stats import resolve_overlaps
 from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Select
 from pipeline.model.summary import parse_summary
@@ -19,9 +19,9 @@ from pipeline.run.steps import handover
 from pipeline.silver import views
 from pipeline.silver.facts import Facts
 from pipeline.silver.producers.sequence_events import OVERLAPS
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.transforms import gaps
 from pipeline.transforms.log_files import list_unstored_flaws, make_unreadable_frame
 from pipeline.transforms.logs import CHOSEN, list_chosen

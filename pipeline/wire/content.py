@@ -1,8 +1,8 @@
 """Hashes the keys, values and headers of users' records. Only these hashes leave the decoder.
 
 The hash is BLAKE2b with a key that is made for one run and never stored. So nobody can test likely contents against a
-hash, and the hashes of two runs cannot be compared. `hash_contents` takes a batch of message format 2 whose checksum is
-right, and raises `WireError` if its records cannot be read.
+hash, and the hashes of two runs cannot be compared. A batch must have message format 2 and the right checksum. If its
+records cannot be read, the functions raise `WireError`.
 """
 
 from __future__ import annotations
@@ -27,6 +27,14 @@ class Content(NamedTuple):
     digest: bytes
 
 
+class RecordHash(NamedTuple):
+    """The hash of a record's timestamp, key, value and headers. Unless `is_exact`, the input lacks a part of these."""
+
+    offset: int
+    digest: bytes
+    is_exact: bool = True
+
+
 def hash_contents(batch: bytes, key: bytes) -> Iterator[Content]:
     """Hashes the records that have a value."""
     header, payload = open_batch(batch)
@@ -35,6 +43,17 @@ def hash_contents(batch: bytes, key: bytes) -> Iterator[Content]:
         if value:
             is_known = not is_append_time and 0 <= create_ms <= LATEST_MS
             yield Content(offset, create_ms if is_known else None, _hash(payload[start:end], key))
+
+
+def hash_records(batch: bytes, key: bytes) -> Iterator[RecordHash]:
+    """Hashes all records with their timestamps. With LogAppendTime, a batch usually still holds those of the client."""
+    header, payload = open_batch(batch)
+    for offset, create_ms, _, _, start, _, end in walk_records(header, payload):
+        yield RecordHash(offset, hash_record(create_ms, payload[start:end], key))
+
+
+def hash_record(timestamp_ms: int, content: bytes, key: bytes) -> bytes:
+    return _hash(b"%d %b" % (timestamp_ms, content), key)
 
 
 def _hash(data: bytes, hash_key: bytes) -> bytes:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pipeline.wire.batch import Damage
 from pipeline.wire.examine import Verified
 
 
@@ -38,6 +39,14 @@ def split_regressions(
     if is_contradicted and _is_last_misplaced(kept, previous_last, following):
         regressed.append(kept.pop())
     return kept, regressed
+
+
+def describe_regression(batch: Verified) -> Damage:
+    offset = batch.header.base_offset
+    detail = f"the base offset {offset} is out of order"
+    return Damage(
+        batch.position, batch.size_bytes, "offset_regression", detail, batch_offset=offset
+    )
 
 
 def _is_last_misplaced(kept: list[Verified], previous_last: int, following: Sequence[int]) -> bool:

@@ -3,7 +3,7 @@
 Python follows the lengths, and NumPy does the rest for a whole chunk at once. At the first batch that fails a check,
 `recovery.Walker` takes over for a while: it names the damage and finds the next valid batch.
 
-`header.py` has the layout of a header. In an audit, `pipeline/ingest/chunk_rows.py` makes rows of the chunks.
+`header.py` has the layout of a header. In an audit, `pipeline/bronze/ingest/chunk_rows.py` makes rows of the chunks.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pipeline.wire.crc_chain import Verifier
 from pipeline.wire.examine import ReadAt, Verified, examine
 from pipeline.wire.header import HEADER, LENGTH, LENGTH_AT, LOG_OVERHEAD, MIN_LENGTH, Header
 from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, describe_excess
-from pipeline.wire.order import split_regressions
+from pipeline.wire.order import describe_regression, split_regressions
 from pipeline.wire.recovery import Walker, merge_damage
 from pipeline.wire.vector import (
     build_arrays,
@@ -196,17 +196,7 @@ class _Scanner:
         if kept:
             self.last_offset = kept[-1].last_offset
             yield self._build_chunk(kept)
-        for batch in regressed:
-            detail = f"the base offset {batch.header.base_offset} is out of order"
-            damages.append(
-                Damage(
-                    batch.position,
-                    batch.size_bytes,
-                    "offset_regression",
-                    detail,
-                    batch_offset=batch.header.base_offset,
-                )
-            )
+        damages += map(describe_regression, regressed)
         yield from merge_damage(damages)
 
     def _build_chunk(self, batches: list[Verified]) -> Chunk:

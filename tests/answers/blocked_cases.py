@@ -5,7 +5,7 @@ import json
 from dataclasses import replace
 
 from pipeline.answers.live import blocked
-from pipeline.cluster.visit.pending_commits import OffsetCommit, PendingCommits
+from pipeline.bronze.cluster.visit.pending_commits import OffsetCommit, PendingCommits
 from pipeline.report.screen import make_console
 from pipeline.settings.config import Config
 from pipeline.wire.sidecars.visit_file import UnstableOffset, Visit

@@ -23,7 +23,7 @@ from pipeline.gold.finding_lists import is_selected
 from pipeline.settings.sections import Selection
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, workers
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.report.answered import ask, list_causes, list_codes, list_numbers
 from tests.spark.audits import copy_side_by_side, run_audit
 from tests.storage import released

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pipeline.answers.live.blocked import Blocked
-from pipeline.cluster.login.sasl import MSK_IAM
+from pipeline.bronze.cluster.login.sasl import MSK_IAM
 from pipeline.model.advice import ACL_WARNING, USE_TOPIC_SCOPE
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.outcome import Records

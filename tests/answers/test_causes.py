@@ -19,7 +19,7 @@ from pipeline.model.finding import Coordinates
 from pipeline.report.applications.surplus import count_surplus
 from pipeline.report.screen import make_console
 from pipeline.report.timeline.build import build_timelines
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, silver
 from tests.answers.test_group_warnings import build_rows
 from tests.report.answered import ask, list_causes, list_codes, list_numbers

@@ -10,7 +10,7 @@ from kafka.errors import for_code
 
 from pipeline.answers.errors.client_errors import ERRORS, find_errors, render_page
 from pipeline.answers.paste.events import read_paste
-from pipeline.registry.pages import CLASSES
+from pipeline.gold.registry.pages import CLASSES
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 

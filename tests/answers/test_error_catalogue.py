@@ -33,6 +33,11 @@ LINES = {
     "lost records; the client consumed to offset 9 but was reset to offset 6": "LogTruncationException",
     "Commit of WorkerSinkTask{id=a-2} offsets\ntimed out": "Connect: commit of a sink timed out",
     "a-0's offset was changed from 5 to 3, some data may have been missed": "Spark: log ends before the checkpoint",
+    "RESOLVED_START_OFFSET_GREATER_THAN_END_OFFSET": "Spark: batch query starts after its end",
+    "The resolved start offset 9 is greater than the resolved end offset 4 for topic a partition 0.": (
+        "Spark: batch query starts after its end"
+    ),
+    "Trigger.AvailableNow should provide the same topic partitions": "Spark: planned batch has other partitions",
     "requirement failed: Previous batch 0 not found in offset log": "Spark: checkpoint cannot be used",
     "Cannot fetch offset 4\nCaused by: OffsetOutOfRangeException": "Spark: offsets are not available",
 }
@@ -59,6 +64,13 @@ def test_an_error_without_a_transaction_is_named(capsys, text, name):
     assert [error.names[0] for error in find_errors(read_paste(text))] == [name]
     assert explain.run(text) == 0
     assert "TRANSACTIONAL_ID" not in capsys.readouterr().out
+
+
+def test_a_spark_batch_that_may_have_run_is_never_deleted(capsys):
+    assert explain.run("Trigger.AvailableNow should provide the same topic partitions") == 0
+    answer = capsys.readouterr().out
+    assert "Trigger.Once" in answer
+    assert "offsets/" not in answer
 
 
 def test_lines_that_differ_only_in_their_code_both_count():

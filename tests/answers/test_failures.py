@@ -6,7 +6,8 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.model.text import format_utc
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
+from schemas import silver
 from tests.answers.test_group_warnings import build_rows
 from tests.report.answered import list_causes, list_codes
 from tests.support import stored_output
@@ -120,3 +121,37 @@ def test_a_new_epoch_proves_a_second_producer_only_for_a_java_client(ask, text, 
 def test_the_time_is_that_of_the_error_that_was_not_retried(ask):
     text = f"{BEFORE} ERROR {ID} NOT_COORDINATOR\n{DURING} ERROR {ID} Local: Message timed out"
     assert DURING in ask("commit", text)[0].facts[0].text
+
+
+@pytest.mark.parametrize(
+    ("time", "last_step", "label", "causes"),
+    [
+        (DURING, {}, "IDLE", {"proven:empty_transaction"}),
+        (AFTER, {}, "UNKNOWN", {"open:empty_transaction"}),
+        (DURING, {"producer_epoch": 1}, "UNKNOWN", {"open:timeout", "open:empty_transaction"}),
+        (DURING, {"state": 1}, "UNKNOWN", {"open:timeout", "open:empty_transaction"}),
+    ],
+)
+def test_flink_loses_nothing_if_the_epoch_began_no_transaction(
+    tmp_path, time, last_step, label, causes
+):
+    rows = build_rows()
+    log = rows["replica"][0] | {"read_until_ms": START_MS + 1000, "is_complete": True}
+    rows["replica"] = [log, log | {"replica_id": 9, "topic": "__transaction_state"}]
+    names = {"transactional_id": "sink-0-3", "producer_id": 99, "coordinator_partition": 0}
+    step = names | {"producer_epoch": 0, "state": 0, "cause": "init"} | last_step
+    output = stored_output.write(tmp_path, rows, summary())
+    for table, values in {
+        silver.OWNER: names | {"is_current": True},
+        silver.COORDINATOR_STEP: step,
+    }.items():
+        stored_output.write_table(output, table, [stored_output.row(table, **values)], RUN_ID)
+    text = (
+        f"{time} ERROR Failed to commit KafkaCommittable{{producerId=99, epoch=0, transactionalId=sink-0-3}}: "
+        "InvalidTxnStateException"
+    )
+    answers = answer_text(open_copies(RunTables(output, RUN_ID), summary(), ()), read_paste(text))
+    assert answers[0].facts[0].label == label
+    assert {
+        name for name in list_causes(*answers) if name.endswith((":timeout", ":empty_transaction"))
+    } == causes

@@ -25,7 +25,7 @@ from pipeline.replay.application import (
     identify_application,
 )
 from pipeline.storage import workers
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 from tests.report.answered import ask, list_codes
 from tests.support import stored_output

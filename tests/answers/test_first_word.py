@@ -14,11 +14,11 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.model.errors import ConfigError, UsageError
-from pipeline.report.applications.declaration import draft_declaration
+from pipeline.report.applications.declaration import Draft
 from pipeline.report.scope_text import RECORDS_NOT_CHECKED
 from pipeline.settings.applications import PLACEHOLDERS
 from pipeline.settings.record_rules import Unique
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import TXN_TOPIC
 from schemas.gold import AFFECTED_RANGE
@@ -186,7 +186,7 @@ def test_each_negative_producer_id_means_no_idempotence(tmp_path):
 @pytest.mark.parametrize("forgotten", PLACEHOLDERS)
 def test_each_placeholder_is_refused_until_it_is_replaced(tmp_path, forgotten):
     values = {"group": "billing", "outputs": "invoices", "outputs_per_input": "1", "by": "key"}
-    text = "\n".join(draft_declaration(None, ["orders"], []))
+    text = "\n".join(Draft(None, ["orders"], []).format_lines())
     for name in values.keys() - {forgotten}:
         text = text.replace(PLACEHOLDERS[name], values[name])
     with pytest.raises(ConfigError, match=PLACEHOLDERS[forgotten]):
@@ -203,9 +203,9 @@ def test_results_that_may_be_wrong_come_first(output, question):
 
 
 def test_the_declaration_offers_a_count_that_is_accepted(tmp_path):
-    *lines, offer = draft_declaration(
+    *lines, offer = Draft(
         "billing", ["orders", "returns"], ["invoices"], can_be_counted=True
-    )
+    ).format_lines()
     (entry,) = yaml.safe_load("\n".join(lines))["applications"]
     kept = {name: value for name, value in entry.items() if name not in offer.split()}
     text = yaml.safe_dump({"applications": [kept | {"outputs_per_input": 1}]})

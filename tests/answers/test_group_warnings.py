@@ -5,7 +5,7 @@ import re
 import pytest
 
 from pipeline.answers.copy_tables import open_copies
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 from tests.answers.test_fates import ONGOING, OPEN

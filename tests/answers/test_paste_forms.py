@@ -19,7 +19,7 @@ from pipeline.answers.texts.refusals import Refusal, find_refusals
 from pipeline.answers.texts.resets import LoggedReset, Order, find_cut_resets, find_logged_resets
 from pipeline.answers.texts.spark_errors import JobOffset, find_job_offsets
 from pipeline.model.errors import UsageError
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.answers.paste_forms import FORMS, cut, plain, wrap
 from tests.report.answered import list_codes
 from tests.support import stored_output

@@ -8,8 +8,8 @@ from pipeline.answers.paste.events import read_paste
 from pipeline.answers.questions import answer, answer_timeouts, list_questions, read_text
 from pipeline.answers.texts.mentions import find_mentions
 from pipeline.answers.texts.pasted import describe_pasted
-from pipeline.inputs.text_input import read_sections
-from pipeline.tables.run_tables import RunTables
+from pipeline.bronze.inputs.text_input import read_sections
+from pipeline.storage.tables.run_tables import RunTables
 from pipeline.wire.dump_text.shortened import NO_MARKER
 from tests.report.answered import list_codes
 from tests.support import stored_output

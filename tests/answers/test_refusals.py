@@ -6,7 +6,7 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.answers.texts.refusals import Outcome
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.report.answered import list_causes, list_numbers
 from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, summary

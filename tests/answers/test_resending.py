@@ -27,6 +27,8 @@ LINES = {
     "Completed rollback of ongoing transaction for transactionalId a": WriteOutcome.NO,
     "TimeoutException: Topic a not present in metadata after 5 ms.": WriteOutcome.NO,
     "org.apache.kafka.common.errors.RecordTooLargeException": WriteOutcome.NO,
+    "INVALID_RECORD": WriteOutcome.NO,
+    "Invalid sequence number -7 in record batch with producerId 8": WriteOutcome.NO,
     "RecordTooLargeError: a-0=5 whose size is larger than the fetch size 9": WriteOutcome.NOT_A_WRITE,
     "sarama.ErrMessageTooLarge": WriteOutcome.NOT_A_WRITE,
     "MSG_SIZE_TOO_LARGE: Message at offset 5 might be too large to fetch": WriteOutcome.NOT_A_WRITE,

@@ -6,7 +6,7 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.answers.texts.spark_errors import find_job_offsets
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, summary
 from tests.support.texts import has_facts

@@ -15,7 +15,7 @@ from pipeline.applications.spark_jobs.spark_advice import (
     KEEP_UNFINISHED_BATCH,
 )
 from pipeline.model.advice import READ_COMMITTED_IN_SPARK
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.spark_jobs import SPARK_JOB
 from tests.report.answered import ask
 from tests.support import stored_output

@@ -14,7 +14,7 @@ from pipeline.answers.texts.pasted_answers import answer_text
 from pipeline.report.applications.view import State
 from pipeline.report.words import MAX_NAMED
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.applications import GROUP_TOPIC
 from tests.answers.test_first_word import TIMEOUT
 from tests.answers.test_group_warnings import build_rows

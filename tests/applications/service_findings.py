@@ -6,11 +6,11 @@ from typing import NamedTuple
 from pipeline.applications.counting.profiles import Profile, read_profiles
 from pipeline.applications.detectors import application_offsets, declared_application
 from pipeline.applications.detectors.declared_application import CountObstacle, list_obstacles
-from pipeline.coverage.doubts import Doubt
+from pipeline.bronze.coverage.doubts import Doubt
 from pipeline.gate.policy import is_failing
 from pipeline.gold.finding_ids import compute_finding_id
 from pipeline.gold.findings import run_detector
-from pipeline.registry.doubt_rules import apply_doubt_rules
+from pipeline.gold.registry.doubt_rules import apply_doubt_rules
 from pipeline.settings.config import Config
 
 DETECTORS = (application_offsets.DETECTOR, declared_application.DETECTOR)

@@ -11,8 +11,8 @@ from pipeline.applications.counting.balance import (
 )
 from pipeline.applications.counting.imbalances import Occasion, find_imbalances
 from pipeline.applications.counting.transactions import TRANSACTIONS
-from pipeline.tables.queries import chain_views
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.queries import chain_views
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.applications import TRANSACTION_INPUT, TRANSACTION_LEDGER
 
 GROUP = {"copy": 0, "group_id": "app", "producer_id": 1}

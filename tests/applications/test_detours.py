@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pipeline.coverage.doubts import read_doubts
+from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.silver.topic_graph import Detour, TopicGraph
 from tests.applications.simulated import Broker, Producer
 from tests.spark.audits import run_audit

@@ -6,7 +6,7 @@ import pytest
 
 from pipeline.applications.declared.count_proofs import Behaviour
 from pipeline.applications.detectors.declared_application import CountObstacle
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.report.suspicions import is_suspicion
 from schemas.applications import INPUT_REASONS, InputReason
 from tests.applications.service_findings import judge

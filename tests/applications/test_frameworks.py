@@ -10,10 +10,10 @@ from pipeline import audit
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.questions import answer
 from pipeline.applications.declared.count_proofs import Behaviour
-from pipeline.coverage.doubts import read_doubts
+from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.detect.slow_transaction import FIND_STOP
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.applications.service_findings import judge
 from tests.applications.true_records import check_ranges
 from tests.support import harness

@@ -12,11 +12,11 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.logs import record_ledger
 from pipeline.answers.questions import answer
 from pipeline.replay.cluster_history import ClusterHistory, Topic
-from pipeline.stages.applications import write_ledger
+from pipeline.run.stages.applications import write_ledger
 from pipeline.storage import parquet
-from pipeline.tables import stored
-from pipeline.tables.queries import RunQueries
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.queries import RunQueries
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import applications, bronze, silver
 from tests.applications.ledger_history import (
     COORDINATOR,

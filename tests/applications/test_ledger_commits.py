@@ -7,7 +7,7 @@ import pytest
 from pipeline.applications.ledger import combined_commits
 from pipeline.applications.ledger.commits import COMMITS, DESCRIBED, TXNS, describe_commits
 from pipeline.silver.ledger_logs import LedgerLog, TopicLifetime
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 from tests.replay.rows import ABORT, COMMIT

@@ -7,8 +7,8 @@ from pipeline.applications.detectors.spark_checkpoint import DETECTOR
 from pipeline.applications.spark_jobs.job_positions import POSITIONS, locate_jobs
 from pipeline.applications.spark_jobs.micro_batches import list_steps
 from pipeline.applications.spark_jobs.rewinds import advise_against_repeats
+from pipeline.bronze.inputs.spark_checkpoint import read_checkpoint
 from pipeline.gold.findings import run_detector
-from pipeline.inputs.spark_checkpoint import read_checkpoint
 from pipeline.model.affected_range import AffectedRange
 from pipeline.settings.config import Config
 from pipeline.silver.ledger_logs import TopicLifetime, describe_logs

@@ -6,7 +6,7 @@ import pytest
 
 from pipeline import audit
 from pipeline.detect import fencing_storm
-from pipeline.registry.detectors import get_class
+from pipeline.gold.registry.detectors import get_class
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, STATES, Broker, Service
 from tests.applications.test_shared_prefix import run_sink

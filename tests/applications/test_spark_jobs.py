@@ -9,6 +9,7 @@ import kafka_transaction_audit as kta
 from pipeline.applications.detectors.spark_checkpoint import DETECTOR
 from pipeline.applications.spark_jobs.job_positions import locate_jobs
 from pipeline.gold.findings import run_detector
+from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.settings import secret
 from pipeline.settings.config import Config
@@ -55,14 +56,17 @@ def write_logs(root, counts=(10, 3, 5)):
     return root
 
 
-@shared_fixture
-def audit(root):
+def declare_jobs(root):
     for name, (topic, finished, unfinished, _) in JOBS.items():
         batches = [(ms, {topic: {0: end}}) for ms, end in filter(None, [*finished, unfinished])]
         write_checkpoint(root / name, {topic: {0: 0}}, batches, is_finished=not unfinished)
     applications = [{"checkpoint": str(root / name)} for name in (*JOBS, "absent")]
-    config = Config(applications=applications, now_ms=LATER)
-    return harness.read(write_logs(root / "logs"), config)
+    return Config(applications=applications, now_ms=LATER)
+
+
+@shared_fixture
+def audit(root):
+    return harness.read(write_logs(root / "logs"), declare_jobs(root))
 
 
 def name_job(group_id):
@@ -127,6 +131,28 @@ def test_only_a_new_checkpoint_repairs_an_offset_beyond_the_end(audit, findings)
     grown = replace(findings["beyond"], group_id=audit.config.applications[0].name)
     assert not is_repaired(audit, grown)
     assert is_repaired(audit, replace(grown, instance_names=("an earlier query",)))
+
+
+@pytest.mark.parametrize(
+    ("job", "advice", "is_corrected"),
+    [
+        pytest.param("healthy", "Check that the job reads this cluster.", True, id="of 1.8.0"),
+        pytest.param("healthy", None, False, id="of a later release"),
+        pytest.param(
+            "at_start", "Check that the job reads this cluster.", False, id="no transactions"
+        ),
+        pytest.param(
+            "went_back", "Check that the job reads this cluster.", False, id="not checked"
+        ),
+    ],
+)
+def test_a_stable_offset_that_was_taken_for_the_end_is_corrected(
+    audit, findings, job, advice, is_corrected
+):
+    (entry,) = (entry for entry in audit.config.applications if name_job(entry.name) == job)
+    stored = replace(findings["lowered"], group_id=entry.name, topic=JOBS[job][0])
+    stored = replace(stored, advice=Advice(advice or stored.advice))
+    assert DETECTOR.lifecycle.is_corrected(audit, stored) == is_corrected
 
 
 @pytest.mark.parametrize(

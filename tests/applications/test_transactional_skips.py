@@ -8,7 +8,7 @@ import pytest
 
 from pipeline.applications.detectors import application_offsets, consumer_history
 from pipeline.gold.findings import run_detector
-from pipeline.registry.detectors import get_class
+from pipeline.gold.registry.detectors import get_class
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, Broker, Service
 from tests.support import harness

@@ -9,8 +9,9 @@ import yaml
 
 import kafka_transaction_audit as kta
 from jobs.cli import cli
-from pipeline import collect, errors
-from pipeline.registry.detectors import DECLARED
+from pipeline import collect
+from pipeline.gold.registry.detectors import DECLARED
+from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
 from pipeline.settings.validation import list_sections
 from schemas import DOCUMENTED, mirror, published
@@ -36,7 +37,6 @@ def describe_interface():
 
 def list_python():
     yield "package", kta.__all__
-    yield "errors", errors.__all__
     yield "samples", kta.SAMPLES
     for name in (*kta.__all__, *DOCUMENTED_FUNCTIONS):
         value = resolve_name(f"{kta.__name__}.{name}")
@@ -102,5 +102,24 @@ def list_detectors():
         yield f"detector {code}", [str(entry.name) for entry in detector.classes]
 
 
+def select_documented(interface):
+    """Leaves out each name, and each owner, that neither the manual nor the notebooks have."""
+    files = (ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("notebooks/*.py"))
+    words = set(re.findall(r"\w+", " ".join(file.read_text() for file in files))) | {
+        "at",
+        "without",
+    }
+
+    def is_shown(name):
+        return all(word in words or word.isdigit() for word in re.findall(r"\w+", name))
+
+    return {
+        owner: list(filter(is_shown, names))
+        for owner, names in interface.items()
+        if is_shown(owner.removesuffix(".__call__").rpartition(".")[2])
+    }
+
+
 if __name__ == "__main__":
-    print(yaml.safe_dump(describe_interface(), default_flow_style=None, width=110), end="")
+    documented = select_documented(describe_interface())
+    print(yaml.safe_dump(documented, default_flow_style=None, width=110), end="")

@@ -8,6 +8,7 @@ import pytest
 from jobs import cli
 from pipeline.model.installation import DOCS, ROOT
 from pipeline.model.manual import find_page
+from pipeline.report.manual_page import render_manual_page
 
 FOLDERS = ("jobs", "pipeline", "kafka_transaction_audit")
 RELEASED_ADDRESSES = """
@@ -55,7 +56,19 @@ def test_the_addresses_that_releases_have_printed_lead_to_a_page():
 @pytest.mark.parametrize("address", ["docs/guides/abort.md", "../guides/abort.md#x", "abort.md"])
 def test_explain_prints_a_page(address, capsys):
     assert cli.run(["explain", address]) == 0
-    assert capsys.readouterr().out.startswith((DOCS / "guides/abort.md").read_text())
+    title = (DOCS / "guides/abort.md").read_text().splitlines()[0].removeprefix("# ")
+    assert capsys.readouterr().out.startswith(f"{title}\n===")
+
+
+@pytest.mark.slow
+def test_each_page_fits_the_terminal_and_keeps_its_commands_whole():
+    for file in DOCS.rglob("*.md"):
+        markdown = file.read_text(encoding="utf-8")
+        lines = render_manual_page(markdown, 80).splitlines()
+        blocks = re.findall(r"^ *```\w*\n(.*?)^ *```", markdown, re.MULTILINE | re.DOTALL)
+        code = {line.strip() for block in blocks for line in block.splitlines()}
+        assert code - {""} <= set(map(str.strip, lines)), file
+        assert {line.strip() for line in lines if len(line) > 80} <= code, file
 
 
 def test_explain_prints_an_example_that_a_guide_links_to(capsys):

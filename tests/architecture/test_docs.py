@@ -15,9 +15,9 @@ import pytest
 from jobs import explain
 from pipeline.answers.errors.client_errors import ERRORS
 from pipeline.gold.findings import run_detector
+from pipeline.gold.registry.detectors import MODULES
+from pipeline.gold.registry.pages import CLASSES
 from pipeline.model.finding import format_certainty
-from pipeline.registry.detectors import MODULES
-from pipeline.registry.pages import CLASSES
 from pipeline.replay.known_defects import read_defects
 from schemas import DOCUMENTED, gold
 from tests.support.table_pages import read_documented_columns

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.registry.detectors import BY_CODE, MODULES
-from pipeline.registry.pages import PAGES
+from pipeline.gold.registry.detectors import BY_CODE, MODULES
+from pipeline.gold.registry.pages import PAGES
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("jobs", "pipeline", "schemas")
@@ -86,7 +86,9 @@ def test_nothing_inside_the_pipeline_is_random_or_now() -> None:
     exempt.add("pipeline/collect.py")  # It notes when it began to copy.
     exempt.add("pipeline/settings/sql_text.py")  # It names these functions to refuse them.
     exempt.add("pipeline/settings/secret.py")  # It generates a key if the user gives none.
-    exempt.add("pipeline/cluster/fetch/plan.py")  # A repeated task knows its own notes by an id.
+    exempt.add(
+        "pipeline/bronze/cluster/fetch/plan.py"
+    )  # A repeated task knows its own notes by an id.
     exempt.add("pipeline/model/attempts.py")  # Tasks must not all log in again at once.
     for file in _modules("pipeline", "schemas"):
         if file.relative_to(ROOT).as_posix() not in exempt:
@@ -136,8 +138,8 @@ def _find_users(pattern: str, *packages: str) -> set[str]:
 def test_only_coverage_reads_the_log_start_that_a_checkpoint_lists() -> None:
     """That file has no entry after retention. All other code asks `CopiedLog` or `CopyTables`."""
     users = _find_users(r"listed_start_offset|\.log_starts\b", *PACKAGES)
-    only_storing = {"pipeline/ingest/plan_rows.py", "pipeline/ingest/redaction.py"}
-    assert {Path(user).parts[1] for user in users - only_storing} == {"coverage"}
+    only_storing = {"pipeline/bronze/ingest/plan_rows.py", "pipeline/bronze/ingest/redaction.py"}
+    assert {Path(user).parts[2] for user in users - only_storing} == {"coverage"}
 
     readers = _find_users(r"""(\[|get\()["']log_start_offset["']""", *PACKAGES)
     of_other_tables = {"spark_jobs.py", "accepted_gaps.py"}
@@ -147,8 +149,9 @@ def test_only_coverage_reads_the_log_start_that_a_checkpoint_lists() -> None:
 
 def test_no_rule_sets_the_certainty_of_a_finding() -> None:
     """It lists its assumptions instead, so that the reader learns why the finding is not proven."""
-    folders = ("detect", "applications", "registry", "answers", "gold", "transforms")
-    assert _find_users(r'\bcertainty=(?!"")', *(f"pipeline/{name}" for name in folders)) == set()
+    folders = ("detect", "applications", "answers", "gold", "transforms")
+    users = _find_users(r'\bcertainty=(?!"")', *(f"pipeline/{name}" for name in folders))
+    assert users == {"pipeline/gold/certainty/decision.py"}
 
 
 @pytest.mark.parametrize("code", ["duplicate_batch", "hanging_transaction", "zombie_write"])
@@ -161,7 +164,7 @@ def test_a_detector_of_the_core_loads_no_other(code: str) -> None:
 
 
 def test_certainty_is_decided_without_naming_a_detector() -> None:
-    imported = {name for file in _modules("pipeline/certainty") for name in _imports(file)}
+    imported = {name for file in _modules("pipeline/gold/certainty") for name in _imports(file)}
     assert (
         imported & {"pipeline.detect", *(module.__name__ for module in MODULES.values())} == set()
     )

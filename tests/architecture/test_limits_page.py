@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.model.limits import Limit
 from tools import generate, limits
 

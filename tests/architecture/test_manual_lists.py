@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pipeline.coverage.nights.night import FullRead
+from pipeline.bronze.coverage.nights.night import FullRead
 from pipeline.model.installation import ROOT
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.settings.applications import DeclaredApplication

@@ -38,7 +38,7 @@ def find_unmoved_names(source):
     "source",
     [
         "import pipeline.audit",
-        "import_module(f'pipeline.stages.{name}')",
+        "import_module(f'pipeline.run.stages.{name}')",
         "files('schemas')",
         "print(f'run {python} -m jobs doctor')",
         "code = 'from jobs.cli import run'",

@@ -3,8 +3,8 @@
 import re
 from pathlib import Path
 
-from pipeline.registry.detectors import MODULES
-from pipeline.registry.pages import PAGES
+from pipeline.gold.registry.detectors import MODULES
+from pipeline.gold.registry.pages import PAGES
 
 ROOT = Path(__file__).resolve().parents[2]
 TEST_FILE = re.compile(r"\btests/[\w/]+\.py\b")

@@ -5,12 +5,12 @@ from importlib import import_module
 import pytest
 
 from jobs.cli import cli
-from pipeline.registry.detectors import DETECTORS
+from pipeline.gold.registry.detectors import DETECTORS
 from tests.support.plant import QUICK_PLANTS
 
 COMMANDS = {
     **dict.fromkeys(("audit", "ingest", "replay", "detect"), "run.steps.test_steps"),
-    **dict.fromkeys(("gate", "report", "show"), "tables.test_lost_tables"),
+    **dict.fromkeys(("gate", "report", "show"), "storage.tables.test_lost_tables"),
     **dict.fromkeys(("doctor", "explain"), "e2e.test_command_line"),
     "accept": "gate.test_accept",
     "blocked": "broker.test_blocked",
@@ -21,6 +21,7 @@ COMMANDS = {
     "publish": "publishing.test_rows",
     "set-up": "jobs.test_set_up",
     "sql": "storage.test_chosen_run",
+    "trace": "repair.test_trace",
 }
 """A module that tests each command."""
 DETECTOR_CODES = {

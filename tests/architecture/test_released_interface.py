@@ -1,6 +1,6 @@
 """The functions, arguments, flags, settings, columns and classes of findings that a release had still exist.
 
-Each file in `interfaces` is what `interface.py` printed for that release. Never write it with newer code.
+`released_interface.yaml` is what `interface.py` printed for the newest release. Never write it with newer code.
 """
 
 from pathlib import Path
@@ -10,7 +10,7 @@ import yaml
 
 from tests.architecture.interface import describe_interface, list_arguments
 
-FILES = sorted(Path(__file__).with_name("interfaces").iterdir())
+RELEASED = Path(__file__).with_name("released_interface.yaml")
 
 
 def list_removed(released, present):
@@ -20,9 +20,8 @@ def list_removed(released, present):
     return removed
 
 
-@pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
-def test_no_released_name_is_gone(file):
-    assert list_removed(yaml.safe_load(file.read_text()), describe_interface()) == []
+def test_no_released_name_is_gone():
+    assert list_removed(yaml.safe_load(RELEASED.read_text()), describe_interface()) == []
 
 
 @pytest.mark.parametrize(

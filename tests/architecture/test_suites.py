@@ -51,7 +51,7 @@ def test_a_module_is_collected_by_the_parts_of_its_tests():
 
 @pytest.mark.slow
 def test_ci_and_the_parts_select_each_test_once():
-    modules = ("tests/fuzz/test_every_bit.py", "tests/inputs/test_read_errors.py")
+    modules = ("tests/fuzz/test_every_bit.py", "tests/bronze/inputs/test_read_errors.py")
     selected = collect(*modules, "-m", "not full")
     for part in map(find_part, modules):
         selected += collect(*modules, f"--part={part}")

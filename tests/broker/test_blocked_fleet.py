@@ -9,9 +9,9 @@ import pytest
 from kafka import KafkaAdminClient
 from kafka.errors import ElectionNotNeededError
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
-from pipeline.cluster.visit.cluster import visit_cluster
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
+from pipeline.bronze.cluster.visit.cluster import visit_cluster
 from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.wire.log_dir import partition_for

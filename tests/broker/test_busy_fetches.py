@@ -13,10 +13,10 @@ from contextlib import closing
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from pipeline.cluster import messages
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
-from pipeline.cluster.fetch.cluster import fetch_cluster
+from pipeline.bronze.cluster import messages
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
+from pipeline.bronze.cluster.fetch.cluster import fetch_cluster
 from pipeline.detect.served_offsets.comparison import count_uncompared_offsets
 from pipeline.detect.served_offsets.coordinators import count_unasked_logs, find_coordinators
 from pipeline.settings.config import Config

@@ -4,8 +4,8 @@ from itertools import product
 
 import pytest
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
 from pipeline.wire.log_dir import partition_for
 from schemas.codes import TXN_TOPIC
 from tests.broker.conftest import run_lab

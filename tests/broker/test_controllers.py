@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.wire.internal_topics import metadata_records as records
 from pipeline.wire.internal_topics.cluster_metadata import read_segment, read_snapshot
 from schemas import bronze, cluster

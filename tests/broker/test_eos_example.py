@@ -39,7 +39,7 @@ def _run(environment: dict[str, str]) -> subprocess.CompletedProcess[str]:
 
 
 def _write_earlier_output(work: Path) -> Path:
-    """Writes the summary of an earlier run, which the next run must not show."""
+    """Writes the summary of an earlier run, which the next run must neither show nor remove."""
     run = work / "audit" / "runs" / "earlier"
     run.mkdir(parents=True)
     (run / "summary.md").write_text("the run before")
@@ -66,8 +66,8 @@ def test_the_correct_application_passes(reader: dict[str, str], tmp_path: Path) 
     done = _run({**reader, "WORK": str(tmp_path)})
     assert done.returncode == 0, done.stdout + done.stderr
     assert "1 passed" in done.stdout
-    assert not earlier.exists()
-    (report,) = tmp_path.glob("audit/test_each_order*/runs/*/junit.xml")
+    assert earlier.exists()
+    (report,) = tmp_path.glob("run-*/audit/test_each_order*/runs/*/junit.xml")
     suites = list(junitparser.JUnitXml.fromfile(str(report)))
     assert [(suite.failures, suite.errors) for suite in suites] == [(0, 0)] * len(suites)
     assert has_facts(report.with_name("summary.md").read_text(), "invoices", 48)

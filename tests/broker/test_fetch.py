@@ -17,16 +17,16 @@ from kafka.protocol.admin import AlterClientQuotasRequest
 import kafka_transaction_audit as kta
 from jobs import cli
 from kafka_transaction_audit.testing import KafkaAudit, UncheckedAuditWarning
-from pipeline.cluster.fetch import cluster as fetch
-from pipeline.coverage.fetches import fetched_copies
-from pipeline.coverage.fetches.fetched_copies import THROTTLED
-from pipeline.coverage.report import summarise_coverage
+from pipeline.bronze.cluster.fetch import cluster as fetch
+from pipeline.bronze.coverage.fetches import fetched_copies
+from pipeline.bronze.coverage.fetches.fetched_copies import THROTTLED
+from pipeline.bronze.coverage.report import summarise_coverage
 from pipeline.detect.damaged_log import ONLY_ON_DISKS
+from pipeline.gold.registry.extents import describe_detectors, find_unmet_needs
 from pipeline.model.detector_state import Extent
-from pipeline.registry.extents import describe_detectors, find_unmet_needs
 from pipeline.run.verdict import selection
 from pipeline.settings.sections import Selection
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.broker.conftest import FAULTS, VERSION_PARAMS, VERSIONS
 from tests.e2e.processes import ROOT, run_module

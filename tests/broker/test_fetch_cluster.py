@@ -9,12 +9,12 @@ from kafka import KafkaAdminClient
 from kafka.errors import ElectionNotNeededError
 
 import jobs.fetch
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
-from pipeline.cluster.fetch.batches import NO_LEADER, explain_error
-from pipeline.cluster.fetch.cluster import fetch_cluster
-from pipeline.coverage.fetches import fetched_copies
-from pipeline.registry.extents import find_unmet_needs
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
+from pipeline.bronze.cluster.fetch.batches import NO_LEADER, explain_error
+from pipeline.bronze.cluster.fetch.cluster import fetch_cluster
+from pipeline.bronze.coverage.fetches import fetched_copies
+from pipeline.gold.registry.extents import find_unmet_needs
 from pipeline.settings.config import Config
 from tests.broker import test_tiered
 from tests.broker.conftest import VERSIONS, run_lab

@@ -17,7 +17,7 @@ from pyspark.sql import SparkSession
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.logs.partitions import answer_partition
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.broker.conftest import VERSION_PARAMS
 from tests.lab.fleet import LAST, Fleet, run_fleet
 from tests.lab.lab import Finding, wait_until

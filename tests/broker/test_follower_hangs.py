@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
 from pipeline.detect import hanging_transaction
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab.blocked import ask_blocked, select_hangs

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
 from pipeline.model.advice import ACL_WARNING
 from pipeline.model.finding import Finding
 from pipeline.replay.markers.visit_judgement import HIDDEN_OWNER

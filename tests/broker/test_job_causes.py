@@ -1,8 +1,6 @@
 """Follows the advice about a Spark job that went back, or whose output was aborted, with real jobs."""
 
 import json
-import subprocess
-import sys
 import time
 from collections import Counter
 
@@ -12,12 +10,10 @@ import kafka_transaction_audit as kta
 from pipeline.answers import questions
 from pipeline.answers.copy_tables import open_copies
 from pipeline.applications.declared.aborted_losses import COMMIT_BEFORE_BATCH_ENDS, RAISE_TIMEOUT
-from pipeline.model.installation import ROOT
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.broker.conftest import VERSIONS
-from tests.e2e.processes import build_environment
-from tests.lab.artifacts import fetch_spark_source
 from tests.lab.clients import consume_records, start_producer
+from tests.lab.pipelines.shells import RELEASES, start_shell
 
 pytestmark = [
     pytest.mark.broker,
@@ -25,6 +21,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.full,
     pytest.mark.parametrize("lab", VERSIONS[:1], indirect=True),
+    pytest.mark.parametrize("release", RELEASES, ids="spark-{}".format),
 ]
 
 JOB = """
@@ -53,7 +50,7 @@ TRANSACT = """
     rows = batch.collect()
     producer.begin_transaction()
     for row in rows:
-        producer.produce("bill-out", key=bytes(row.key), value=b"billed")
+        producer.produce({output!r}, key=bytes(row.key), value=b"billed")
     producer.flush(30)
     time.sleep({pause_s})
     try:
@@ -64,17 +61,9 @@ TRANSACT = """
 
 
 @pytest.fixture
-def run_job(lab, tmp_path):
+def run_job(lab, tmp_path, release):
     """Runs one batch of a job, and returns whether it has finished."""
-    command = [sys.executable, "-m", "tests.lab.pipelines.spark_shell", tmp_path / "spark.log"]
-    with subprocess.Popen(
-        [*command, "--jars", fetch_spark_source()],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        cwd=ROOT,
-        env=build_environment(),
-        text=True,
-    ) as shell:
+    with start_shell(release, tmp_path) as shell:
 
         def run(topic, write, options=(), condition=""):
             source = {
@@ -113,8 +102,10 @@ def audit(lab, spark, tmp_path, **declaration):
 
 
 @pytest.mark.parametrize("has_lost_offsets", [False, True], ids=["went back", "lost"])
-def test_the_filter_prevents_all_duplicates(lab, spark, tmp_path, run_job, has_lost_offsets):
-    topic, rows = f"rides{has_lost_offsets:d}", tmp_path / "rows"
+def test_the_filter_prevents_all_duplicates(
+    lab, spark, tmp_path, run_job, release, has_lost_offsets
+):
+    topic, rows = f"rides-{release}-{has_lost_offsets:d}", tmp_path / "rows"
     write = APPEND.format(file=str(rows))
     lab.ask.create(topic, 1)
     loader, slow = (start_producer(lab, f"{topic}-{name}") for name in ("loader", "slow"))
@@ -153,38 +144,41 @@ def test_the_filter_prevents_all_duplicates(lab, spark, tmp_path, run_job, has_l
     assert sorted(map(int, rows.read_text().split())) == offsets
 
 
-def test_a_job_that_raises_a_failed_commit_loses_nothing(lab, spark, tmp_path, run_job):
-    for topic in ("bill-in", "bill-out"):
+def test_a_job_that_raises_a_failed_commit_loses_nothing(lab, spark, tmp_path, run_job, release):
+    source, output, sink = (f"bill-{name}-{release}" for name in ("in", "out", "sink"))
+    for topic in (source, output):
         lab.ask.create(topic, 1)
     loader = start_producer(lab, "bill-loader")
 
     def bill(keys, *, pause_s=0, timeout_ms=2000, on_error="pass"):
         if keys:
-            commit_records(loader, "bill-in", keys)
+            commit_records(loader, source, keys)
         settings = {
             "bootstrap.servers": lab.cluster.bootstrap,
-            "transactional.id": "bill-sink-0",
+            "transactional.id": sink,
             "transaction.timeout.ms": timeout_ms,
             "log_level": 0,
         }
-        write = TRANSACT.format(settings=settings, pause_s=pause_s, on_error=on_error)
-        return run_job("bill-in", write, {"kafka.isolation.level": "read_committed"})
+        write = TRANSACT.format(
+            output=output, settings=settings, pause_s=pause_s, on_error=on_error
+        )
+        return run_job(source, write, {"kafka.isolation.level": "read_committed"})
 
     too_long_s = 5
     assert bill(range(3), timeout_ms=60_000)
     assert bill(range(3, 6), pause_s=too_long_s)
     assert bill(range(6, 9), timeout_ms=60_000)
-    declaration = {"outputs": "bill-out", "outputs_per_input": 1, "by": "key", "max_delay": "1s"}
+    declaration = {"outputs": output, "outputs_per_input": 1, "by": "key", "max_delay": "1s"}
     time.sleep(2)  # Until `max_delay` has passed, the records are only pending.
     findings = audit(lab, spark, tmp_path, **declaration).findings
     (lost,) = findings[findings.code == "delivery"].itertuples()
     assert lost.record_count == 3
-    assert "bill-sink-0" in lost.title
+    assert sink in lost.title
     assert "batch 1." in lost.explanation
     assert COMMIT_BEFORE_BATCH_ENDS in lost.advice
     assert RAISE_TIMEOUT in lost.advice
 
     assert not bill(range(9, 12), pause_s=too_long_s, on_error="raise")
     assert bill((), pause_s=too_long_s, timeout_ms=60_000, on_error="raise")
-    keys = Counter(int(record.key()) for record in consume_records(lab, "bill-out", 0))
+    keys = Counter(int(record.key()) for record in consume_records(lab, output, 0))
     assert keys == Counter([*range(3), *range(6, 12)])

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
 from pipeline.wire.log_dir import partition_for
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.broker.conftest import run_lab

@@ -20,16 +20,16 @@ from kafka.errors import ElectionNotNeededError
 from pyspark.sql import SparkSession
 
 from pipeline import audit
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
-from pipeline.cluster.fetch import audit_input as fetch_input
-from pipeline.coverage.nights.night import FullRead
-from pipeline.inputs.fetch_notes import LOG_STATE
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
+from pipeline.bronze.cluster.fetch import audit_input as fetch_input
+from pipeline.bronze.coverage.nights.night import FullRead
+from pipeline.bronze.inputs.fetch_notes import LOG_STATE
 from pipeline.replay.markers.outcome import RecordOutcome
 from pipeline.run.nights import night
 from pipeline.settings.config import Config
-from pipeline.tables.history import TopicPartition, read_progress
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.history import TopicPartition, read_progress
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from schemas.codes import TXN_TOPIC
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab

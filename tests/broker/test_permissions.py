@@ -7,9 +7,9 @@ from kafka.protocol.consumer import OffsetCommitRequest
 from kafka.protocol.metadata import FindCoordinatorRequest
 
 from kafka_transaction_audit.testing import KafkaAudit
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
-from pipeline.cluster.messages import Refusal
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
+from pipeline.bronze.cluster.messages import Refusal
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.broker.conftest import FAULTS
 from tests.lab.blocked import ask_blocked

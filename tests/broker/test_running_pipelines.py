@@ -12,9 +12,9 @@ from deltalake import DeltaTable
 from pyspark.sql import SparkSession
 
 from pipeline import audit
-from pipeline.cluster.fetch import audit_input as fetch_input
+from pipeline.bronze.cluster.fetch import audit_input as fetch_input
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import delivery, gold
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab.lab import AUDIT_SETTINGS

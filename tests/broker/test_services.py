@@ -12,7 +12,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from kafka_transaction_audit import audit
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from pipeline.wire.log_dir import partition_for
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC

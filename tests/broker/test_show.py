@@ -14,7 +14,7 @@ from confluent_kafka import (
 from jobs import cli
 from pipeline.answers.logs.contents import Content
 from pipeline.detect.hangs import left_behind
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from tests.broker.conftest import VERSION_PARAMS, run_lab
 from tests.broker.test_groups import (

@@ -1,4 +1,4 @@
-"""Follows the advice for Spark jobs with Spark's Kafka source, also while a transaction is open.
+"""Follows the advice for Spark jobs with the Kafka source of the oldest and the newest Spark that the audit supports.
 
 `Job.follow` carries out the steps that the product gives, in their order, and fails at a step that it does not know.
 Where the advice is a text of the catalogue or of a guide, the trial first checks that it names what the trial changes.
@@ -6,8 +6,7 @@ Where the advice is a text of the catalogue or of a guide, the trial first check
 
 import json
 import re
-import subprocess
-import sys
+from contextlib import contextmanager
 
 import pyarrow.parquet as pq
 import pytest
@@ -24,13 +23,12 @@ from pipeline.applications.spark_jobs import spark_advice as advice
 from pipeline.model.installation import ROOT
 from pipeline.model.summary import parse_summary
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.delivery import MissingCause
 from tests.broker.conftest import VERSIONS
-from tests.e2e.processes import build_environment
-from tests.lab.artifacts import fetch_spark_source
 from tests.lab.clients import start_producer
 from tests.lab.lab import AUDIT_SETTINGS, wait_until
+from tests.lab.pipelines.shells import RELEASES, start_shell
 from tests.report.answered import ask
 
 pytestmark = [
@@ -45,21 +43,20 @@ ISOLATION = "kafka.isolation.level"
 LOWER_END = "Spark: log ends before the checkpoint"
 NOT_AVAILABLE = "Spark: offsets are not available"
 TRIGGERS = pytest.mark.parametrize("trigger", [None, "availableNow"])
+REFUSING_SOURCE = "3.5.5"
+"""With Trigger.AvailableNow, this Kafka source refuses an unfinished batch that lacks a new partition."""
 
 
-@pytest.fixture(scope="module")
-def execute(tmp_path_factory):
-    """Runs code in the one Spark session that has Kafka's connector."""
-    log = tmp_path_factory.mktemp("spark") / "spark.log"
-    command = [sys.executable, "-m", "tests.lab.pipelines.spark_shell", log]
-    with subprocess.Popen(
-        [*command, "--jars", fetch_spark_source()],
-        cwd=ROOT,
-        env=build_environment(),
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        text=True,
-    ) as shell:
+@pytest.fixture(scope="module", params=RELEASES, ids="spark-{}".format)
+def execute(request, tmp_path_factory):
+    """Runs code in the one Spark session of a release."""
+    with start_spark(request.param, tmp_path_factory.mktemp("spark")) as execute_code:
+        yield execute_code
+
+
+@contextmanager
+def start_spark(release, folder):
+    with start_shell(release, folder) as shell:
 
         def execute_code(code):
             print(json.dumps(code), file=shell.stdin, flush=True)
@@ -94,11 +91,11 @@ class Job:
         self._open_producer = None
         lab.ask.create(self.topic, 1)
 
-    def begin(self, letters, name, topic):
+    def begin(self, letters, name, topic, partition=0):
         producer = start_producer(self.lab, name, **{"transaction.timeout.ms": 600_000})
         producer.begin_transaction()
         for letter in letters:
-            producer.produce(topic, letter)
+            producer.produce(topic, letter, partition=partition)
         assert producer.flush(30) == 0
         return producer
 
@@ -106,8 +103,9 @@ class Job:
         (producer.commit_transaction if commits else producer.abort_transaction)()
         self.lab.wait_for_state(name, "CompleteCommit" if commits else "CompleteAbort")
 
-    def send(self, letters, *, commits=True, topic=None):
-        self.end(self.begin(letters, self.topic, topic or self.topic), self.topic, commits=commits)
+    def send(self, letters, *, commits=True, topic=None, partition=0):
+        producer = self.begin(letters, self.topic, topic or self.topic, partition)
+        self.end(producer, self.topic, commits=commits)
 
     def leave_open(self, letters):
         self._open_producer = self.begin(letters, f"{self.topic}-slow", self.topic)
@@ -206,6 +204,14 @@ class Job:
         if self.read_batch(-1)[self.topic]["0"] < self.read_batch(-2)[self.topic]["0"]:
             self.remove_planned_batch()
 
+    def remove_partial_batch(self):
+        def list_partitions(index):
+            batch = self.read_batch(index)
+            return {(topic, number) for topic in batch for number in batch[topic]}
+
+        if list_partitions(-2) - list_partitions(-1):
+            self.remove_planned_batch()
+
     def remove_planned_batch(self):
         file = self.list_batches()[-1]
         if not (self.checkpoint / "commits" / file.name).exists():
@@ -220,6 +226,18 @@ class Job:
         self.leave_open("cd")
         self.send("e")
         assert bool(self.run(crashes_after)) == (crashes_after is not None)
+
+    def crash_before_new_partition(self):
+        """Delta has the unfinished batch with c and d. Then e comes to the old partition, and f to a new one."""
+        self.options[ISOLATION] = "read_committed"
+        self.app_id, self.trigger = "rides", "availableNow"
+        self.send("ab")
+        self.catch_up()
+        self.send("cd")
+        assert self.run(crashes_after=2)
+        self.lab.ask.grow(self.topic, 2)
+        self.send("e")
+        self.send("f", partition=1)
 
     def require_output(self, letters):
         """The job must also go on: it gets the committed z, and not the aborted y."""
@@ -422,10 +440,41 @@ def test_a_job_goes_on_after_its_subscription_has_lost_a_topic(job, is_intended)
     else:
         job.options["subscribe"] += f",{other}"
         job.fail("Spark: partitions have changed")
-        assert other not in job.read_batch(-1)
-        job.remove_planned_batch()
+        job.remove_partial_batch()
     job.end_open()
     job.require_output("abcd" if is_intended else "abcde")
+
+
+def test_a_current_release_finishes_its_batch_after_a_partition_was_added(job):
+    job.crash_before_new_partition()
+    job.catch_up()
+    job.require_output("abcdef")
+
+
+def test_a_refused_batch_that_has_written_its_output_is_kept(lab, tmp_path_factory):
+    with start_spark(REFUSING_SOURCE, tmp_path_factory.mktemp("spark")) as execute_code:
+        job = Job(lab, execute_code, tmp_path_factory.mktemp("rides"))
+        job.crash_before_new_partition()
+        error = job.fail("Spark: planned batch has other partitions")
+        assert [own.names for own in find_errors(read_paste(job.run()))] == [error.names]
+        require_names(error.steps, "Trigger.Once", "Trigger.AvailableNow")
+        job.remove_partial_batch()  # Even the step of the similar error must leave this batch alone.
+        job.trigger = "once"
+        job.catch_up()
+        assert job.read_output() == "abcd"
+        job.trigger = "availableNow"
+        job.require_output("abcdef")
+
+
+def test_a_new_checkpoint_repeats_a_batch_that_the_sink_has_in_part(job):
+    job.options[ISOLATION] = "read_committed"
+    for letter in "ab":
+        job.send(letter)
+        job.catch_up()
+    job.send("cd")
+    job.run(crashes_after=1)
+    job.start_new_checkpoint(job.read_batch(-2))
+    job.require_output("abccd")
 
 
 def test_a_job_replaces_a_damaged_checkpoint(job):

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pipeline.coverage.report import describe_skipped, summarise_remote_history
+from pipeline.bronze.coverage.report import describe_skipped, summarise_remote_history
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab import artifacts, workload
 from tests.lab.clients import consume_offsets, start_producer

@@ -3,7 +3,7 @@
 import shutil
 
 from pipeline import collect
-from pipeline.inputs.stripped import scan_file
+from pipeline.bronze.inputs.stripped import scan_file
 from pipeline.storage.files import open_input
 from pipeline.wire.batch import Damage
 from tests.support.recordings import recording

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from tests.gate.test_nightly import run_script, write_program
 from tests.support.recordings import recording
 

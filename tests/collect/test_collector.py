@@ -15,7 +15,7 @@ import pytest
 
 from jobs import cli
 from pipeline import collect
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from tests.collect.collecting import (
     LOG,
     collect_segment,
@@ -67,6 +67,13 @@ def test_from_standard_input_to_standard_output_in_order(tmp_path):
     assert set(steps) == {1, 2, 3}
     plan = build_plan([str(archive)])
     assert (len(plan.files), plan.unread) == (len(build_plan([str(logs)]).files), ())
+
+
+def test_no_method_is_newer_than_the_oldest_python():
+    """These came with Python 3.9 and 3.10. The grammar does not show them."""
+    nodes = ast.walk(ast.parse(SCRIPT))
+    used = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
+    assert not used & {"removeprefix", "removesuffix", "is_relative_to", "with_stem", "bit_count"}
 
 
 def test_a_hundredth_and_then_only_what_is_new(tmp_path, capsys):
@@ -225,8 +232,3 @@ def test_a_newer_or_garbled_copy_is_left_alone(old, new, message, tmp_path, caps
     run(logs, tmp_path / "copy", "--only-coordinators", code=2)
     assert message in capsys.readouterr().err
     assert new in manifest.read_text()
-
-
-def test_the_earlier_path_gives_the_same_file() -> None:
-    """Scripts of users send `jobs/collect.py` to their brokers."""
-    assert Path(cli.__file__).with_name("collect.py").read_bytes() == SCRIPT

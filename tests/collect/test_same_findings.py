@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.coverage.completeness import find_gaps
-from pipeline.inputs.stripped import DAMAGED_COPY
+from pipeline.bronze.coverage.completeness import find_gaps
+from pipeline.bronze.inputs.stripped import DAMAGED_COPY
+from pipeline.gold.registry.extents import describe_detectors, find_unmet_needs
 from pipeline.model.detector_state import Extent
-from pipeline.registry.extents import describe_detectors, find_unmet_needs
 from pipeline.settings.config import Config
 from tests.collect.collecting import LOG, copy_recording, run
 from tests.support import harness
@@ -24,7 +24,7 @@ from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 QUICK = ("06", "10a", "16a", "30", "52a", "torn_tail", "index_mismatch")
-NEED_PAYLOADS = ("crc", "resent", "resent_without_id", "repeated")
+NEED_PAYLOADS = ("crc", "new_epoch", "resent", "resent_without_id", "repeated")
 IN_FILES = (
     "torn_tail", "zero_tail", "zeroed_block", "unreadable", "segment_overlap", "gap_between_segments",
     "index_mismatch", "timeindex_mismatch", "snapshot_mismatch", "leader_epoch_mismatch", "snapshot_only",

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pipeline.inputs.state_dirs import read_state_dirs
+from pipeline.bronze.inputs.state_dirs import read_state_dirs
 from pipeline.model.finding import INFO, Finding
 from pipeline.settings import config
 from tests.defects.record import RECORDINGS, read_truth

@@ -38,6 +38,6 @@ def test_the_page_names_each_defect_that_an_upgrade_can_add():
     for defect in read_defects().values():
         entry = page.split(f"\n## {defect.id}\n")[1].split("\n## ")[0]
         line = entry.partition("**Upgrade**")[2].partition("\n")[0]
-        for upgrade in list_upgrades([defect]):
+        for upgrade in list_upgrades(defect):
             assert upgrade.release in line
             assert all(f"[{gained.id}]" in line for gained in upgrade.gained)

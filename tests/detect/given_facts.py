@@ -6,15 +6,15 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.coverage.copied_log import CopiedLog
-from pipeline.coverage.nights.night import NightLog
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.copied_log import CopiedLog
+from pipeline.bronze.coverage.nights.night import NightLog
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding
 from pipeline.replay.log_coverage import NO_COORDINATOR, Coverage, Tolerances
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
-from pipeline.tables.queries import TABLES
+from pipeline.storage.tables.queries import TABLES
 from tests.support.harness_tables import Tables
 
 

@@ -6,8 +6,8 @@ Unless a case says otherwise, producer 7 commits for group `billing` and partiti
 
 from types import SimpleNamespace
 
-from pipeline.inputs.fetch_notes import FetchedLog, FetchNotes
-from pipeline.inputs.served_offsets import CoordinatorAnswers, OffsetAnswers
+from pipeline.bronze.inputs.fetch_notes import FetchedLog, FetchNotes
+from pipeline.bronze.inputs.served_offsets import CoordinatorAnswers, OffsetAnswers
 from schemas.codes import OFFSETS_TOPIC
 from tests.detect.given_facts import make_log
 

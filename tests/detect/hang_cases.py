@@ -9,11 +9,11 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.inventory import LogDir, Plan
 from pipeline.detect.common.rows import UNUSUAL_TXNS, CommittedOffset, PartitionTxnRow
 from pipeline.detect.hangs.advice import Hang
 from pipeline.detect.hangs.open_transactions import Outlook
-from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.model.finding import Finding
 from pipeline.replay.log_coverage import (
     NEVER,

@@ -1,6 +1,6 @@
 """The commands that save hanging records, check their transaction and abort it (Kafka: `TransactionsCommand`)."""
 
-from pipeline.cluster.login.sasl import MSK_IAM
+from pipeline.bronze.cluster.login.sasl import MSK_IAM
 from pipeline.detect.hangs import advice_texts as texts
 from pipeline.detect.hangs.advice import DO_NOT_ABORT, FIND_COORDINATOR_EPOCH, STOP_PRODUCER, Stage
 from pipeline.model.advice import ANY_CLUSTER, REMOVE_GROUP_ID, Advice

@@ -122,10 +122,10 @@ def rows_beyond_tolerance(root):
 
 
 def test_clocks_beyond_tolerance_are_reported_as_not_judged(rows_beyond_tolerance):
-    """They must not look clean either: `marker_audit`/`other_clock` counts these markers."""
+    """The order finds all markers. They must not look clean, so `marker_audit`/`other_clock` counts them."""
     runs, expected_markers = rows_beyond_tolerance
     assert {run["alignment"] for run in runs} == {"other_clock"}
-    assert {marker["status"] for marker in expected_markers} == {"ambiguous"}
+    assert {marker["status"] for marker in expected_markers} == {"present"}
 
 
 @shared_fixture

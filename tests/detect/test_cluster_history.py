@@ -5,15 +5,15 @@ import shutil
 
 import pytest
 
-from pipeline.coverage.completeness import find_gaps
-from pipeline.coverage.open_questions import list_questions
-from pipeline.coverage.replicas.missing_brokers import find_missing_brokers
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.coverage.completeness import find_gaps
+from pipeline.bronze.coverage.open_questions import list_questions
+from pipeline.bronze.coverage.replicas.missing_brokers import find_missing_brokers
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.topic_health import TopicHealth
+from pipeline.run.stages.cluster import write_cluster_tables
 from pipeline.silver.run import ActiveRun
-from pipeline.stages.cluster import write_cluster_tables
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.planting.copied import CopiedLogs
 from tests.support import builders, harness
 from tests.support import metadata_records as records
@@ -128,6 +128,14 @@ def test_a_missing_broker_is_a_gap_only_if_no_other_has_its_partitions(logs):
     assert gap in list_questions(facts, [], [])
     assert gap.message in [found.what for found in find_gaps(str(logs.path))]
     assert find_missing_brokers(plan, "other-*").gaps == []
+
+
+@pytest.mark.parametrize(("name", "is_gap"), [("broker-1", False), ("broker-3", True)])
+def test_followers_that_are_out_of_sync_do_not_stand_in_for_a_broker(name, is_gap):
+    """Only broker 3 is in the ISR of x-topic."""
+    others = [str(path) for path in recording("26a").glob("logs/broker-*") if path.name != name]
+    gaps = find_missing_brokers(build_plan(others)).gaps
+    assert [("x-topic", 0) in gap.partitions for gap in gaps] == [True] * is_gap
 
 
 def test_a_partition_of_a_copied_broker_may_be_newer_than_its_copy(tmp_path):

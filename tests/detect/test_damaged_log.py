@@ -2,12 +2,12 @@
 
 import pytest
 
-from pipeline.coverage.files.gaps import find_segment_gaps
-from pipeline.coverage.files.segments import Segment, Unreadable
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.files.gaps import find_segment_gaps
+from pipeline.bronze.coverage.files.segments import Segment, Unreadable
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.inventory import LogDir, Plan
 from pipeline.detect import damaged_log, visibility
 from pipeline.detect.files.broker_files import LogPlace
-from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.replay.index_check import IndexProblem
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from tests.support import builders, harness, log_layout

@@ -2,10 +2,10 @@
 
 import pytest
 
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.detect.hanging_transaction import TRUSTS_TIME_OF_COPY
+from pipeline.gold.registry.extents import list_doubts
 from pipeline.model.finding import PROVEN
-from pipeline.registry.extents import list_doubts
 from pipeline.settings.config import Config
 from tests.detect.small import OTHER, find_alarms, late_write, start
 from tests.support import harness

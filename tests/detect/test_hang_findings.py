@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.cluster.login.sasl import MSK_IAM
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.cluster.login.sasl import MSK_IAM
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.detect import hanging_transaction as detector
 from pipeline.detect import replica_divergence, zombie_write
 from pipeline.detect.common.rows import UNUSUAL_COMMITS, UNUSUAL_TXNS
+from pipeline.gold.registry import extents
 from pipeline.model.assumptions import Assumption
 from pipeline.model.row_limit import RowCount
-from pipeline.registry import extents
 from pipeline.replay.markers.outcome import Basis
 from tests.detect.hang_cases import (
     ACTIVE,

@@ -189,8 +189,9 @@ def losses_after_repeat(root):
     logs.mark(25_020)
     logs.transaction(30_000, has_marker=False)
     logs.commit_regularly(35_000, 60_000).write_to(root)
-    return [row.certainty for row in harness.read(root).detect() if row.is_of(MISSING)]
+    return [list(row.assumes) for row in harness.read(root).detect() if row.is_of(MISSING)]
 
 
 def test_a_repeat_does_not_stand_in_for_a_lost_marker(losses_after_repeat):
-    assert losses_after_repeat == [PROVEN]
+    """By order alone, the repeat could be that marker. So the loss is reported, but not proven."""
+    assert losses_after_repeat == [[Assumption.MARKERS_ARE_OF_OTHERS]]

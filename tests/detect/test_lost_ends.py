@@ -4,11 +4,11 @@ import shutil
 
 import pytest
 
-from pipeline.coverage.doubts import DoubtKind
-from pipeline.coverage.files.clean_stops import verify_clean_stops
-from pipeline.coverage.files.lost_ends import find_lost_ends
-from pipeline.coverage.replicas.replica_facts import describe_replicas
-from pipeline.registry import extents
+from pipeline.bronze.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.files.clean_stops import verify_clean_stops
+from pipeline.bronze.coverage.files.lost_ends import find_lost_ends
+from pipeline.bronze.coverage.replicas.replica_facts import describe_replicas
+from pipeline.gold.registry import extents
 from pipeline.settings.config import Config
 from tests.detect.small import TOPIC, find_alarms, start
 from tests.planting.copied import split

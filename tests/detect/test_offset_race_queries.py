@@ -4,7 +4,7 @@ KAFKA-17507 needs a marker and the next commit of the same producer in the memor
 consumer gets the wrong offset only when it fetches it, which follows a new generation of its own group.
 """
 
-from pipeline.coverage.files.segments import Segment
+from pipeline.bronze.coverage.files.segments import Segment
 from pipeline.detect import offset_race
 from pipeline.detect.offset_race import _EXPOSED_MARKERS, _UNJUDGED, _WINDOWS
 from pipeline.replay.columns import UNSET

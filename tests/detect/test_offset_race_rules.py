@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.coverage.files.segments import Segment
+from pipeline.bronze.coverage.files.segments import Segment
 from pipeline.detect import offset_race
 from pipeline.detect.common.fixed_coordinators import list_fix_proofs
 from pipeline.detect.common.rows import (

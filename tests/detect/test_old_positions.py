@@ -61,7 +61,8 @@ CASES = {
     "an old commit with a new member id": (*followed_by((3960, "c"), (4000, "d")), NARROW),
     "the lowest commit again": (*followed_by((3920, "c"), (4000, "d")), WIDE),
     "the member went on from its own commit": (*followed_by((3970, "a"), (4000, "c")), NARROW),
-    "the member itself went back": (*followed_by((3970, "b"), (4000, "c")), WIDE),
+    "the member itself went back": (*followed_by((3970, "b"), (4000, "c")), [(3970, 3999)]),
+    "the member went back to the lowest commit": (*followed_by((3920, "b"), (4000, "c")), WIDE),
     "a new position of a new member": (*followed_by((3970, "c"), (4000, "d")), WIDE),
     "transactions": (
         *followed_by(

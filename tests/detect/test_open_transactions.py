@@ -6,7 +6,7 @@ from dataclasses import replace
 import pyarrow as pa
 import pytest
 
-from pipeline.coverage.files.segments import Segment
+from pipeline.bronze.coverage.files.segments import Segment
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.rows import PartitionTxnRow
 from pipeline.detect.hangs import open_transactions

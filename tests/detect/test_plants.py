@@ -9,7 +9,7 @@ import pytest
 from pipeline.detect import sequence_gap, served_offset
 from pipeline.detect.sequence_gap import CAUSES
 from pipeline.gold.findings import run_detector
-from pipeline.registry.detectors import DETECTORS
+from pipeline.gold.registry.detectors import DETECTORS
 from pipeline.settings.config import Config
 from tests.planting import in_gaps, in_offsets
 from tests.planting.copied import CopiedLogs
@@ -142,6 +142,8 @@ def test_each_class_has_a_plant(tmp_path):
     recorded |= {(entry.code, entry.name) for entry in served_offset.CLASSES}
     # It needs two runs, which `tests/replicas/test_truncations.py` has.
     recorded.add(("replica_divergence", "truncated_log"))
+    # It needs an input without payloads, which `tests/detect/test_new_epochs.py` has.
+    recorded.add(("duplicate_batch", "epoch_overlap"))
     assert has_plant == listed - recorded
 
 

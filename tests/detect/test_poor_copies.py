@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.coverage.completeness import find_gaps
-from pipeline.coverage.doubts import list_unmet_requirements
-from pipeline.coverage.files.missing_pieces import AHEAD, BEGINS_INSIDE, END
-from pipeline.registry.extents import describe_detectors
+from pipeline.bronze.coverage.completeness import find_gaps
+from pipeline.bronze.coverage.doubts import list_unmet_requirements
+from pipeline.bronze.coverage.files.missing_pieces import AHEAD, BEGINS_INSIDE, END
+from pipeline.gold.registry.extents import describe_detectors
 from tests.detect.small import HOUR_MS, STATE_TOPIC, TOPIC, find_alarms, start
 from tests.support import builders, harness, log_layout
 from tests.support.builders import NOW_MS

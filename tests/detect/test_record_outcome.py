@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.detect.hangs.advice import OUTCOME_UNKNOWN, STOP_BEFORE_ABORT, STOP_PRODUCER
-from pipeline.registry.extents import list_doubts
+from pipeline.gold.registry.extents import list_doubts
 from tests.detect.small import OTHER, STATE_TOPIC, TAGS, TOPIC, start
 from tests.support import builders, harness, log_layout
 from tests.support.archives import unpack_archive

@@ -1,12 +1,12 @@
 """Each condition and key of the SQL behind `served_offset`. All cases share each query."""
 
+from pipeline.bronze.inputs.served_offsets import NO_OFFSET
 from pipeline.detect.served_offsets.comparison import (
     _RACES,
     count_uncompared_offsets,
     find_differences,
 )
 from pipeline.detect.served_offsets.later_use import _SEQUELS
-from pipeline.inputs.served_offsets import NO_OFFSET
 from schemas.codes import OFFSETS_TOPIC
 from tests.detect.given_facts import for_cases, give_tables, make_facts, make_log
 from tests.detect.given_offsets import (

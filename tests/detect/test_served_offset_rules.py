@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from pipeline.bronze.inputs.served_offsets import NO_OFFSET
 from pipeline.detect import served_offset
 from pipeline.detect.served_offsets.comparison import (
     _DIFFERENCES,
@@ -16,7 +17,6 @@ from pipeline.detect.served_offsets.comparison import (
     _Totals,
 )
 from pipeline.detect.served_offsets.coordinators import count_unasked_logs, find_coordinators
-from pipeline.inputs.served_offsets import NO_OFFSET
 from pipeline.model.assumptions import Assumption
 from pipeline.silver.readable_records import READABLE, Readable, _Counted
 from schemas.codes import OFFSETS_TOPIC

@@ -6,6 +6,7 @@ after an abort.
 
 from dataclasses import replace
 
+from pipeline.bronze.inputs.served_offsets import NO_OFFSET
 from pipeline.detect import served_offset
 from pipeline.detect.served_offset import AHEAD, BEHIND, FORGOTTEN, POSSIBLY_USED
 from pipeline.detect.served_offsets.comparison import _DIFFERENCES, _TOTALS, _Totals
@@ -17,7 +18,6 @@ from pipeline.detect.served_offsets.later_use import (
     _Sequel,
     find_corrections,
 )
-from pipeline.inputs.served_offsets import NO_OFFSET
 from pipeline.model.finding import INFO, MAJOR
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import Effect

@@ -10,8 +10,8 @@ from functools import partial
 
 import pytest
 
+from pipeline.gold.registry.extents import describe_detectors, find_unmet_needs
 from pipeline.model.detector_state import Extent
-from pipeline.registry.extents import describe_detectors, find_unmet_needs
 from pipeline.settings.config import Config
 from pipeline.silver import broker_versions
 from tests.planting.copied import CopiedLogs, Row

@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
+from pipeline.bronze.inputs.inventory import LogDir
 from pipeline.detect import hanging_transaction
 from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS
 from pipeline.detect.hangs import open_transactions, visited
-from pipeline.inputs.inventory import LogDir
 from pipeline.model.row_limit import RowCount
 from pipeline.replay.markers.visit_judgement import HIDDEN_OWNER
 from pipeline.wire.sidecars.visit_file import Visit

@@ -17,8 +17,8 @@ from pipeline.applications.delivery.results import ranges
 from pipeline.mirror.stored_runs import open_stored_run
 from pipeline.spark import session
 from pipeline.storage import workers
-from pipeline.tables.cluster_failures import RowsChanged
-from pipeline.tables.kept_rows import keep_records, watch_records
+from pipeline.storage.tables.cluster_failures import RowsChanged
+from pipeline.storage.tables.kept_rows import keep_records, watch_records
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
 from tests.applications.simulated import Broker
 from tests.e2e.executors import kill_executor

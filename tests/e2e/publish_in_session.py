@@ -33,9 +33,12 @@ def main(output: str, page: str) -> None:
     grave = kta.open_run(output, "monday").findings.query("severity in ('critical', 'major')")
     assert publish_and_alert("monday") == sorted(grave.finding_id.str[:8]) != []
     assert publish_and_alert("tuesday") == []
-    runs, findings, latencies = (spark.sql(query).collect() for query in list_blocks("sql"))
+    runs, findings, hours, latencies = (spark.sql(query).collect() for query in list_blocks("sql"))
     assert [(row.run_id, row.verdict) for row in runs] == [("tuesday", "failed")]
     assert sum(row.findings for row in findings if row.severity != "minor") == len(grave)
+    # Both runs have audited the same logs.
+    commits = kta.open_run(output, "monday").table("gold.metric", name="transactions_committed")
+    assert sum(row.commits for row in hours) == commits.value.sum() > 0
     assert latencies
 
 

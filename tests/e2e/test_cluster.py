@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 import shutil
 import sys
 from collections.abc import Callable, Iterator
@@ -12,12 +13,16 @@ from subprocess import CompletedProcess
 import pytest
 from pyarrow import fs
 
+import kafka_transaction_audit as kta
 from pipeline.model.installation import CONF, SAMPLE
 from pipeline.report.expectation import find_mismatches
-from pipeline.spark.executors import INPUT_REFUSED, INPUT_UNREADABLE, STAGE
+from pipeline.spark.executors import STAGE
 from pipeline.storage import store
 from pipeline.storage.failures import FailureCause
-from pipeline.tables.job_names import DESCRIPTION
+from pipeline.storage.nodes import INPUT_REFUSED, INPUT_UNREADABLE
+from pipeline.storage.tables.job_names import DESCRIPTION
+from tests.applications.sends.simulated_producers import Sender
+from tests.applications.simulated import Broker
 from tests.e2e.processes import (
     QUICK_JVM,
     format_settings,
@@ -108,6 +113,17 @@ def test_a_redacted_run_has_no_web_ui(audit: Audit, folder: Path) -> None:
     (folder / "redact.yaml").write_text("redact: true")
     assert audit("../logs", "redacted", "--conf", "../redact.yaml").returncode == 4
     assert '"spark.ui.enabled":"false"' in read_last_events(folder)
+
+
+def test_only_the_driver_needs_the_file_of_a_producer(audit: Audit, folder: Path) -> None:
+    sender = Sender(Broker(random.Random(1)), "orders").send("a").lose_tail("x", "y").send("b", "c")
+    sender.wait().send("d").broker.write(folder / "sent-logs")
+    settings = {"applications": [sender.declare(folder / "driver")]}
+    (folder / "driver" / "sends.yaml").write_text(json.dumps(settings))
+    process = audit("../sent-logs", "../sent-output", "--conf", "sends.yaml")
+    assert process.returncode == 1, process.stderr
+    (row,) = kta.open_run(folder / "sent-output").deliveries.itertuples()
+    assert (row.arrived, row.lost) == (4, 2)
 
 
 def configure_executor_log(folder: Path, level: str) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ from deltalake import write_deltalake
 import schemas
 from jobs import cli
 from pipeline.storage import store
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.e2e import processes
 from tests.e2e.executors import count_started_tasks, find_busy_executor, kill_executor

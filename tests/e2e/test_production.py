@@ -6,6 +6,7 @@ The command is that of docs/guides/cluster.md. Spark sees neither the code nor t
 import json
 import re
 import shlex
+import sys
 import time
 from contextlib import contextmanager
 from pathlib import Path
@@ -190,6 +191,7 @@ def test_two_nights_on_a_cluster(
         for_spark = for_spark.replace("spark://host:7077", master).replace(
             "/opt/s3a", str(connector)
         )
+        for_spark = for_spark.replace("/opt/audit/bin/python", sys.executable)
         for_spark = for_spark.replace("$AWS_REGION", aws_variables["AWS_REGION"])
 
         def audit(run_id, settings):

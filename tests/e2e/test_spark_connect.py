@@ -24,7 +24,7 @@ from pyspark.sql import SparkSession
 from jobs import cli
 from pipeline import catalog
 from pipeline.spark.tasks import SparkTasks
-from pipeline.tables.job_names import JobThreads, name_jobs, name_subject
+from pipeline.storage.tables.job_names import JobThreads, name_jobs, name_subject
 
 spark = SparkSession.builder.remote("local[2]").config(map={
     "spark.connect.grpc.binding.address": "127.0.0.1",

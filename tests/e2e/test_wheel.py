@@ -112,8 +112,6 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
     with ZipFile(wheel) as archive:
         packed = {name for name in archive.namelist() if ".dist-info/" not in name}
     assert packed == expected | {
-        f"_{PACKAGE}_names.py",
-        f"{PACKAGE}.pth",
         f"{PACKAGE}/pipeline/bundled/hanging/expect.json",
         f"{PACKAGE}/pipeline/bundled/shop/expect.json",
         f"{PACKAGE}/pipeline/bundled/services/logs.tar.gz",
@@ -145,7 +143,8 @@ def test_a_message_names_a_page_by_the_command_that_prints_it(
     message = _run_python(command, tmp_path, f"import {module} as advice", "print(vars(advice))")
     (words,) = set(re.findall(rf"`{command.name} (explain docs/\S+)`", message))
     page = (ROOT / words.split()[1]).read_text(encoding="utf-8")
-    assert run_command(command, *words.split(), cwd=tmp_path).stdout.startswith(page)
+    title = page.splitlines()[0].removeprefix("# ")
+    assert run_command(command, *words.split(), cwd=tmp_path).stdout.startswith(title)
 
 
 def test_a_start_imports_only_what_it_needs(command: Path, tmp_path: Path) -> None:
@@ -159,15 +158,13 @@ def test_a_start_imports_only_what_it_needs(command: Path, tmp_path: Path) -> No
     )
 
 
-def test_released_imports_give_the_installed_modules(command: Path, tmp_path: Path) -> None:
+def test_an_installation_takes_no_short_name(command: Path, tmp_path: Path) -> None:
     _run_python(
         command,
         tmp_path,
-        "from pipeline import catalog",
-        "import sys, pipeline.api, pipeline.catalog, pipeline.errors, jobs.cli, schemas.gold",
-        f"for name in [name for name in sys.modules if name.split('.')[0] in {COMMON_NAMES}]:",
-        f"    assert sys.modules[name] is sys.modules['{PACKAGE}.' + name], name",
-        f"assert catalog is pipeline.catalog and catalog.__spec__.name == '{PACKAGE}.pipeline.catalog'",
+        f"import {PACKAGE}.pipeline.catalog",
+        "from importlib.util import find_spec",
+        f"assert not any(map(find_spec, {COMMON_NAMES}))",
     )
 
 
@@ -179,13 +176,13 @@ def _check_documented_imports(command: Path, folder: Path) -> None:
     _run_python(
         command,
         folder,
-        "import pipeline.catalog, jobs.cli, schemas.gold",
         *list_documented_imports(),
-        "assert catalog is pipeline.catalog",
     )
 
 
-def test_both_names_work_beside_folders_without_code(command: Path, tmp_path: Path) -> None:
+def test_the_documented_imports_work_beside_folders_without_code(
+    command: Path, tmp_path: Path
+) -> None:
     _check_documented_imports(command, tmp_path)
 
 
@@ -210,75 +207,9 @@ def test_an_editable_installation_works_alike(tmp_path: Path) -> None:
     )
 
 
-def test_the_package_adds_the_short_names(wheel: Path, command: Path, tmp_path: Path) -> None:
-    """`--py-files` and `pip install --target` only extend the path, so Python reads no `.pth` file."""
-    code = f"import {PACKAGE} as kta; from pipeline import errors; assert errors is kta.pipeline.errors"
-    for path in (wheel, next(command.parents[1].glob("lib/*/site-packages"))):
-        _run(tmp_path, sys.executable, "-S", "-c", code, PYTHONPATH=str(path))
-
-
-def test_the_code_in_a_users_archive_wins(command: Path, project: Path, tmp_path: Path) -> None:
-    archive = shutil.make_archive(str(tmp_path / "own"), "zip", project)
-    _run_python(command, tmp_path, "from jobs.nightly import OWNER", PYTHONPATH=archive)
-
-
-def test_threads_import_a_released_name_at_once(command: Path, tmp_path: Path) -> None:
-    printed = _run_python(
-        command,
-        tmp_path,
-        "import time, concurrent.futures",
-        "def load(number):",
-        "    time.sleep(number / 200)",
-        "    from schemas import TABLES",
-        "    return id(TABLES)",
-        "print(len(set(concurrent.futures.ThreadPoolExecutor(16).map(load, range(16)))))",
-    )
-    assert printed.split() == ["1"]
-
-
-@pytest.mark.parametrize("module", ["jobs", "jobs.main", "jobs.collect", PACKAGE])
+@pytest.mark.parametrize("module", [PACKAGE, f"{PACKAGE}.jobs.main", f"{PACKAGE}.pipeline.collect"])
 def test_modules_run_as_programs(command: Path, tmp_path: Path, module: str) -> None:
     assert "usage: " in _run(tmp_path, command.with_name("python"), "-m", module, "--help").lower()
-
-
-@pytest.mark.parametrize("file", ["jobs.py", "jobs/__init__.py", "jobs/nightly.py"])
-def test_a_name_of_the_user_wins_and_the_others_remain(
-    command: Path, tmp_path: Path, file: str
-) -> None:
-    _write_own_module(tmp_path / file)
-    module = file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
-    _run_python(
-        command,
-        tmp_path,
-        f"import pipeline.errors, schemas.gold, {PACKAGE}.jobs.levels, unittest",
-        f"from {module} import OWNER",
-        "unittest.TestCase().assertRaises(ModuleNotFoundError, __import__, 'jobs.levels')",
-    )
-
-
-def test_a_later_finder_wins(command: Path, project: Path, tmp_path: Path) -> None:
-    """The editable installation of a user's project adds such a finder."""
-    _run_python(
-        command,
-        tmp_path,
-        "import sys, types; from importlib.machinery import PathFinder",
-        f"find = lambda name, *_: PathFinder.find_spec(name, [{str(project)!r}])",
-        "sys.meta_path.append(types.SimpleNamespace(find_spec=find))",
-        "from pipeline import OWNER",
-    )
-
-
-def test_another_distribution_wins_but_leftover_bytecode_does_not(
-    command: Path, tmp_path: Path
-) -> None:
-    folder = next(command.parents[1].glob("lib/*/site-packages")) / "pipeline"
-    try:
-        _write_own_module(folder / "model/__pycache__/errors.cpython-311-pytest-9.2.0.pyc")
-        _run_python(command, tmp_path, "import pipeline.model.errors")
-        _write_own_module(folder / "model/own.py")
-        _run_python(command, tmp_path, "from pipeline.model.own import OWNER")
-    finally:
-        shutil.rmtree(folder)
 
 
 def test_the_program_file_unpacks_a_wheel(wheel: Path, project: Path) -> None:

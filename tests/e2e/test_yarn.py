@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import socket
 import subprocess
@@ -14,12 +15,14 @@ from xml.sax.saxutils import escape
 
 import pytest
 
-from jobs import set_up
+from jobs import lock, set_up
 from pipeline.model.installation import ROOT, SAMPLE
 from pipeline.report.expectation import find_mismatches
 from pipeline.spark import java
+from pipeline.spark.yarn import WAIT_TIME
 from tests.e2e.processes import QUICK_JVM, SPARK_HOME, build_environment, run_daemon
 from tests.lab import artifacts
+from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 
@@ -88,7 +91,9 @@ def hadoop_conf(tmp_path: Path) -> Iterator[Path]:
         yield tmp_path / "conf"
 
 
-def test_audits_in_cluster_mode(hadoop_conf: Path, wheel: Path, tmp_path: Path) -> None:
+def submit(
+    hadoop_conf: Path, wheel: Path, tmp_path: Path, *arguments: str
+) -> subprocess.CompletedProcess[str]:
     shutil.copy(ROOT / "jobs" / "main.py", tmp_path)
     (tmp_path / "own.yaml").write_text("run_id: night\n")
     command = [
@@ -102,6 +107,7 @@ def test_audits_in_cluster_mode(hadoop_conf: Path, wheel: Path, tmp_path: Path) 
         "--conf", f"spark.yarn.stagingDir={tmp_path.as_uri()}",
         "--conf", "spark.sql.shuffle.partitions=2",
         "main.py", "--input", str(SAMPLE / "logs"), "--output", str(tmp_path / "out"), "--conf", "own.yaml",
+        *arguments,
     ]  # fmt: skip
     environment = build_environment(
         HADOOP_CONF_DIR=str(hadoop_conf),
@@ -109,9 +115,25 @@ def test_audits_in_cluster_mode(hadoop_conf: Path, wheel: Path, tmp_path: Path) 
         SPARK_LOCAL_IP="127.0.0.1",
         JDK_JAVA_OPTIONS=QUICK_JVM,
     )
-    submitted = subprocess.run(
+    return subprocess.run(
         command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
     )
+
+
+def test_a_wait_for_the_lock_ends_before_yarn_gives_up(
+    hadoop_conf: Path, wheel: Path, tmp_path: Path
+) -> None:
+    with lock.hold(str(tmp_path / "out")):
+        submitted = submit(hadoop_conf, wheel, tmp_path, "--wait", "330")
+    logs = tmp_path.glob("containers/*/*/std*")
+    printed = "".join(file.read_text() for file in logs)
+    assert submitted.returncode == 1
+    assert has_parts(printed, f"warning: ... {WAIT_TIME}"), printed
+    assert has_parts(printed, f"error: ... process {os.getpid()}"), printed
+
+
+def test_audits_in_cluster_mode(hadoop_conf: Path, wheel: Path, tmp_path: Path) -> None:
+    submitted = submit(hadoop_conf, wheel, tmp_path)
     printed = "".join(file.read_text() for file in tmp_path.glob("containers/*/*/stdout"))
     assert "kafka-transaction-audit show " in printed, printed + submitted.stderr[-3000:]
     assert submitted.returncode == 1

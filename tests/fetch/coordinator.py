@@ -2,7 +2,7 @@
 
 import uuid
 
-from pipeline.cluster.messages import Refusal, TopicPartition
+from pipeline.bronze.cluster.messages import Refusal, TopicPartition
 from schemas.codes import OFFSETS_TOPIC
 from tests.fetch.served import Log, Served
 from tests.support import builders

@@ -6,13 +6,13 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from unittest import mock
 
-from pipeline.cluster.connection import load_connection
-from pipeline.cluster.fetch import batches as fetch_batches
-from pipeline.cluster.fetch import cluster as fetch
-from pipeline.cluster.fetch import offsets as fetch_offsets
-from pipeline.cluster.fetch import plan as fetch_plan
-from pipeline.cluster.fetch.batches import split_batches
-from pipeline.cluster.messages import (
+from pipeline.bronze.cluster.connection import load_connection
+from pipeline.bronze.cluster.fetch import batches as fetch_batches
+from pipeline.bronze.cluster.fetch import cluster as fetch
+from pipeline.bronze.cluster.fetch import offsets as fetch_offsets
+from pipeline.bronze.cluster.fetch import plan as fetch_plan
+from pipeline.bronze.cluster.fetch.batches import split_batches
+from pipeline.bronze.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
     LATEST,

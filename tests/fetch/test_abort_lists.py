@@ -5,11 +5,11 @@ import shutil
 
 import pytest
 
-from pipeline.cluster.fetch import log as fetch_log
-from pipeline.cluster.fetch.again import FaultyLog, mark_outdated
-from pipeline.ingest.read_file import read_task
-from pipeline.ingest.tasks import list_tasks
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.cluster.fetch import log as fetch_log
+from pipeline.bronze.cluster.fetch.again import FaultyLog, mark_outdated
+from pipeline.bronze.ingest.read_file import read_task
+from pipeline.bronze.ingest.tasks import list_tasks
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.settings.config import Config
 from pipeline.storage.files import read_bounded
 from pipeline.wire.errors import WireError

@@ -4,10 +4,10 @@ from unittest import mock
 
 import pytest
 
-from pipeline.cluster.fetch import log as fetch_log
-from pipeline.ingest.read_file import DAMAGED_FETCH
-from pipeline.inputs.plan import build_plan
-from pipeline.inputs.stripped import DAMAGED_COPY
+from pipeline.bronze.cluster.fetch import log as fetch_log
+from pipeline.bronze.ingest.read_file import DAMAGED_FETCH
+from pipeline.bronze.inputs.plan import build_plan
+from pipeline.bronze.inputs.stripped import DAMAGED_COPY
 from pipeline.model.errors import UsageError
 from tests.fetch.served import Log, Served
 from tests.support import builders, harness

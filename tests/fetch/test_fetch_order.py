@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.cluster.messages import Refusal
+from pipeline.bronze.cluster.messages import Refusal
 from schemas.codes import TXN_TOPIC
 from tests.detect.small import TOPIC, start
 from tests.fetch.served import Log, Served

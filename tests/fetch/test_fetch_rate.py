@@ -5,11 +5,11 @@ from unittest import mock
 
 import pytest
 
-from pipeline.cluster.fetch import audit_input
-from pipeline.cluster.fetch import cluster as fetch
-from pipeline.cluster.fetch.batches import BatchReader
-from pipeline.ingest.tasks import BIN_BYTES, list_tasks
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.cluster.fetch import audit_input
+from pipeline.bronze.cluster.fetch import cluster as fetch
+from pipeline.bronze.cluster.fetch.batches import BatchReader
+from pipeline.bronze.ingest.tasks import BIN_BYTES, list_tasks
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.mirror.tasks import run_balanced
 from pipeline.settings.config import Config
 from pipeline.silver.record_reader import read_chunks, share_rate

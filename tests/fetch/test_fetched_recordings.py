@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pipeline.cluster.fetch import plan as fetch_plan
-from pipeline.coverage.report import summarise_coverage
+from pipeline.bronze.cluster.fetch import plan as fetch_plan
+from pipeline.bronze.coverage.report import summarise_coverage
 from schemas.codes import INTERNAL_TOPICS
 from tests.fetch.served import serve_disks
 from tests.support import harness

@@ -8,11 +8,11 @@ from unittest import mock
 
 import pytest
 
-from pipeline.cluster.fetch import log as fetch_log
-from pipeline.cluster.fetch import moves as fetch_moves
-from pipeline.cluster.fetch import segments as fetch_segments
-from pipeline.inputs.fetch_notes import LOG_STATE
-from pipeline.inputs.stripped import scan_file
+from pipeline.bronze.cluster.fetch import log as fetch_log
+from pipeline.bronze.cluster.fetch import moves as fetch_moves
+from pipeline.bronze.cluster.fetch import segments as fetch_segments
+from pipeline.bronze.inputs.fetch_notes import LOG_STATE
+from pipeline.bronze.inputs.stripped import scan_file
 from pipeline.settings.config import Config
 from pipeline.storage import store, workers
 from tests.fetch.served import Log, Served

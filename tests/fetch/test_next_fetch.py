@@ -6,12 +6,12 @@ from uuid import uuid4
 
 import pytest
 
-from pipeline.cluster.fetch import log as fetch_log
-from pipeline.cluster.fetch.batches import NO_LEADER, LogChanged, explain_error
-from pipeline.coverage.completeness import find_gaps
-from pipeline.coverage.fetches import fetched_copies
-from pipeline.coverage.fetches.fetched_copies import describe_fetch
-from pipeline.coverage.report import summarise_coverage
+from pipeline.bronze.cluster.fetch import log as fetch_log
+from pipeline.bronze.cluster.fetch.batches import NO_LEADER, LogChanged, explain_error
+from pipeline.bronze.coverage.completeness import find_gaps
+from pipeline.bronze.coverage.fetches import fetched_copies
+from pipeline.bronze.coverage.fetches.fetched_copies import describe_fetch
+from pipeline.bronze.coverage.report import summarise_coverage
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.storage import store
 from schemas import bronze

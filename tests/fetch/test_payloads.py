@@ -2,8 +2,8 @@
 
 import pytest
 
-from pipeline.cluster.fetch import audit_input as fetch_input
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.cluster.fetch import audit_input as fetch_input
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.settings.config import Config
 from tests.fetch.served import Log, Served
 from tests.support import builders, harness

@@ -7,9 +7,9 @@ from uuid import UUID
 
 import pytest
 
-from pipeline.cluster.fetch import cluster as fetch
-from pipeline.cluster.fetch import log as fetch_log
-from pipeline.cluster.fetch import moves
+from pipeline.bronze.cluster.fetch import cluster as fetch
+from pipeline.bronze.cluster.fetch import log as fetch_log
+from pipeline.bronze.cluster.fetch import moves
 from pipeline.model.errors import StorageError
 from pipeline.storage import workers
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC

@@ -5,15 +5,15 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.cluster.fetch.again import mark_outdated
+from pipeline.bronze.cluster.fetch.again import mark_outdated
+from pipeline.bronze.inputs.fetch_notes import LOG_STATE
 from pipeline.detect import visibility
 from pipeline.detect.served_aborts.extent import count_unchecked
 from pipeline.gold.lifecycle import Memory
-from pipeline.inputs.fetch_notes import LOG_STATE
+from pipeline.gold.registry.detectors import BY_CODE
+from pipeline.gold.registry.extents import find_unmet_needs
 from pipeline.model.advice import Advice
 from pipeline.model.limits import Limit
-from pipeline.registry.detectors import BY_CODE
-from pipeline.registry.extents import find_unmet_needs
 from pipeline.report.applications.deliveries import warn_of_wrong_reads
 from pipeline.settings.config import Config
 from tests.fetch.transactions import ORDERS, serve, set_index, write_log

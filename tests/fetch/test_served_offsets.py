@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.cluster.messages import Refusal
+from pipeline.bronze.cluster.messages import Refusal
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.detect import served_offset
 from pipeline.detect.served_offsets.comparison import count_uncompared_offsets
 from pipeline.detect.served_offsets.coordinators import count_unasked_logs
-from pipeline.gold.held_advice import hold_back_advice
-from pipeline.inputs.plan import build_plan
+from pipeline.gold.held_advice import wait_for_wrong_offsets
 from pipeline.model.advice import Advice, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
@@ -437,10 +437,10 @@ def test_no_other_finding_tells_the_user_to_start_the_group():
     stuck = make_finding("consumer_history/stuck_partition")
     other = replace(stuck, group_id="stock")
     hang = make_finding("hanging_transaction/orphan_producer", group_id=None, producer_id=7)
-    held = hold_back_advice([wrong, stuck, other, hang])
+    held = wait_for_wrong_offsets([wrong, stuck, other, hang])
     assert ["Restart it." in str(row.advice) for row in held] == [True, False, True, True]
     assert [wrong.finding_id in str(row.advice) for row in held] == [False, True, False, True]
-    assert hold_back_advice([replace(wrong, status="resolved"), stuck])[1] == stuck
+    assert wait_for_wrong_offsets([replace(wrong, status="resolved"), stuck])[1] == stuck
 
 
 def test_a_used_offset_and_its_damage_are_one_problem():

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.cluster.fetch import audit_input as fetch_input
-from pipeline.cluster.fetch import batches as fetch_batches
-from pipeline.cluster.messages import Refusal
-from pipeline.coverage.completeness import find_gaps
-from pipeline.coverage.fetches.fetched_copies import list_failures
-from pipeline.inputs.plan import build_plan
-from pipeline.inputs.unverified_fetches import STOPPED_EARLY
+from pipeline.bronze.cluster.fetch import audit_input as fetch_input
+from pipeline.bronze.cluster.fetch import batches as fetch_batches
+from pipeline.bronze.cluster.messages import Refusal
+from pipeline.bronze.coverage.completeness import find_gaps
+from pipeline.bronze.coverage.fetches.fetched_copies import list_failures
+from pipeline.bronze.inputs.plan import build_plan
+from pipeline.bronze.inputs.unverified_fetches import STOPPED_EARLY
 from pipeline.model.errors import AuditError
 from schemas.codes import TXN_TOPIC
 from tests.fetch.served import Log, Served

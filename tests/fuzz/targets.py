@@ -10,14 +10,14 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from pipeline.ingest.record_rows import read_txn_rows
+from pipeline.bronze.ingest.record_rows import read_txn_rows
 from pipeline.wire import arrays, content, log_dir, record, record_arrays
 from pipeline.wire.dump_text import reader
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import group_offsets, keyed, txn_state
 from pipeline.wire.limits import DecodeLimits
 from pipeline.wire.sidecars import checkpoints, indexes, producer_snapshot, txn_index
-from tests.support import builders, group_records, log_layout
+from tests.support import builders, dump_sections, group_records, log_layout
 from tests.support.decoded_commits import compare_decoders
 from tests.support.segments import read_and_split, scan_bytes
 
@@ -160,7 +160,7 @@ def read_text(data: bytes) -> None:
     """Checks that the sections follow each other inside the text."""
     reader.is_dump(data)
     end = 0
-    for section in reader.parse(data):
+    for section in dump_sections.parse(data):
         assert end <= section.position <= section.end <= len(data) + 1
         end = section.end
 

@@ -6,12 +6,13 @@ from dataclasses import replace
 import pytest
 
 from jobs import cli
-from pipeline.coverage.doubts import Doubt, DoubtKind, store_doubts
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, store_doubts
+from pipeline.bronze.ingest.redaction import COUNTS, KEY_NAME
 from pipeline.gate.policy import suppress
 from pipeline.gold.findings import _finish
-from pipeline.ingest.redaction import COUNTS, KEY_NAME
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding
+from pipeline.publishing.receipts import write_receipt
 from pipeline.report.acceptance import draft_entries, list_whole_problems
 from pipeline.report.causes import find_consequences
 from pipeline.report.growth import UNKNOWN_RECORDS, find_new_ranges
@@ -19,7 +20,7 @@ from pipeline.report.urgency import is_still_harmful, list_open_transactions
 from pipeline.settings import suppressions
 from pipeline.settings.suppression_text import Terms
 from pipeline.storage import mirror_output
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas.gold import AFFECTED_RANGE, Effect
 from tests.storage import released
 from tests.support.stored_output import finding, summary
@@ -77,6 +78,19 @@ def test_all_leaves_the_hang_until_it_is_named(output, accept, file):
     assert "Warning" in output.text
     assert list_ids(file) == shorten(HANG, *LOSS)
     assert output.read("summary.json")["verdict"] == "passed"
+
+
+def test_it_says_how_to_update_the_published_tables(output, accept):
+    output.write(HANG, *LOSS)
+    run_id = output.summary["run_id"]
+    accept(LOSS_ID)
+    assert "out of date" not in output.stderr
+    write_receipt(str(output.root), run_id, "/our lake")
+    accept(LOSS_ID)
+    assert "out of date" not in output.stderr
+    accept(HANG["finding_id"])
+    assert "out of date" in output.stderr
+    assert f"publish '/our lake' --output {output.root} --run-id {run_id}" in output.stderr
 
 
 def test_only_an_expired_entry_is_written_again(output, accept, file):

@@ -31,6 +31,13 @@ def test_changed_findings_are_not_judged(output, new_values):
     assert output.run("gate") == 1
 
 
+def test_a_killed_repeat_of_the_run_is_named_as_the_cause(output):
+    output.write(counts=count_findings([make_finding()]))
+    unfinished.mark(str(output.root), RUN_ID)
+    assert output.run("gate") == 4
+    assert "has not finished" in output.stderr
+
+
 @pytest.mark.parametrize("change", [{"title": None}, {"severity": "fatal"}, {"certainty": None}])
 @pytest.mark.parametrize("job", ["gate", "report"])
 def test_a_row_that_cannot_be_shown_is_named_as_changed(output, job, change):
@@ -91,13 +98,20 @@ def test_broken_tables_are_no_finding_about_kafka(output, findings):
     assert "bronze.row_counts" in output.text
 
 
+def leave_trace(output):
+    """Each real run has this file."""
+    output.folder.mkdir(parents=True, exist_ok=True)
+    (output.folder / "findings.jsonl").touch()
+
+
 def test_an_audit_that_cannot_reach_the_cluster_keeps_the_old_run_from_passing(output, monkeypatch):
     def refuse(config):
         assert unfinished.is_marked(config.output)  # The build's timeout may kill it here.
         raise AuditError("no broker answers")
 
-    monkeypatch.setattr("pipeline.cluster.fetch.audit_input.check_cluster", refuse)
+    monkeypatch.setattr("pipeline.bronze.cluster.fetch.audit_input.check_cluster", refuse)
     output.write()
+    leave_trace(output)
     assert output.run("audit", "--bootstrap-server", "127.0.0.1:1") == 4
     assert output.run("gate") == 3
     assert output.read("summary.json")["has_unfinished_audit"]
@@ -126,5 +140,8 @@ def test_a_refused_audit_is_noted_in_an_output_with_results(output, arguments, c
     assert output.run(*arguments, conf=conf) == 2
     assert not unfinished.is_marked(str(output.root))
     (output.root / "gold/run").mkdir(parents=True)
+    assert output.run(*arguments, conf=conf) == 2
+    assert not unfinished.is_marked(str(output.root))  # That folder may be the user's.
+    leave_trace(output)
     assert output.run(*arguments, "--run-id", "build", conf=conf) == 2
     assert unfinished.list_runs(str(output.root)) == ["build"] * is_noted

@@ -14,8 +14,8 @@ from pipeline.gate.result import combine_outcomes
 from pipeline.model.verdict import Verdict
 from pipeline.settings.sections import Gate
 from pipeline.storage import commits, parquet, workers
-from pipeline.tables.queries import RunQueries
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.queries import RunQueries
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import TRANSACTION_OUTPUT
 from schemas.bronze import TXN_STATE
@@ -165,7 +165,7 @@ def test_a_key_that_two_tasks_see_is_a_duplicate(spark, tmp_path, monkeypatch):
         return [file for part in parts for file in write([part], *arguments)]
 
     monkeypatch.setattr(parquet, "write", write_three_rows)
-    monkeypatch.setattr("pipeline.tables.scan.SHARE_ROWS", 1)
+    monkeypatch.setattr("pipeline.storage.tables.scan.SHARE_ROWS", 1)
     output = stored_output.write(tmp_path, tables, stored_output.summary())
     with closing(RunQueries(spark, RunTables(output, RUN_ID))) as queries:
         counts = count_duplicate_keys(queries.select, RunTables(output, RUN_ID))
@@ -218,7 +218,7 @@ def test_counts_are_the_same_with_one_task_for_each_row(tmp_path, monkeypatch):
         return [file for row in rows for file in write([row], *arguments)]
 
     monkeypatch.setattr(parquet, "write", write_single_rows)
-    monkeypatch.setattr("pipeline.tables.scan.SHARE_ROWS", 1)
+    monkeypatch.setattr("pipeline.storage.tables.scan.SHARE_ROWS", 1)
     divided = stored_output.write(tmp_path / "divided", tables, stored_output.summary())
     run_tasks = mock.Mock(wraps=map)
     with workers.use_engine(mock.Mock(map=run_tasks)):

@@ -80,8 +80,14 @@ def printed(tmp_path_factory):
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
         "PYTEST_ADDOPTS": "",
     }
-    # This is the name of the plugin in earlier releases, which leads to today's.
-    command = [sys.executable, "-m", "pytest", "-p", "pipeline.api.pytest_plugin", "--tb=short"]
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-p",
+        "kafka_transaction_audit.pytest_plugin",
+        "--tb=short",
+    ]
     done = subprocess.run(
         command, cwd=root, env=os.environ | variables, capture_output=True, text=True, check=False
     )

@@ -12,7 +12,7 @@ import pytest
 from jobs import cli
 from pipeline.report.run_text import describe_verdict
 from pipeline.report.words import mention_rest
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from tests.report.rendered import list_numbers
 from tests.support.stored_output import finding
 from tests.support.texts import has_facts
@@ -153,6 +153,20 @@ def test_a_lost_proof_is_a_doubt_until_the_finding_is_suppressed(output, suppres
     assert output.run("gate", suppressions) == 0
     assert output.read_findings("status") == ["not_seen"]
     assert output.read("summary.json")["could_not_judge"] == []
+
+
+@pytest.mark.parametrize(
+    ("name", "exit_code"),
+    [("declared_application/missing_between_commits", 3), ("consumer_history/lost_offset", 0)],
+)
+def test_an_unchecked_finding_prevents_a_pass_if_it_did_so_while_it_was_open(
+    output, name, exit_code
+):
+    code, label = name.split("/")
+    unseen = finding(status="not_seen", code=code, severity="major", certainty="consistent_with")
+    unseen |= {"class": label, "group_id": "billing"}
+    output.write(unseen, lost_proofs={unseen["finding_id"]: "no declaration"})
+    assert output.run("gate") == exit_code
 
 
 def test_a_rule_that_lets_a_finding_pass_is_named(output):

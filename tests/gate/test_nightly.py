@@ -117,6 +117,67 @@ def test_a_night_that_passes_is_silent_and_keeps_no_copy(tmp_path, chat):
     assert not list((tmp_path / "copies").iterdir())
 
 
+def run_by_address(folder, url, audit, *options, extra=""):
+    write_program(folder / "audit", audit)
+    (folder / "nightly.conf").write_text(
+        (SCRIPTS / "nightly.conf").read_text()
+        + f"BOOTSTRAP_SERVER=broker.invalid:9093\nCOMMAND_CONFIG='my login'\nWEBHOOK_URL={url}\n"
+        + f"AUDIT_COMMAND='{folder}/audit'\nCOPIES='{folder}/copies'\nPUBLISH=\n{extra}"
+    )
+    return run_script(folder, "nightly.sh", folder / "nightly.conf", *options)
+
+
+def test_an_audit_by_address_copies_nothing(tmp_path, chat):
+    audit = f"printf '%s\\n' \"$@\" >'{tmp_path}/arguments'"
+    process = run_by_address(tmp_path, chat[0], audit, "--read-all")
+    assert (process.returncode, process.stdout, process.stderr, chat[1]) == (0, "", "", [])
+    arguments = (tmp_path / "arguments").read_text().splitlines()
+    assert arguments[:4] == [
+        "--bootstrap-server",
+        "broker.invalid:9093",
+        "--command-config",
+        "my login",
+    ]
+    assert arguments[-1] == "--read-all"
+    assert "--input" not in arguments
+    assert not (tmp_path / "copies").exists()
+
+
+@pytest.mark.parametrize("extra", ["LOG_DIRS=(/data)", "BOOTSTRAP_SERVER="])
+def test_the_settings_name_exactly_one_input(tmp_path, chat, extra):
+    process = run_by_address(tmp_path, chat[0], "exit 0", extra=extra)
+    assert process.returncode == 2
+    assert "BOOTSTRAP_SERVER" in process.stderr
+
+
+def test_the_message_says_what_is_new_and_keeps_names_plain(tmp_path, chat):
+    name = "@channel <!here> [x](https://x.invalid)\n`"
+    problem = {
+        "finding_id": "a" * 64,
+        "change": "new",
+        "severity": "major",
+        "certainty": "suspicion",
+        "title": f"Group {name} is missing records",
+        "where": name,
+        "records": "1,020 lost",
+    }
+    summary = stored_output.summary(verdict="failed") | {
+        "problems": [problem, {**problem, "change": "unchanged", "where": "orders-0 offset 7"}],
+        "problem_count": 14,
+        "could_not_judge": ["orders-1 is damaged"],
+    }
+    (tmp_path / "summary").write_text(json.dumps(summary))
+    assert run_by_address(tmp_path, chat[0], f"cat '{tmp_path}/summary'; exit 1").returncode == 1
+    _, new, place, old, old_place, rest, doubt, _ = chat[1][0].splitlines()
+    assert new.startswith("New (major, unproven): Group %40channel ")
+    assert "1,020 lost" in place
+    assert old.startswith("Still open")
+    assert "orders-0 offset 7" in old_place
+    assert find_numbers(rest) == ["12"]
+    assert doubt.endswith("orders-1 is damaged")
+    assert not any(mark in new + place for mark in ("@", "<", "&", "[", "://", "`"))
+
+
 def test_a_failure_to_publish_does_not_hide_the_verdict(tmp_path, chat):
     (tmp_path / "summary").write_text(json.dumps(stored_output.summary(verdict="failed")))
     audit = f"""for last; do :; done; test "$last" = '{tmp_path}/our lake' && cat '{tmp_path}/summary'; exit 4"""
@@ -168,6 +229,8 @@ def test_a_whole_night(tmp_path, chat):
     assert process.returncode == 1, process.stderr
     (message,) = chat[1]
     assert message.splitlines()[0].endswith(" FAILED")
-    assert "hanging_transaction/" in message
+    assert message.splitlines()[1].startswith("New (critical): ")
+    assert "Where: " in message
+    assert "version" not in message
     assert Path(message.splitlines()[-1]).is_file()
     assert list((tmp_path / "copies").glob("*/broker-1"))

@@ -7,11 +7,11 @@ from xml.etree import ElementTree
 
 import pytest
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, store_doubts
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, store_doubts
 from pipeline.model.errors import AuditError
 from pipeline.report.run_text import describe_selection
 from pipeline.storage import unfinished
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import bronze, silver
 from tests.support.log_layout import LogDir
 from tests.support.stored_output import START_MS, finding, row

@@ -2,12 +2,12 @@
 
 import pytest
 
-from pipeline.certainty.advice import AUDIT_LOG_FILES
-from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt, select_input_doubts
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt, select_input_doubts
 from pipeline.gate.policy import is_accepted_by, is_failing
 from pipeline.gate.unproven import drop_excused, list_unproven_doubts
+from pipeline.gold.certainty.advice import AUDIT_LOG_FILES
+from pipeline.gold.registry.detectors import DETECTORS
 from pipeline.model.assumptions import Assumption
-from pipeline.registry.detectors import DETECTORS
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.settings.sections import Gate
 from pipeline.settings.suppressions import Suppression
@@ -44,11 +44,16 @@ def test_the_rules_hold_for_every_class(gate, certainty):
         name = f"{entry.code}/{entry.name}"
         for severity in entry.severities:
             finding = make(name, severity, certainty)
-            if passes(make(name, severity, "proven"), gate):
+            if_proven = entry.gate.severity_if_proven if certainty != "proven_if_complete" else None
+            if passes(make(name, if_proven or severity, "proven"), gate):
                 assert passes(finding, gate), name
             elif severity == "critical" or certainty == "proven_if_complete":
                 assert not passes(finding, gate), name
             assert passes(make(name, severity, certainty, status="suppressed"), gate), name
+
+
+def test_the_sign_of_a_critical_fault_keeps_a_lenient_gate_from_passing():
+    assert not passes(make("duplicate_batch/epoch_overlap", "major"), Gate(severity="critical"))
 
 
 def test_an_unproven_finding_of_an_undeclared_application_passes():

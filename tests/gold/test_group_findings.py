@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.coverage.doubts import DoubtKind, make_doubt, select_for_groups
-from pipeline.coverage.files.segments import Segment
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.gold import findings as finding_rows
+from pipeline.bronze.coverage.doubts import DoubtKind, make_doubt, select_for_groups
+from pipeline.bronze.coverage.files.segments import Segment
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.gold.lifecycle import Memory
-from pipeline.inputs.plan import build_plan
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Place
 from pipeline.replay.log_coverage import Coverage, Tolerances
+from pipeline.run.stages import finding_passes
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC
@@ -30,7 +30,7 @@ def night(tmp_path, monkeypatch):
     for topic in ("orders", OFFSETS_TOPIC):
         log.segment(topic, 0, [builders.batch(0, 100)])
     plan = build_plan([str(log.finish())])
-    monkeypatch.setattr(finding_rows, "detect", lambda facts, *_: facts.select.findings)
+    monkeypatch.setattr(finding_passes, "detect", lambda facts, *_: facts.select.findings)
     codes = ("application_offsets", "consumer_history")
     monkeypatch.setattr(following, "find_unmet_needs", lambda _: dict.fromkeys(codes))
 

@@ -7,20 +7,20 @@ import pytest
 
 from pipeline.applications.classes import OVERTAKEN
 from pipeline.applications.detectors import spark_checkpoint
-from pipeline.coverage.files.segments import Segment
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.files.segments import Segment
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.fetch_notes import Failure, FetchNotes
+from pipeline.bronze.inputs.manifest import Manifest
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.detect.common.detector import FindingClass
-from pipeline.gold import findings as finding_rows
 from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs import repairs
-from pipeline.inputs.fetch_notes import Failure, FetchNotes
-from pipeline.inputs.manifest import Manifest
-from pipeline.inputs.plan import build_plan
+from pipeline.gold.registry.detectors import BY_CODE, DETECTORS, MODULES
 from pipeline.model.finding import Evidence, Finding
-from pipeline.registry.detectors import BY_CODE, DETECTORS, MODULES
 from pipeline.replay.cluster_history import ClusterHistory, Topic
 from pipeline.replay.log_coverage import Coverage, Tolerances
 from pipeline.replay.markers.outcome import Basis, RecordOutcome, combine_outcomes
+from pipeline.run.stages import finding_passes
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import Visit
@@ -37,7 +37,7 @@ def night(tmp_path, monkeypatch):
     log.segment("orders", 0, [builders.batch(0, 100)])
     plan = build_plan([str(log.finish())])
     (folder,) = plan.replicas
-    monkeypatch.setattr(finding_rows, "detect", lambda facts, *_: facts.select.findings)
+    monkeypatch.setattr(finding_passes, "detect", lambda facts, *_: facts.select.findings)
 
     def make(time_ms, *findings, ratio=1, **fields):
         def select(*_, **__):
@@ -116,6 +116,18 @@ def test_a_loss_lasts_as_long_as_its_declaration_and_its_output(night, changes, 
     assert list_states(night(1, make_loss()), grown, night(3, **changes)) == {
         "missing_output": state
     }
+
+
+@pytest.mark.parametrize("certainty", ["proven", "consistent_with"])
+def test_each_run_without_the_declaration_says_that_it_cannot_check_the_loss(night, certainty):
+    loss = replace(make_loss(), certainty=certainty)
+    _, *undeclared, declared = follow(
+        night(1, loss), night(2, ratio=None), night(3, ratio=None), night(4, loss)
+    )
+    for result in undeclared:
+        assert "--conf" in result.unchecked[loss.finding_id]
+    assert [row.status for row in declared.findings] == ["open"]
+    assert not declared.unchecked
 
 
 def test_a_corrected_rule_ends_its_finding_without_the_old_advice(night):

@@ -7,10 +7,10 @@ import pytest
 
 from pipeline.gold.findings import run_detector
 from pipeline.gold.lifecycle import Memory
+from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.advice import Advice, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.group_tool import GroupTool
-from pipeline.registry.detectors import get_class, get_detector
 from pipeline.settings.config import Config
 from tests.gold import test_proofs
 from tests.gold.test_proofs import make_fault, make_loss
@@ -143,3 +143,17 @@ def test_a_stored_finding_stays_unproven_if_its_detector_repeats_it(night, assum
     )
     detector = get_detector(stored.code)._replace(find=lambda facts: [stored])
     assert list(run_detector(detector, night(1))) == [stored]
+
+
+def test_a_run_without_settings_takes_no_proof_from_a_skip(night):
+    skip = make_group_fault("consumer_history/skipped")
+    ratings = list_ratings(declare(night(1, skip), "g"), night(2, ratio=None))
+    assert ratings == [("new", "proven"), ("open", "proven")]
+
+
+def test_a_run_without_settings_cannot_check_an_overtaken_group(night):
+    proven = make_group_fault("application_offsets/overtaken")
+    undeclared = night(2, proven.add_assumptions(Assumption.COMMITS_ARE_POSITION), ratio=None)
+    *_, later = follow(night(1, proven), undeclared, undeclared)
+    assert [(row.status, row.certainty) for row in later.findings] == [("not_seen", "proven")]
+    assert list(later.unchecked) == [proven.finding_id]

@@ -9,7 +9,7 @@ from pipeline.detect.hanging_transaction import PREPARE_STUCK
 from pipeline.detect.mixed_epochs import SHARED_MARKER
 from pipeline.detect.served_offset import AHEAD, BEHIND, POSSIBLY_USED
 from pipeline.detect.zombie_write import AFTER_FENCE, STALE_COORDINATOR
-from pipeline.gold.held_advice import hold_back_advice
+from pipeline.gold.held_advice import wait_for_wrong_offsets
 from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs import repairs
 from pipeline.gold.proofs.endings import find_settled_epochs
@@ -189,6 +189,6 @@ OF_PRODUCER = make_finding(PREPARE_STUCK, advice=Advice(RESTART))
     },
 )
 def test_which_advice_waits_for_a_wrong_offset(wrong, other, has_warning, has_steps):
-    _, held = hold_back_advice([wrong, other])
+    _, held = wait_for_wrong_offsets([wrong, other])
     assert (wrong.finding_id in str(held.advice)) == has_warning
     assert (RESTART in held.advice.paragraphs) == has_steps

@@ -68,6 +68,18 @@ def test_the_innermost_cause(
     assert "Traceback" in (tmp_path / failures.LOG).read_text()
 
 
+@pytest.mark.parametrize(
+    ("task", "place"), [("10.0.0.7 executor 2", "10.0.0.7"), ("host executor driver", "/scratch")]
+)
+def test_a_full_disk_of_spark_is_located(
+    task: str, place: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SPARK_LOCAL_DIRS", "/scratch")
+    lost = f"stage failure: most recent failure: Lost task 0.3 in stage 3.0 (TID 9) ({task}): "
+    error = RuntimeError(JAVA.replace("stage failure", lost))
+    assert place in fail_audit(error, tmp_path, monkeypatch)
+
+
 @pytest.mark.parametrize("command", ["gate", "report", "show"])
 @pytest.mark.parametrize(
     ("name", "code", "cause"),

@@ -37,7 +37,7 @@ _USES = {
 assert run(['explain', 'zombie_write']) == 0
 assert run(['doctor', '--input', {logs!r}, '--output', {output!r}]) == 0
 """,
-    Level.CLUSTER: "import jobs.blocked, jobs.fetch, pipeline.ingest.redaction, jks, requests",
+    Level.CLUSTER: "import jobs.blocked, jobs.fetch, pipeline.bronze.ingest.redaction, jks, requests",
     Level.TABLES: """
 assert run(['show', 'h-topic-1', '--output', {output!r}]) == 0
 assert run(['report', '--output', {output!r}]) == 0

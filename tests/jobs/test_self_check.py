@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from jobs import run, self_check, sql
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.installation import SAMPLES
 from pipeline.report.expectation import find_mismatches
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from tests.storage import released
 from tests.support import harness
 

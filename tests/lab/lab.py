@@ -14,9 +14,9 @@ from kafka.errors import (
     NotCoordinatorError,
 )
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.connection import load_connection
-from pipeline.cluster.messages import PartitionInfo
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.connection import load_connection
+from pipeline.bronze.cluster.messages import PartitionInfo
 from pipeline.replay.application import IdentifiedApplication, identify_application
 from pipeline.settings.config import Config
 from schemas import bronze

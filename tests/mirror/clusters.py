@@ -10,9 +10,9 @@ from contextlib import contextmanager
 from unittest import mock
 
 from jobs import mirror as mirror_job
-from pipeline.cluster.fetch import audit_input, plan
-from pipeline.cluster.fetch import cluster as fetch
-from pipeline.cluster.messages import ListedGroup, Refusal, TopicPartition, Unreachable
+from pipeline.bronze.cluster.fetch import audit_input, plan
+from pipeline.bronze.cluster.fetch import cluster as fetch
+from pipeline.bronze.cluster.messages import ListedGroup, Refusal, TopicPartition, Unreachable
 from pipeline.mirror.audit import audit_mirror
 from pipeline.mirror.records import live_logs
 from pipeline.wire.sidecars.visit_file import Visit

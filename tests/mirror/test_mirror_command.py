@@ -354,7 +354,7 @@ def test_the_kept_copy_notices_a_tombstone_that_it_has_missed(world, is_copy_of_
         builders.batch(2, [builders.Rec(b"m", b"1"), builders.Rec(b"n", b"1", offset_delta=2)])
     )
     if is_copy_of_release:
-        with mock.patch("pipeline.cluster.fetch.log._LogWriter._check_records"):
+        with mock.patch("pipeline.bronze.cluster.fetch.log._LogWriter._check_records"):
             assert world.compare("--payloads") == 1
         (file,) = world.output.glob("fetched/target/*/east.users-0/fetched.json")
         state = json.loads(file.read_text())

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.cluster.messages import ListedGroup, Refusal
+from pipeline.bronze.cluster.messages import ListedGroup, Refusal
 from pipeline.mirror.report import group_texts
 from schemas.codes import OFFSETS_TOPIC
 from schemas.mirror import MIRROR_OFFSET
@@ -183,7 +183,7 @@ def test_a_run_that_sees_no_group_does_not_pass(hidden):
 
 
 def test_an_unstable_offset_gives_no_file(hidden, monkeypatch):
-    monkeypatch.setattr("pipeline.cluster.positions.PATIENCE_S", 0)
+    monkeypatch.setattr("pipeline.bronze.cluster.positions.PATIENCE_S", 0)
     hidden.east.commit("billing", "orders", Refusal("UNSTABLE_OFFSET_COMMIT", True))
     assert (hidden.compare(), hidden.files) == (3, {})
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.cluster.messages import ListedGroup
+from pipeline.bronze.cluster.messages import ListedGroup
 from tests.mirror.world import TARGET
 from tests.team.service import ORDERS, Redpanda
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.credentials import redact, redact_arguments, sanitise_command_line
 from pipeline.run.steps.run_state import hide_private_parts
 from pipeline.storage.places import RemotePlace

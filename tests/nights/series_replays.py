@@ -13,14 +13,14 @@ from pathlib import Path
 import pyarrow as pa
 
 from pipeline.applications.detectors.declared_application import list_new_results
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
+from pipeline.run.stages.coverage import find_coverage
+from pipeline.run.stages.ingest import ingest_input
 from pipeline.run.start import StartedRun
 from pipeline.run.steps.handover import Origin
 from pipeline.run.steps.step import AuditStep, ignore_progress
 from pipeline.run.verdict import describe
 from pipeline.settings.config import Config
-from pipeline.stages.coverage import find_coverage
-from pipeline.stages.ingest import ingest_input
 from schemas import gold, nights
 from tests.support import stored_output
 from tests.support.harness_tables import Tables

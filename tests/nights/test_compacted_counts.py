@@ -9,7 +9,7 @@ import pytest
 from pipeline.applications.assessment import assess_applications
 from pipeline.applications.detectors import declared_application
 from pipeline.applications.detectors.declared_application import CountObstacle
-from pipeline.registry.doubt_rules import apply_doubt_rules
+from pipeline.gold.registry.doubt_rules import apply_doubt_rules
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
 from tests.nights.series_replays import CountedNight

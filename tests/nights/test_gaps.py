@@ -8,18 +8,18 @@ import pyarrow as pa
 import pytest
 
 from pipeline.applications.ledger.inputs import InputLog, count_inputs
-from pipeline.coverage.nights.night import NightLog
-from pipeline.inputs.fetch_notes import FetchedLog, FetchNotes
-from pipeline.inputs.group_positions import GroupPosition
+from pipeline.bronze.coverage.nights.night import NightLog
+from pipeline.bronze.inputs.fetch_notes import FetchedLog, FetchNotes
+from pipeline.bronze.inputs.group_positions import GroupPosition
 from pipeline.run.expiry import list_retained_runs
 from pipeline.run.nights import accepted_gaps
 from pipeline.run.nights.accepted_gaps import RepartitionSigns
 from pipeline.run.nights.last_reads import find_gaps, find_last_reads
 from pipeline.silver.ledger_logs import LedgerLog, TopicLifetime
 from pipeline.storage.arrow_arrays import to_batch
-from pipeline.tables import stored
-from pipeline.tables.history import read_progress
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.history import read_progress
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from schemas.applications import TRANSACTION_INPUT
 from schemas.codes import OFFSETS_TOPIC

@@ -23,7 +23,7 @@ from pipeline.answers.paste.events import read_paste
 from pipeline.answers.producers.id_history import trace_writer
 from pipeline.answers.texts.mentions import Writer
 from pipeline.answers.texts.pasted_answers import answer_text
-from pipeline.coverage.nights.night import FullRead
+from pipeline.bronze.coverage.nights.night import FullRead
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Coordinates
 from pipeline.model.query import Span
@@ -34,18 +34,18 @@ from pipeline.run.nights import night, previous_night
 from pipeline.run.nights.previous_night import PreviousNight
 from pipeline.run.verdict.main_judgement import read_findings
 from pipeline.settings.config import Config
-from pipeline.storage import commits, parquet
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables, scan_all_runs
-from pipeline.tables.spark_reader import to_frame
+from pipeline.storage import commits
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import applications, bronze, gold, nights, silver
 from tests.spark.audits import run_audit
 from tests.support import cuts
+from tests.support.metrics import find_highest_counts
+from tests.support.other_engines import WITH_HISTORY, assert_view_is_table, open_in_duckdb
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
 
-ROOT = Path(__file__).parents[2]
-SHOP = ROOT / "samples" / "shop" / "logs"
+SHOP = Path(__file__).parents[2] / "samples" / "shop" / "logs"
 BRIEF = {"clock_skew_ms": 200, "marker_grace_ms": 300}
 """The shop covers 24 seconds. With the usual tolerances, each night would write all rows again."""
 OF_NIGHTS = {"is_provisional", "is_carried", "is_counted_again", "stored_by", "segment_id"}
@@ -157,34 +157,13 @@ def test_the_views_span_the_nights_and_name_the_run_that_stored_a_row(last_night
     assert "n2" in set(by_name.get_group("progress"))
 
 
-def test_the_recipe_of_the_manual_gives_the_same_rows(spark, last_night, full):
-    page = (ROOT / "docs" / "reference/incremental.md").read_text()
-    (recipe,) = re.findall(r"```sql\n(.*?);\n```", page, re.DOTALL)
-    places = {
-        "bronze/entry": bronze.ENTRY,
-        "silver/progress": nights.PROGRESS,
-        "gold/run": gold.RUN,
-    }
-    places |= {f"silver/{table.name}": table for table in SPREAD}
-    for place in set(re.findall("delta.`/audits/(.*?)`", recipe)):
-        # The session of the tests has no Delta. These views have the rows of all runs, as its tables do.
-        table, name = places[place], f"delta_{places[place].name}"
-        rows = to_frame(
-            spark, scan_all_runs(table, last_night.output, parquet.with_run(table).names)
-        )
-        rows.createOrReplaceTempView(name)
-        recipe = recipe.replace(f"delta.`/audits/{place}`", name)
-    for statement in recipe.split(";"):
-        spark.sql(statement)
-    for view, table, column in (
-        ("all_batches", bronze.BATCH, "base_offset"),
-        ("all_partition_txns", silver.PARTITION_TXN, "marker_offset"),
-        ("all_transactions", silver.TRANSACTION, "complete_offset"),
-        ("all_committed_offsets", silver.COMMITTED_OFFSET, "marker_offset"),
-    ):
-        names = ["producer_id", column]
-        rows = spark.table(view).select(names).collect()
-        assert count_rows(rows, names) == count_stored(full, table, names), view
+def test_the_history_views_have_the_rows_of_the_api(last_night):
+    query = open_in_duckdb(last_night.output)
+    assert all(assert_view_is_table(query, last_night, table) for table in WITH_HISTORY)
+
+
+def test_the_highest_metric_of_the_nights_is_that_of_a_full_audit(last_night, full):
+    assert find_highest_counts(last_night.output) == find_highest_counts(full.output)
 
 
 @pytest.mark.parametrize(

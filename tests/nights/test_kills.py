@@ -20,14 +20,14 @@ import pyarrow as pa
 import pytest
 
 from jobs import cli
-from pipeline.coverage.nights.night import FullRead
+from pipeline.bronze.coverage.nights.night import FullRead
 from pipeline.model.installation import ROOT, SAMPLES
 from pipeline.settings import secret
 from pipeline.storage import commits, unfinished
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, gold, nights, silver
-from tests.stages.test_audit_redacted import KEY, read_everything, read_ids
+from tests.run.stages.test_audit_redacted import KEY, read_everything, read_ids
 from tests.support import cuts
 from tests.support.counts import IS_LARGE, choose_count
 
@@ -85,6 +85,7 @@ def read_tables(output: Path) -> dict[tuple[str, str], list[str]]:
             rows = RunTables(str(output), run_id).read(table).to_pylist()
             for row in rows if table is gold.RUN else ():
                 row["summary"] = json.loads(row["summary"]) | {"timing": None, "command_line": None}
+                del row["audited_ms"]
             tables[run_id, table.name] = sorted(map(repr, rows))
     return tables
 

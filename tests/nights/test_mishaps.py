@@ -9,23 +9,32 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.coverage.doubts import DoubtKind, read_doubts
+import kafka_transaction_audit as kta
+from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
 from pipeline.model.query import Span
 from pipeline.model.summary import parse_summary
 from pipeline.run.nights import night
 from pipeline.run.nights.previous_night import has_sound_history
 from pipeline.run.verdict.main_judgement import read_findings
+from pipeline.run.view_files import write_view_files
 from pipeline.storage import commits
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from schemas.applications import GROUP_TOPIC, TRANSACTION_INPUT, TRANSACTION_OUTPUT
 from tests.nights.test_history import BRIEF, SHOP, cut_in_half, cut_shop, open_tables
 from tests.planting.copied import split
 from tests.spark.audits import run_audit
+from tests.storage.tables.test_stored_series import assert_engines_agree
 from tests.support import cuts, log_layout
 from tests.support.archives import unpack_archive
-from tests.tables.test_stored_series import assert_engines_agree
+from tests.support.metrics import find_highest_counts
+from tests.support.other_engines import (
+    WITH_HISTORY,
+    assert_view_is_table,
+    open_in_duckdb,
+    open_in_spark,
+)
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
 
@@ -137,6 +146,33 @@ def test_the_history_has_each_row_of_a_full_audit_once(output, run_id, table):
 @for_each_table
 def test_arrow_and_spark_agree_behind_a_full_read(spark, output, table):
     assert_engines_agree(spark, open_tables(output, "last").scan(table, Span.HISTORY))
+
+
+@pytest.mark.parametrize("run_id", ["partial", "full", "returned", "read-all", "last"])
+def test_the_history_views_follow_the_newest_run(spark, output, tmp_path, run_id):
+    copy = shutil.copytree(output, tmp_path / "output")
+    run_ids = [run["run_id"] for run in stored.read_completed_runs(output)]
+    commits.remove_runs(stored.locate(gold.RUN, str(copy)), run_ids[run_ids.index(run_id) + 1 :])
+    write_view_files(str(copy), is_private=False)
+    run = kta.open_run(copy, run_id, spark=spark)
+    queries = [open_in_duckdb(copy)]
+    if run_id in ("full", "last"):
+        queries.append(open_in_spark(spark, copy))
+    for query in queries:
+        assert all(assert_view_is_table(query, run, table) for table in WITH_HISTORY)
+
+
+def test_no_run_counts_more_than_the_full_audit_and_the_last_night_counts_all(output):
+    def read_counts(run_id):
+        rows = RunTables(output, run_id).read(gold.METRIC).to_pylist()
+        return {
+            (row["name"], row["application"], row["bucket_start_ms"]): row["value"] for row in rows
+        }
+
+    highest = find_highest_counts(output)
+    assert highest.items() <= read_counts("full").items()
+    commits = {key: count for key, count in highest.items() if key[0] == "transactions_committed"}
+    assert commits.items() <= read_counts("last").items()
 
 
 def test_a_full_read_stands_in_for_the_nights_that_have_expired(output, tmp_path):

@@ -10,19 +10,19 @@ from unittest import mock
 
 import pytest
 
-from pipeline.ingest import resume
-from pipeline.ingest.bronze import Ingested, read_segments
-from pipeline.ingest.entry import get_row_kind, parse_details
-from pipeline.ingest.equal_parts import EqualParts
-from pipeline.ingest.read_file import read_task
-from pipeline.ingest.resume import Resume, make_resumer
-from pipeline.ingest.tasks import PART_BYTES, balance_tasks, list_tasks
+from pipeline.bronze.ingest import resume
+from pipeline.bronze.ingest.bronze import Ingested, read_segments
+from pipeline.bronze.ingest.entry import get_row_kind, parse_details
+from pipeline.bronze.ingest.equal_parts import EqualParts
+from pipeline.bronze.ingest.read_file import read_task
+from pipeline.bronze.ingest.resume import Resume, make_resumer
+from pipeline.bronze.ingest.tasks import PART_BYTES, balance_tasks, list_tasks
 from pipeline.model.replica_ids import drop_sign
 from pipeline.storage import files
 from pipeline.wire.header import HEADER
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from tests.bronze.inputs.reading import group_by_kind, list_reasons, plan_inputs
 from tests.collect import collecting
-from tests.inputs.reading import group_by_kind, list_reasons, plan_inputs
 from tests.support import builders, log_layout
 from tests.support.log_layout import LogDir
 

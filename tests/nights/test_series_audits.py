@@ -12,14 +12,14 @@ from typing import NamedTuple
 import pytest
 
 from pipeline import audit
-from pipeline.coverage.doubts import DoubtKind, read_doubts
-from pipeline.coverage.nights.night import FullRead
-from pipeline.registry.extents import list_doubts
+from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
+from pipeline.bronze.coverage.nights.night import FullRead
+from pipeline.gold.registry.extents import list_doubts
 from pipeline.run.nights import night
 from pipeline.settings.config import Config
-from pipeline.tables import stored
-from pipeline.tables.history import read_progress
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.history import read_progress
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, gold, nights
 from tests.nights.series_fates import NIGHT_COUNT, FatedCluster
 from tests.support import harness, log_layout

@@ -3,9 +3,9 @@
 import pytest
 
 from jobs import show
-from pipeline.coverage.doubts import read_doubts
+from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.run.nights.last_reads import read_earlier_ends
-from pipeline.tables.stored import read_completed_runs
+from pipeline.storage.tables.stored import read_completed_runs
 from tests.applications.plain_consumers import CASES, write_consumers
 from tests.nights.test_series_audits import audit_night
 from tests.support.builders import NOW_MS

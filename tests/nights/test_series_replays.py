@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.coverage.nights.night import FullRead
+from pipeline.bronze.coverage.nights.night import FullRead
 from pipeline.model.query import Span
 from pipeline.run.nights import night
 from pipeline.settings.config import Config

@@ -12,10 +12,10 @@ from pipeline.applications.declared.repartitioned import find_difference
 from pipeline.applications.declared.stretch_nights import KeptNights
 from pipeline.applications.detectors import declared_application
 from pipeline.applications.detectors.declared_application import CountObstacle
-from pipeline.coverage.nights.night import FullRead
+from pipeline.bronze.coverage.nights.night import FullRead
 from pipeline.gold.lifecycle import Memory
 from pipeline.settings.config import Config
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import gold
 from schemas.gold import EndReason
 from tests.applications.simulated import (

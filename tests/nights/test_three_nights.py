@@ -5,13 +5,17 @@
 
 import pytest
 
+import kafka_transaction_audit as kta
 from pipeline.model.installation import SAMPLES
+from pipeline.model.limits import Limit
 from pipeline.model.query import Span
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import history, stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, gold, silver
 from tests.spark.audits import kill_at, list_findings, run_audit
 from tests.support import cuts
+from tests.support.metrics import find_highest_counts
+from tests.support.other_engines import assert_view_is_table, open_in_duckdb
 from tests.support.score import is_alarm
 
 pytestmark = pytest.mark.slow
@@ -67,6 +71,22 @@ def test_each_night_continues_the_one_before(nights):
     assert [night["full_reads"] for night in facts[1:]] == [{}, {}]
 
 
+def test_a_night_counts_the_partitions_that_it_has_not_read_again(nights, full):
+    first, *_, last = (night.summary for night in nights)
+    for summary in (first, full.summary):
+        assert Limit.EARLIER_BATCHES not in summary["not_checked"]
+    assert 0 < last["not_checked"][Limit.EARLIER_BATCHES] <= last["night"]["continued_partitions"]
+
+
+def test_the_nights_beyond_the_size_of_the_ledger_are_counted(nights, output, monkeypatch):
+    def count():
+        return history.History(str(output), "wednesday").count_nights_beyond_ledger()
+
+    assert count() == 0
+    monkeypatch.setattr(history, "MAX_LEDGER_ROWS", -1)
+    assert count() == 2
+
+
 def test_the_last_night_has_the_findings_and_the_verdict_of_the_full_audit(nights, full):
     codes = {code for code, *_ in describe_alarms(full).values()}
     assert codes >= {"duplicate_batch", "zombie_write", "hanging_transaction"}
@@ -91,3 +111,15 @@ def test_the_nights_have_each_row_of_the_full_audit_once(
         return sorted(map(repr, rows.to_pylist()))
 
     assert read_rows(output, nights[-1].run_id) == read_rows(full_output, full.run_id) != []
+
+
+def test_the_history_views_show_the_newest_run(spark, nights, output, full, full_output):
+    for folder in (output, full_output):
+        run = kta.open_run(folder, spark=spark)
+        assert assert_view_is_table(open_in_duckdb(folder), run, silver.TRANSACTION)
+
+
+def test_the_highest_metric_of_the_nights_is_that_of_the_full_audit(
+    nights, output, full, full_output
+):
+    assert find_highest_counts(output) == find_highest_counts(full_output)

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.tables import stored
-from pipeline.tables.run_tables import scan_all_runs
-from pipeline.tables.spark_reader import to_frame
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import scan_all_runs
+from pipeline.storage.tables.spark_reader import to_frame
 from schemas import gold
 from tests.spark.audits import copy_side_by_side, run_audit
 from tests.support.recordings import recording

@@ -14,7 +14,7 @@ from kafka_transaction_audit import runs
 from kafka_transaction_audit.results import convert_rows
 from kafka_transaction_audit.run_session import RunSession
 from pipeline import catalog
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.installation import ROOT
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.timeline.events import Event
@@ -152,10 +152,10 @@ def test_a_relative_input_is_found_from_another_folder(tmp_path, monkeypatch):
     plan = build_plan([kta.SAMPLES["hanging"].name])
     run.summary["input"] |= {"paths": plan.roots, "working_folder": plan.working_folder}
     monkeypatch.chdir(tmp_path)
-    assert run._find_source() == ((str(kta.SAMPLES["hanging"]),), None)
+    assert run._find_source("") == ((str(kta.SAMPLES["hanging"]),), None)
     run.summary["input"]["paths"] = ["moved"]
     with pytest.raises(kta.UsageError, match=r"/moved.*run\.affected_records"):
-        run._find_source()
+        run._find_source("run.affected_records(finding_id, PATH)")
 
 
 @pytest.mark.spark

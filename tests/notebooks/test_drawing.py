@@ -25,9 +25,9 @@ from kafka_transaction_audit.pictures.rows import (
     TransactionalIdRows,
 )
 from kafka_transaction_audit.results import Answer
+from pipeline.gold.registry.detectors import DETECTORS
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import Finding
-from pipeline.registry.detectors import DETECTORS
 from schemas.codes import TXN_TOPIC
 from schemas.gold import Effect
 

@@ -46,13 +46,12 @@ def test_every_page_is_there_and_loads_nothing_from_elsewhere(site: Path) -> Non
             assert not address.startswith(("http", "//")), (file, address)
 
 
-def test_only_the_lists_of_columns_and_moved_pages_are_outside_the_search(site: Path) -> None:
+def test_only_the_lists_of_columns_are_outside_the_search(site: Path) -> None:
     index = json.loads((site / "search/search_index.json").read_text(encoding="utf-8"))
     searched = {entry["location"].partition("#")[0] for entry in index["docs"]}
     pages = {file.relative_to(site).as_posix() for file in site.rglob("*.html")}
-    moved = {"concepts/clocks.html", "reference/counts.html", "reference/groups.html"}
     appendices = {f"reference/{name}" for name in APPENDICES}
-    assert pages - searched - {"404.html", "search.html"} == appendices | moved
+    assert pages - searched - {"404.html", "search.html"} == appendices
 
 
 @pytest.mark.parametrize("name", APPENDICES)

@@ -194,7 +194,7 @@ def life(seed: int, *, moving: bool = False) -> Model:
     """Return a cluster after a rough but correct life, which the seed decides."""
     choose = Model(seed).rng.choice
     version = choose([0, 1, 2])
-    return _run_clients(Model(seed, version=version, brokers=choose([1, 1, 2, 3]), moving=moving))
+    return run_clients(Model(seed, version=version, brokers=choose([1, 1, 2, 3]), moving=moving))
 
 
 def network_life(seed: int) -> Model:
@@ -212,10 +212,11 @@ def network_life(seed: int) -> Model:
         model.spawn(transactional(model, f"app-{number}", version=model.version, transactions=1))
     model.run(model.longest_wait_ms + 120_000)
     model.slow_commits, model.longest_wait_ms = 0.04, 8_000
-    return _run_clients(model)
+    return run_clients(model)
 
 
-def _run_clients(model: Model) -> Model:
+def run_clients(model: Model) -> Model:
+    """Let the usual clients and elections run in a cluster for two minutes, and return it."""
     version = model.version
     for number in range(model.rng.randint(2, 6)):
         client = version if model.rng.random() < 0.7 else min(version, 1)

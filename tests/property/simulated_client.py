@@ -15,9 +15,9 @@ from unittest import mock
 
 from jobs import blocked
 from jobs import fetch as fetch_job
-from pipeline.cluster.connection import Address, load_connection
-from pipeline.cluster.fetch import cluster as fetch
-from pipeline.cluster.messages import (
+from pipeline.bronze.cluster.connection import Address, load_connection
+from pipeline.bronze.cluster.fetch import cluster as fetch
+from pipeline.bronze.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
     LATEST,

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.cluster.messages import Refusal, Unreachable
+from pipeline.bronze.cluster.messages import Refusal, Unreachable
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 from tests.property.aged_cluster import AgedCluster
 from tests.property.simulated_client import SimulatedClient

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from pipeline.gold.registry.extents import find_unmet_needs
 from pipeline.model.assumptions import Assumption
-from pipeline.registry.extents import find_unmet_needs
 from pipeline.replay.markers.reasons import Reason
 from pipeline.settings.config import Config
 from tests.property.scripted_cluster import HEALTHY, ScriptedCluster

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
+from pipeline.gold.registry.detectors import DETECTORS
 from pipeline.model.finding import INFO, PROVEN
-from pipeline.registry.detectors import DETECTORS
 from pipeline.settings.config import Config
 from tests.property import model_output
 from tests.property.model_clients import MAX_SHIFT_MS, network_life
@@ -82,16 +82,7 @@ def classes_after_loss(root, seed):
     return {f"{row['code']}/{row['class']}" for row in findings if is_alarm(row)}
 
 
-KNOWN_MISS = pytest.mark.xfail(
-    reason="the producer's first marker is lost, and a late repeat makes up for it", strict=True
-)
-LOSS_SEEDS = [
-    pytest.param(23, marks=[*seed.marks, KNOWN_MISS]) if seed.values == (23,) else seed
-    for seed in SEEDS
-]
-
-
-@pytest.mark.parametrize("seed", LOSS_SEEDS)
+@pytest.mark.parametrize("seed", SEEDS)
 def test_no_lost_marker_passes_with_that_skew(classes_after_loss):
     """Even an unproven finding of this class keeps a run from passing."""
     assert "marker_audit/missing" in classes_after_loss

@@ -6,7 +6,7 @@ import pytest
 
 from pipeline.model.finding import INFO, PROVEN
 from pipeline.settings.config import Config
-from tests.inputs.forms import FILTERS, read_dumps, shorten, write_dumps
+from tests.bronze.inputs.forms import FILTERS, read_dumps, shorten, write_dumps
 from tests.support import harness
 from tests.support.counts import choose_count
 from tests.support.recordings import recording

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from pipeline.coverage.doubts import MAY_HANG
+from pipeline.bronze.coverage.doubts import MAY_HANG
 from pipeline.settings.config import Config
 from tests.property.replicated_cluster import FIRST_COPY_MS, SECOND_COPY_MS, ReplicatedCluster
 from tests.support import harness

@@ -2,7 +2,7 @@
 
 import json
 
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import gold
 from tests.support import stored_output
 
@@ -30,6 +30,7 @@ def store_night(output, night, statuses, *, as_of_ms=1000, columns=(), metrics=(
         True,
         json.dumps(summary),
         None,
+        night,
     )
     stored.replace_rows([run], gold.RUN, str(output), run_id)
     return str(output)

@@ -13,10 +13,11 @@ from jobs import cli
 from jobs.publish import NotPublished, publish_stored
 from pipeline.model.installation import SAMPLES
 from pipeline.publishing import merge, target
+from pipeline.publishing.receipts import list_outdated_targets
 from pipeline.settings import secret
 from schemas import published
 from tests.publishing.nights import store_night
-from tests.stages.test_audit_redacted import KEY
+from tests.run.stages.test_audit_redacted import KEY
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.usefixtures("spark")]
 
@@ -66,6 +67,9 @@ def test_a_series_of_nights(spark, tmp_path):
     commits = list_commits(lake)
     publish()
     assert list_commits(lake) == commits
+    assert not list_outdated_targets(str(output), "n3")
+    store_night(output, 3, {"a": "suppressed"})
+    assert list_outdated_targets(str(output), "n3") == [str(lake)]
 
 
 @pytest.mark.full

@@ -6,8 +6,8 @@ import json
 import re
 from pathlib import Path
 
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import applications, bronze, gold, silver, streams, truncations
 
 EARLIER, RUN = "earlier", "night"
@@ -28,6 +28,7 @@ def read_tables(output: Path, run_id: str = RUN) -> dict[str, list[str]]:
     }
     (run,) = tables["run"]
     run["summary"] = json.loads(run["summary"]) | {"timing": None, "command_line": None}
+    del run["audited_ms"]
     assert tables["entry"], (output, run_id)
     return {name: sorted(map(repr, rows)) for name, rows in tables.items()}
 

@@ -18,7 +18,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from pipeline.settings import secret
-from pipeline.tables.job_names import DESCRIPTION
+from pipeline.storage.tables.job_names import DESCRIPTION
 from tests.e2e.processes import run_module
 from tests.lab.lab import wait_until
 from tests.storage import stores

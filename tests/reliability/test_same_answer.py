@@ -15,7 +15,7 @@ from unittest.mock import MagicMock
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
 from pipeline.wire.batch import Batch
@@ -40,7 +40,7 @@ PLACES = (
 PRINT_DIGESTS = """
 import hashlib, sys
 from pipeline.settings.config import Config
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from tests.support import harness
 from tests.support.shared_spark import map_together
 for answer in map_together(lambda folder: (build_plan([folder]), harness.find(folder, Config())), sys.argv[1:]):

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.inputs.inventory import UNKNOWN_CLUSTER
+from pipeline.bronze.inputs.inventory import UNKNOWN_CLUSTER
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.repair.records import LogShare, read_share

@@ -6,7 +6,7 @@ import pytest
 
 import kafka_transaction_audit as kta
 from pipeline.model.errors import UsageError
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from tests.detect.small import COMPLETE, OTHER, PREPARE, start
 from tests.support.builders import ABORT, COMMIT, EMPTY, ONGOING

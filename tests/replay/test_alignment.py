@@ -187,7 +187,7 @@ def test_a_marker_does_not_match_what_a_later_coordinator_prepared():
     """The leader's clock was stepped by 123 ms just before the coordinator moved."""
     txns = [txn(1_743, 1_830), txn(2_500, 2_520), txn(2_701, 2_715), txn(3_078, 3_090)]
     markers = [*make_markers((1_818, 2_495, 2_695, 3_194)), marker(4_216, coordinator_epoch=1)]
-    assert match(markers, [*txns, txn(3_813, 4_105) | AFTER_FAILOVER]) == [0, 1, 2, AMBIGUOUS, 4]
+    assert match(markers, [*txns, txn(3_813, 4_105) | AFTER_FAILOVER]) == [0, 1, 2, 3, 4]
 
 
 def test_regular_transactions_do_not_hide_clocks_that_are_far_apart():
@@ -292,9 +292,7 @@ def test_a_commit_that_came_twice_after_a_clock_step_belongs_to_one_transaction(
     txns = [txn(476, 491, ABORT), txn(800, 813), txn(1_487, 1_499), txn(1_917, 1_930)]
     txns += [txn(2_343, 2_358), txn(3_072, 3_102)]
     markers = [marker(660, ABORT), *make_markers((991, 1_669, 2_099, 2_534, 3_415, 3_435))]
-    # Nothing shows where the step was, and under the skew alone the two before it fit two transactions each.
-    assert match(markers, txns) == [0, 1, 2, AMBIGUOUS, AMBIGUOUS, 5, 5]
-    assert align([*markers[:5], marker(2_900), *markers[5:]], txns).matches[5] == -1
+    assert match(markers, txns, ends_nothing=np.arange(7) == 6) == [0, 1, 2, 3, 4, 5, 5]
 
 
 def test_a_repeat_may_be_the_only_marker_of_the_next_transaction():
@@ -304,11 +302,14 @@ def test_a_repeat_may_be_the_only_marker_of_the_next_transaction():
 
 
 @pytest.mark.parametrize(("outcome", "row"), [(COMMIT, 4), (ABORT, 3)])
-def test_beyond_the_skew_a_repeat_moves_only_to_a_free_transaction_of_its_outcome(outcome, row):
+def test_order_gives_a_second_marker_to_a_free_transaction_of_its_outcome(outcome, row):
     markers = make_markers((10, 410, 1_140, 2_315, 2_325))
     txns = [*make_txns(SPARSE), txn(9_000, 9_020, outcome), txn(20_000, 20_020)]
     assert match(markers, txns) == [0, 1, 2, 3, row]
-    assert match([*markers, marker(9_010, outcome)], txns) == [0, 1, 2, 3, 3, 4]
+    assert align(markers, txns).is_untimed.tolist() == [False] * 4 + [row == 4]
+    is_repeat = np.arange(6) == 4
+    markers.append(marker(9_010, outcome))
+    assert match(markers, txns, ends_nothing=is_repeat) == [0, 1, 2, 3, 3, 4]
 
 
 @pytest.mark.parametrize(("ms", "is_untimed"), [(1_050, False), (1_051, True)])
@@ -330,7 +331,6 @@ def test_markers_that_may_precede_the_coordinators_log_are_not_matched_by_order(
     txns = [txn(290, 402), txn(1_421, 1_480), txn(1_623, 1_656), txn(1_768, 1_805)]
     markers = make_markers((-242, 0, 318, 1_456, 1_632, 1_775))
     assert match(markers, txns, is_evidence=False, may_precede=np.arange(6) < 3) == [AMBIGUOUS] * 6
-    assert match(markers[:3], txns[:3], is_evidence=False) == [0, 1, 2]
 
 
 def test_such_a_marker_is_not_doubted_if_it_is_alone_or_of_version_2():

@@ -218,9 +218,10 @@ def judge_index(left: Left, history: History, start: int) -> list[str]:
     replica_id = make_facts().replicas[0].replica_id
     runs = [run._asdict() | {"replica_id": replica_id} for run in history.runs]
     select = make_facts(sidecar=entries, partition_txn=runs).select
+    log = txn_index_check.IndexedLog(place, [(0, True)], replica_id)
     return [
         (finding.label, *find_numbers(finding.title))
-        for finding in txn_index_check.judge(select, {replica_id: (place, [(0, True)])})
+        for finding in txn_index_check.judge(select, {replica_id: log})
     ]
 
 

@@ -10,9 +10,9 @@ import pytest
 
 import pipeline
 from pipeline.gold.findings import complete_advice
+from pipeline.gold.registry.pages import CLASSES, PAGES
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
-from pipeline.registry.pages import CLASSES, PAGES
 from pipeline.replay.known_defects import (
     NEWEST_PATCHES,
     Component,
@@ -169,7 +169,7 @@ def test_an_upgrade_goes_to_the_newest_patch_and_gains_only_new_defects(
     ],
 )
 def test_without_an_exact_release_each_affected_one_counts(issue, at_least, upgrades):
-    found = list_upgrades([get_defect(issue)], parse_version(at_least))
+    found = list_upgrades(get_defect(issue), at_least=parse_version(at_least))
     assert dict(map(_list_gains, found)) == upgrades
 
 

@@ -106,8 +106,7 @@ class _CountedPartition(PartitionHistory):
 )
 def test_work_grows_as_the_transactions_of_one_producer_do(kind, monkeypatch):
     # Sample sizes are constant. They are made so small here that they do not hide the rest.
-    for name in ("MAX_VOTERS", "MAX_MISFITS"):
-        monkeypatch.setattr(clock, name, 8)
+    monkeypatch.setattr(clock, "MAX_VOTERS", 8)
     for name in ("CANDIDATES", "WIDE_CANDIDATES"):
         monkeypatch.setattr(marker_time, name, 8)
     monkeypatch.setattr(partition_rows, "PartitionHistory", _CountedPartition)

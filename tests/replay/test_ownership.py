@@ -9,10 +9,10 @@ import pyarrow.compute as pc
 import pytest
 from pydantic import TypeAdapter
 
-from pipeline.ingest.read_file import read_task
-from pipeline.ingest.redaction import redact_batch
-from pipeline.ingest.tasks import list_tasks
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.ingest.read_file import read_task
+from pipeline.bronze.ingest.redaction import redact_batch
+from pipeline.bronze.ingest.tasks import list_tasks
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.silver.offsets.offset_rows import (
     SOURCES,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pipeline.ingest.segment_stats import SegmentStats
+from pipeline.bronze.ingest.segment_stats import SegmentStats
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.scan import scan
 from pipeline.wire.sidecars.indexes import read_index

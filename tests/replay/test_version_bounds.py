@@ -7,7 +7,7 @@ import re
 import pytest
 
 from pipeline.detect import version_inferred
-from pipeline.registry.pages import CLASSES
+from pipeline.gold.registry.pages import CLASSES
 from pipeline.replay import version_bounds
 from pipeline.replay.known_defects import find_fixed_leaders, get_defect, is_fixed
 from pipeline.replay.version_bounds import (

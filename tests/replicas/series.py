@@ -3,14 +3,14 @@
 import json
 from typing import NamedTuple
 
-from pipeline.coverage.fetches.fetched_copies import summarise_fetch
+from pipeline.bronze.coverage.fetches.fetched_copies import summarise_fetch
 from pipeline.detect.replica_divergence import CODE, DETECTOR
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.gold.lifecycle import Memory
-from pipeline.registry.detectors import BY_CODE
-from pipeline.registry.extents import find_unmet_needs
+from pipeline.gold.registry.detectors import BY_CODE
+from pipeline.gold.registry.extents import find_unmet_needs
 from pipeline.run.nights.earlier_logs import list_unseen_truncations
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from tests.support import harness
 from tests.support.following import follow_findings
 from tests.support.scratch_output import ScratchOutput

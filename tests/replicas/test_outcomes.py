@@ -5,15 +5,15 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.detect.replica_divergence import CODE, DETECTOR
 from pipeline.detect.replicas.advice import UNDECIDED
 from pipeline.gold.findings import run_detector
 from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.renewal import make_proofs
+from pipeline.gold.registry.detectors import BY_CODE
 from pipeline.model.assumptions import Assumption
-from pipeline.registry.detectors import BY_CODE
 from pipeline.settings.config import Config
 from schemas.codes import TXN_TOPIC
 from tests.collect import collecting

@@ -7,7 +7,7 @@ import pytest
 from pyspark.errors import PythonException
 
 import kafka_transaction_audit as kta
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.model.assumptions import Assumption
 from pipeline.model.errors import UsageError
 from pipeline.report.causes import find_effects

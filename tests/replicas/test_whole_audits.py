@@ -22,14 +22,11 @@ def result(spark, root):
     return run_audit(spark, root / "fetched", root / "output")
 
 
-def test_the_hang_of_a_wrong_leader_gets_the_advice_of_its_missed_marker(result):
+def test_the_hang_of_a_wrong_leader_refers_to_its_missed_marker(result):
     by_code = {row["code"]: row for row in list_findings(result) if row["topic"] == "limits"}
-    # The advice of each class ends with the defects that can cause that class.
-    repair, _ = by_code["replica_divergence"]["advice"].split(
-        " The logs do not show whether a defect"
-    )
-    assert repair.startswith("Do not abort by hand.")
-    assert repair in by_code["hanging_transaction"]["advice"]
+    missed = by_code["replica_divergence"]
+    assert missed["advice"].startswith("Do not abort by hand.")
+    assert missed["finding_id"][:12] in by_code["hanging_transaction"]["advice"]
     assert not any("abort --topic" in row["advice"] for row in by_code.values())
 
 

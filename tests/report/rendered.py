@@ -11,7 +11,7 @@ from pipeline.model.finding import Finding
 from pipeline.report import screen, terminal
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.support.stored_output import Row, summary
 
 KAFKA_TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"

@@ -24,7 +24,7 @@ from pipeline.report.applications.view import STATE_TEXTS, Precision, State
 from pipeline.report.run_text import describe_unproven
 from pipeline.report.timeline.build import build_timelines
 from pipeline.run.verdict.open_metrics import format_metrics
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import GROUP_TOPIC, INPUT_REASONS, InputReason
 from schemas.streams import CHANGELOG, STATE_STORE, STATUS_TEXTS, ChangelogStatus, StoreStatus
@@ -273,6 +273,7 @@ def test_the_most_severe_finding_decides_the_state(tmp_path):
         ("mended", "no_finding"),
     ]
     accepted, mended = views["accepted"], views["mended"]
+    assert (accepted.state_text, mended.state_text) == ("only accepted findings", "no finding")
     assert [finding.status for finding in accepted.findings] == ["suppressed"]
     assert (mended.findings, len(mended.topic_findings)) == ([], 1)
     assert list_numbers(accepted.describe_state()) == list_numbers(mended.describe_state()) == "1"

@@ -18,8 +18,8 @@ from pipeline.model.finding import Finding
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
 from pipeline.storage.store import write_files
-from pipeline.tables.queries import RunQueries
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.queries import RunQueries
+from pipeline.storage.tables.run_tables import RunTables
 from tests.report.hostile import corpus
 from tests.support import stored_output
 from tests.support.browser import open_browser

@@ -4,7 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt, make_hang_doubt, store_doubts
+from pipeline.bronze.coverage.doubts import (
+    Doubt,
+    DoubtKind,
+    make_doubt,
+    make_hang_doubt,
+    store_doubts,
+)
 from pipeline.report.doubt_text import summarise_doubts
 from tests.report.test_terminal import FAILED, HANGING, PINNED, render_screen
 

@@ -28,7 +28,7 @@ from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from pipeline.storage.store import write_files
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from tests.report.hostile import corpus
 from tests.report.rendered import KAFKA_TOOL, render_page
@@ -213,8 +213,9 @@ def test_advice_in_pieces_has_each_word_once() -> None:
         f"(brokers older than 3.0 cannot: there stop a first, then: {old})"
     )
     assert lay_out_advice(advised) == [
-        Step("First:", first, role=Role.NOTE), Step("only when empty:", then, role=Role.NOTE),
-        Step("brokers older than 3.0 cannot: there stop a first, then:", old, role=Role.NOTE),
+        Step("First:", first, role=Role.NOTE, settles=()),
+        Step("only when empty:", then, role=Role.NOTE, is_irreversible=True),
+        Step("brokers older than 3.0 cannot: there stop a first, then:", old, role=Role.NOTE, is_irreversible=True),
     ]  # fmt: skip
     assert lay_out_advice(replace(advised, status="resolved")) == [
         Step(str(advised.advice), role=Role.NOTE)

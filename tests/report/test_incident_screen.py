@@ -6,9 +6,9 @@ from unittest.mock import Mock, PropertyMock, patch
 
 import pytest
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, store_doubts
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, store_doubts
+from pipeline.bronze.inputs.inventory import TEXT
 from pipeline.detect.slow_transaction import _describe_timed_out
-from pipeline.inputs.inventory import TEXT
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.limits import Limit
 from pipeline.model.summary import WaitingKind
@@ -19,7 +19,7 @@ from pipeline.report.problems import Problem, build_rows, find_problems
 from pipeline.report.record_counts import format_records
 from pipeline.report.run_text import DUMP_MAY_BE_CUT
 from pipeline.report.screen import make_console
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.gold import Effect
 from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen
 from tests.support.stored_output import make_finding

@@ -36,8 +36,8 @@ from pipeline.report.markdown import render_markdown
 from pipeline.report.words import format_instant, format_utc
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Report
-from pipeline.tables.queries import RunQueries
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.queries import RunQueries
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC
 from tests.report.rendered import list_numbers
 from tests.support import stored_output

@@ -9,8 +9,8 @@ from pipeline.report.applications.deliveries import read_deliveries
 from pipeline.report.applications.view import State
 from pipeline.settings.applications import PLACEHOLDERS
 from pipeline.settings.config import Config
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.applications import TRANSACTION_INPUT
 from schemas.delivery import DELIVERY
 from schemas.spark_jobs import SPARK_JOB

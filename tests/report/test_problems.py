@@ -134,7 +134,9 @@ def _view(name, inputs, outputs, state=State.NO_FINDING):
         [SimpleNamespace(topic=topic, is_input=is_input, is_table="/" in topic) for topic in topics]
         for is_input, topics in ((True, inputs), (False, outputs))
     )
-    return SimpleNamespace(group_id=name, inputs=reads, outputs=writes, state=state, faults=[])
+    return SimpleNamespace(
+        group_id=name, inputs=reads, outputs=writes, state=state, state_text=state.value, faults=[]
+    )
 
 
 def test_a_chain_runs_from_left_to_right():

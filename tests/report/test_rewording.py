@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from pipeline.answers.copy_tables import open_copies
-from pipeline.coverage.certainty_limits import explain_missing_logs, list_unread
-from pipeline.coverage.doubts import (
+from pipeline.bronze.coverage.certainty_limits import explain_missing_logs, list_unread
+from pipeline.bronze.coverage.doubts import (
     MAX_LISTED,
     UNFINISHED_AUDIT,
     Doubt,
@@ -18,16 +18,16 @@ from pipeline.coverage.doubts import (
     select_input_doubts,
     store_doubts,
 )
+from pipeline.bronze.inputs.inventory import LOG, TEXT, Skipped
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.detect.common.rows import PartitionTxnRow
 from pipeline.detect.hangs.open_transactions import advise_rescue, explain_deadline
-from pipeline.inputs.inventory import LOG, TEXT, Skipped
-from pipeline.inputs.plan import build_plan
 from pipeline.model.advice import READ_COMMITTED_IN_SPARK, Advice, Step
 from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary
 from pipeline.replay.markers.reasons import SENTENCES, Reason
 from pipeline.report.run_text import DUMP_MAY_BE_CUT
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 from tests.report.answered import ask
 from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen

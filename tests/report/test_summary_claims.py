@@ -8,9 +8,9 @@ from unittest.mock import MagicMock, Mock, patch
 import pytest
 
 from pipeline.applications.counting.accounts import UNDECLARED
-from pipeline.coverage.report import summarise_coverage
+from pipeline.bronze.coverage.report import summarise_coverage
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.gold.group_gaps import _find_steady_ratio
-from pipeline.inputs.plan import build_plan
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.delivery import Delivery
 from pipeline.report.applications.deliveries import DeliveryCount, count_extra_copies
@@ -20,8 +20,8 @@ from pipeline.report.problems import find_problems
 from pipeline.report.record_counts import format_records
 from pipeline.report.uncompared import is_uncompared
 from pipeline.settings.config import Config
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.delivery import DELIVERY
 from schemas.gold import Effect
 from tests.report.rendered import (

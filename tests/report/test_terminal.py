@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.coverage.doubts import (
+from pipeline.bronze.coverage.doubts import (
     Doubt,
     DoubtKind,
     store_doubts,

@@ -26,8 +26,8 @@ from pipeline.report.timeline.build import (
 from pipeline.report.timeline.plot import plot, spread_out
 from pipeline.report.words import format_instant
 from pipeline.storage import workers
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, cluster, silver
 from tests.support import stored_output
 from tests.support.doubts import extract_facts
@@ -201,7 +201,7 @@ def test_tasks_send_only_the_nearest_rows(tmp_path: Path, monkeypatch: pytest.Mo
             yield result
 
     monkeypatch.setattr(workers, "run_tasks", run_tasks)
-    monkeypatch.setattr("pipeline.tables.search.PIECE_ROWS", 500)
+    monkeypatch.setattr("pipeline.storage.tables.search.PIECE_ROWS", 500)
     monkeypatch.setattr(nearby_rows, "_MAX_PENDING_ROWS", 700)
     rows["entry"].reverse()
     assert _build_timeline(tmp_path / "pieces", subject, rows) == expected

@@ -19,8 +19,8 @@ from pipeline.report.trend import INCOMPLETE, MAY_BE_WRONG, UNKNOWN_SELECTION
 from pipeline.run.finish import finish_run
 from pipeline.run.verdict.conclusion import AuditResult, build_run_row
 from pipeline.settings.config import Config
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from tests.report.hostile import corpus
 from tests.report.rendered import change_summary

@@ -13,7 +13,7 @@ from prometheus_client.openmetrics import parser as strict_parser
 from jobs import cli
 from pipeline.run.verdict.open_metrics import format_metrics
 from pipeline.storage import store, unfinished
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from tests.support import s3_server, stored_output
 from tests.support.stored_output import START_MS, finding, summary
 

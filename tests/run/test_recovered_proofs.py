@@ -4,8 +4,8 @@ from pathlib import Path
 
 from pipeline.model.version import VERSION
 from pipeline.run import recovered_proofs
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from tests.support.archives import unpack_archive
 

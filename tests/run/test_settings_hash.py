@@ -3,9 +3,9 @@
 import pytest
 
 import kafka_transaction_audit as kta
-from pipeline.ingest import redaction
-from pipeline.inputs.manifest import find_copy_started_ms
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.ingest import redaction
+from pipeline.bronze.inputs.manifest import find_copy_started_ms
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.settings import secret
 from pipeline.settings.config import Config, load
 from tests.collect import collecting

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.gold.findings import to_stored_rows
 from pipeline.gold.proofs.proof import LogRange, Proof, ProvenOutcome
 from pipeline.replay.markers.outcome import Basis
@@ -14,8 +14,8 @@ from pipeline.run import expiry
 from pipeline.run.steps.handover import Origin
 from pipeline.run.stored_proofs import StoredProofs
 from pipeline.storage import unfinished
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from tests.support.stored_output import make_finding, summary
 
@@ -64,6 +64,7 @@ def complete(output, run_id, proofs, /, **facts):
         1,
         True,
         json.dumps(summary() | facts),
+        None,
         None,
     )
     stored.replace_rows([row], gold.RUN, output, run_id)

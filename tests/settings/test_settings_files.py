@@ -66,6 +66,29 @@ def test_a_file_that_powershell_wrote_is_read(tmp_path):
     assert config.load(str(tmp_path / "a.yaml"), {}).keep_runs == 3
 
 
+@pytest.mark.parametrize("added", ["keep_runs: 3\r\n", "run_id: grün\r\nkeep_runs: 3\r\n"])
+@pytest.mark.parametrize("later", ["utf-16-le", "utf-16-be", "utf-16"])
+@pytest.mark.parametrize("first", ["utf-8", "utf-8-sig"])
+def test_appended_utf_16_is_named(tmp_path, first, later, added):
+    (tmp_path / "a.yaml").write_bytes("deep: true\r\n".encode(first) + added.encode(later))
+    with pytest.raises(ConfigError, match=r"a\.yaml:2: .*UTF-16.*UTF-8.*PowerShell"):
+        config.load(str(tmp_path / "a.yaml"), {})
+
+
+@pytest.mark.parametrize("added", [b"keep_runs: 3\n", b"keep_runs: 3\r\n", b"keep_runs: 3"])
+@pytest.mark.parametrize("start", ["deep: true\r\n", "deep: true\r\n# a comment would hide it"])
+def test_utf_8_that_was_appended_to_utf_16_is_named(tmp_path, start, added):
+    (tmp_path / "a.yaml").write_bytes(start.encode("utf-16") + added)
+    with pytest.raises(ConfigError, match=r"a\.yaml:2: .*UTF-8.*UTF-16"):
+        config.load(str(tmp_path / "a.yaml"), {})
+
+
+def test_utf_16_whose_bytes_look_like_a_setting_is_read(tmp_path):
+    comment = b"ab: cd".decode("utf-16-le")
+    (tmp_path / "a.yaml").write_text(f"# {comment}\nkeep_runs: 3\n", encoding="utf-16")
+    assert config.load(str(tmp_path / "a.yaml"), {}).keep_runs == 3
+
+
 def test_a_query_that_a_comma_divides_is_not_quoted(write):
     path = write("applications:\n- checkpoint: /a\n  outputs: {query: SELECT a, planted FROM b}")
     with pytest.raises(ConfigError, match=":3: ") as raised:

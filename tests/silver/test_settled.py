@@ -3,7 +3,7 @@
 import numpy as np
 import pyarrow as pa
 
-from pipeline.coverage.nights.night import Night, NightLog
+from pipeline.bronze.coverage.nights.night import Night, NightLog
 from pipeline.replay.log_coverage import (
     ALWAYS,
     NEVER,

@@ -2,15 +2,15 @@
 
 import pytest
 
-from pipeline.ingest.shares import pickle_as_rows
+from pipeline.bronze.ingest.shares import pickle_as_rows
+from pipeline.run.stages import coordinators, offsets, producers
+from pipeline.run.stages.ingest import ingest_logs
 from pipeline.settings.config import Config
 from pipeline.silver import stateful
 from pipeline.silver.producers import content_repeats
-from pipeline.stages import coordinators, offsets, producers
-from pipeline.stages.ingest import ingest_logs
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from pipeline.storage.workers import balance
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 from tests.support import harness

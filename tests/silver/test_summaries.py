@@ -23,11 +23,11 @@ from pipeline.silver.summaries import Summary, add_summary, summarise
 from pipeline.silver.totals import PARTITION_TOTALS
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import GROUP_ROWS
-from pipeline.tables import stored
-from pipeline.tables.queries import RunQueries
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.spark_reader import to_frame
-from pipeline.tables.writer import TaskRows
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.queries import RunQueries
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.spark_reader import to_frame
+from pipeline.storage.tables.writer import TaskRows
 from schemas import bronze, silver
 from schemas.applications import INPUT_SUMMARY, TRANSACTION_INPUT, TRANSACTION_OUTPUT
 from tests.support.harness_tables import SUMMARIES
@@ -144,7 +144,7 @@ READERS = {
     "gold/metrics.py": lambda _, read: compute_group_metrics(
         read(silver.REPLICA), read(silver.OFFSET_SUMMARY), read(bronze.GROUP_METADATA)
     ).collect(),
-    "stages/applications.py": lambda _, read: topics.derive_group_topic(
+    "run/stages/applications.py": lambda _, read: topics.derive_group_topic(
         input_summary=topics.drop_carried_counts(read(INPUT_SUMMARY)),
         transaction_output=read(TRANSACTION_OUTPUT),
         replica=read(silver.REPLICA),

@@ -6,7 +6,7 @@ import numpy as np
 import pyarrow as pa
 
 from pipeline.applications.ledger.inputs import InputLog, count_inputs
-from pipeline.coverage.nights.night import Night, NightLog
+from pipeline.bronze.coverage.nights.night import Night, NightLog
 from pipeline.replay.columns import LOW
 from pipeline.replay.log_coverage import (
     ALWAYS,

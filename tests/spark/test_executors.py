@@ -2,12 +2,14 @@
 
 import logging
 import os
+from contextlib import nullcontext
 from unittest import mock
 
 import pytest
 
-from pipeline.model.errors import StorageError
+from pipeline.model.errors import NodeError, StorageError
 from pipeline.spark import executors, session
+from pipeline.storage import nodes
 
 REGION = {"AWS_REGION": "region"}
 LOCATION = REGION | {"AWS_ENDPOINT_URL_S3": "endpoint"}
@@ -25,11 +27,13 @@ def spark(monkeypatch, tmp_path):
         with mock.patch.dict(os.environ, spark.own, HOME=str(tmp_path), clear=True):
             return function()
 
-    def probe_access(*_):
-        return None if spark.sparkContext.environment == DRIVER else "refused"
+    def probe_executors(*_):
+        if spark.sparkContext.environment != DRIVER:
+            raise NodeError("refused")
 
     monkeypatch.setattr(executors, "_call_on_executor", call_on_executor)
-    monkeypatch.setattr(executors, "_probe_access", probe_access)
+    monkeypatch.setattr(executors, "_probe_executors", probe_executors)
+    monkeypatch.setattr(nodes, "share_folder", lambda *pair: nullcontext(nodes.SharedFolder(*pair)))
     monkeypatch.setattr(executors, "_logs_network_traffic", lambda spark: False)
     monkeypatch.setattr(session, "is_connect", lambda spark: False)
     monkeypatch.setattr(session, "end", lambda spark: spark.stop())
@@ -77,7 +81,7 @@ def test_what_an_executor_has_is_not_replaced(spark, own, sent):
 
 
 def test_an_executor_whose_machine_has_access_gets_no_keys(spark, monkeypatch):
-    monkeypatch.setattr(executors, "_probe_access", lambda *_: None)
+    monkeypatch.setattr(executors, "_probe_executors", lambda *_: None)
     with executors.ensure_access(spark, [], OUTPUT, is_shared=False):
         assert spark.sparkContext.environment == LOCATION
 
@@ -98,13 +102,13 @@ def test_keys_are_sent_if_only_the_copy_is_in_s3(spark):
 def test_a_copy_that_an_executor_does_not_see_is_named(tmp_path, monkeypatch):
     copy = tmp_path / "copy"
 
-    def call_without_copy(spark, function):
+    def probe_without_copy(spark, expected):
         copy.rename(tmp_path / "hidden")
-        return function()
+        nodes.try_access(expected, with_stores=True)
 
-    monkeypatch.setattr(executors, "_call_on_executor", call_without_copy)
+    monkeypatch.setattr(executors, "_probe_executors", probe_without_copy)
     access = executors.ensure_access(
         None, [], str(tmp_path / "out"), is_shared=True, copy=str(copy)
     )
-    with pytest.raises(StorageError, match="--copy"), access:
+    with pytest.raises(NodeError, match="--copy"), access:
         pass

@@ -18,8 +18,8 @@ from pipeline.model.verdict import Verdict
 from pipeline.run.verdict import rejudge
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection
-from pipeline.tables.queries import RunQueries
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.queries import RunQueries
+from pipeline.storage.tables.run_tables import RunTables
 from tests.report.rendered import render_screen
 from tests.spark.audits import run_audit
 from tests.support import builders
@@ -153,7 +153,7 @@ def test_every_report_says_so_and_no_selection_passes(runs):
 
 
 def test_spark_can_cut_every_query_that_has_a_limit(spark, runs):
-    packages = ("pipeline.detect", "pipeline.applications", "pipeline.registry")
+    packages = ("pipeline.detect", "pipeline.applications", "pipeline.gold.registry")
     modules = [module for name, module in sys.modules.items() if name.startswith(packages)]
     values = [value for module in modules for value in vars(module).values()]
     limited = {value for value in values if isinstance(value, Query) and value.limit}

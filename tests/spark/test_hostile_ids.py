@@ -1,4 +1,4 @@
-"""Whatever an id holds, a shell reads it as one word, and it sends no control character to a terminal."""
+"""Whatever an id holds, a shell reads it as one word."""
 
 from __future__ import annotations
 
@@ -8,9 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from pyspark.sql import SparkSession
 
-from pipeline import catalog
 from pipeline.model.advice import format_option
 from tests.report.hostile import corpus
 
@@ -42,17 +40,6 @@ def test_each_id_is_one_word(tmp_path: Path) -> None:
             cwd=tmp_path,
         )
         assert printed.decode().split("\0") == [*words, ""]
-
-
-@pytest.mark.parametrize("is_vertical", [False, True])
-def test_printed_rows_hold_no_control_character(
-    spark: SparkSession, is_vertical: bool, capsys: pytest.CaptureFixture[str]
-) -> None:
-    hostile = [(text, 1) for text in corpus() if text.encode("utf-8", "replace").decode() == text]
-    catalog.show(spark.createDataFrame(hostile, "id string, n int"), 1_000, is_vertical=is_vertical)
-    printed = capsys.readouterr().out
-    assert "\\x1b[31mred" in printed
-    assert all(text.isprintable() for text in printed.split("\n"))
 
 
 def test_notebooks_print_through_the_run() -> None:

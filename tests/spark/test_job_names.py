@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from pipeline.tables.job_names import (
+from pipeline.storage.tables.job_names import (
     JobThreads,
     name_code,
     name_jobs,

@@ -5,7 +5,7 @@ from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
 from pipeline.spark import source
-from tests.inputs.reading import read_input
+from tests.bronze.inputs.reading import read_input
 from tests.support import builders
 from tests.support.log_layout import LogDir
 from tests.support.recordings import recording

@@ -58,6 +58,12 @@ def test_refuses_what_cannot_work(arguments: list[str]) -> None:
         options.check(arguments)
 
 
+@pytest.mark.parametrize("arguments", [["--remote", "sc://h"], ["--conf", "spark.remote=sc://h"]])
+def test_a_remote_session_needs_its_variable(arguments: list[str]) -> None:
+    with pytest.raises(UsageError, match="SPARK_REMOTE"):
+        options.check(arguments)
+
+
 def test_accepts_the_rest() -> None:
     options.check(["--master", "spark://h:7077", "--deploy-mode", "client", "--conf", "a=b"])
 
@@ -127,7 +133,11 @@ def test_workers_keep_their_arrays_unless_the_user_says_otherwise() -> None:
 
 
 @pytest.mark.slow
-def test_the_jvm_accepts_the_flags_for_a_large_input() -> None:
+@pytest.mark.parametrize("collector", ["", "-XX:+UseG1GC"])
+def test_the_jvm_accepts_the_flags_for_a_large_input(
+    monkeypatch: pytest.MonkeyPatch, collector: str
+) -> None:
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", collector)
     settings = session._build_start_settings((), session.FIRST_TIER_BYTES, ())
     flags = shlex.split(settings["spark.driver.extraJavaOptions"])
     environment = os.environ | java.build_environment()
@@ -135,3 +145,33 @@ def test_the_jvm_accepts_the_flags_for_a_large_input() -> None:
     command = [f"{home}/bin/java" if home else "java", *flags, "-version"]
     started = subprocess.run(command, env=environment, capture_output=True, text=True, check=True)
     assert started.stdout == "2 compiler directives added\n"
+
+
+@pytest.mark.parametrize(
+    ("flag", "is_collector"),
+    [("-XX:+UseG1GC", True), ("-XX:+UseZGC", True), ("-XX:+UseStringDeduplication", False)],
+)
+@pytest.mark.parametrize(
+    "place",
+    [
+        "spark.driver.defaultJavaOptions",
+        "JAVA_TOOL_OPTIONS",
+        "JDK_JAVA_OPTIONS",
+        "_JAVA_OPTIONS",
+        "SPARK_SUBMIT_OPTS",
+        "java-opts",
+    ],
+)
+def test_a_platform_keeps_its_garbage_collector(
+    spark_home: Path, monkeypatch: pytest.MonkeyPatch, place: str, flag: str, is_collector: bool
+) -> None:
+    for name in options._JAVA_VARIABLES:
+        monkeypatch.delenv(name, raising=False)
+    if place.isupper():
+        monkeypatch.setenv(place, f"-Da=b {flag}")
+    elif place == "java-opts":
+        (spark_home / "conf" / place).write_text(flag)
+    else:
+        (spark_home / "conf" / "spark-defaults.conf").write_text(f"{place} {flag}")
+    flags = session._build_start_settings((), 0, ())["spark.driver.extraJavaOptions"]
+    assert ("-XX:+UseParallelGC" in flags) != is_collector

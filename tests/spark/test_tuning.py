@@ -11,7 +11,7 @@ from pyspark.sql import SparkSession
 
 import kafka_transaction_audit as kta
 from jobs import run
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import AuditError
 from pipeline.spark.tuning import (
     PLANNED_ONCE_BYTES,
@@ -120,11 +120,12 @@ def test_a_small_cluster_gets_the_settings_of_a_small_input(session, tmp_path):
         raise AuditError(f"{ADAPTIVE}={session.conf.get(ADAPTIVE)}")
 
     with (
-        mock.patch("pipeline.cluster.fetch.audit_input.check_cluster", return_value=None),
+        mock.patch("pipeline.bronze.cluster.fetch.audit_input.check_cluster", return_value=None),
         mock.patch(
-            "pipeline.cluster.fetch.audit_input.fetch_input", return_value=nullcontext(fetched)
+            "pipeline.bronze.cluster.fetch.audit_input.fetch_input",
+            return_value=nullcontext(fetched),
         ),
-        mock.patch("pipeline.stages.coverage.measure_coverage", stop),
+        mock.patch("pipeline.run.stages.coverage.measure_coverage", stop),
         pytest.raises(AuditError, match=f"{ADAPTIVE}=false"),
     ):
         kta.audit(bootstrap_servers="127.0.0.1:1", output=tmp_path, spark=session)

@@ -42,7 +42,7 @@ def test_archives_of_spark_leave_the_path() -> None:
 def test_workers_begin_with_the_pipeline_imported_from_compiled_files(spark: SparkSession) -> None:
     def list_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for _ in batches:
-            names = ["pyspark.worker", "py4j", "pipeline.stages.producers"]
+            names = ["pyspark.worker", "py4j", "pipeline.run.stages.producers"]
             files = [str(sys.modules[name].__file__) for name in names if name in sys.modules]
             yield pa.RecordBatch.from_pydict({"file": files})
 

@@ -32,7 +32,7 @@ def install_from_conda(package: str, folder: Path) -> None:
 def find_weed() -> str:
     install = partial(install_from_conda, f"seaweedfs={SEAWEEDFS_VERSION}")
     name = f"seaweedfs-{SEAWEEDFS_VERSION}"
-    return shutil.which("weed") or str(_install_once(name, install) / "bin/weed")
+    return shutil.which("weed") or str(install_once(name, install) / "bin/weed")
 
 
 def find_azurite() -> Path:
@@ -40,7 +40,7 @@ def find_azurite() -> Path:
         options = ("--no-audit", "--no-fund", "--no-update-notifier", "--ignore-scripts")
         _run("npm", "install", *options, "--prefix", folder, f"azurite@{AZURITE_VERSION}")
 
-    return _install_once(f"azurite-{AZURITE_VERSION}", install) / "node_modules/.bin/azurite-blob"
+    return install_once(f"azurite-{AZURITE_VERSION}", install) / "node_modules/.bin/azurite-blob"
 
 
 def find_fake_gcs() -> Path:
@@ -50,7 +50,7 @@ def find_fake_gcs() -> Path:
         module = f"github.com/fsouza/fake-gcs-server@v{FAKE_GCS_VERSION}"
         _run("go", "install", *options, module, GOBIN=str(folder), CGO_ENABLED="0", GOGC="400")
 
-    return _install_once(f"fake-gcs-server-{FAKE_GCS_VERSION}", install) / "fake-gcs-server"
+    return install_once(f"fake-gcs-server-{FAKE_GCS_VERSION}", install) / "fake-gcs-server"
 
 
 def find_hdfs_jars() -> Path:
@@ -62,7 +62,7 @@ def find_hdfs_jars() -> Path:
         folder.mkdir(exist_ok=True)
         fetch_jar("org.apache.hadoop", "hadoop-client-minicluster", version, folder, folder / "log")
 
-    return _install_once(f"hdfs-{version}", install) / "jars"
+    return install_once(f"hdfs-{version}", install) / "jars"
 
 
 def find_jdk() -> Path:
@@ -96,10 +96,10 @@ def find_libhdfs() -> Path:
                 *(f"-L{jdk}/lib/server", "-ljvm", f"-Wl,-rpath,{jdk}/lib/server"),
             )
 
-    return _install_once(f"libhdfs-{PYDOOP_VERSION}", install)
+    return install_once(f"libhdfs-{PYDOOP_VERSION}", install)
 
 
-def _install_once(name: str, install: Callable[[Path], None]) -> Path:
+def install_once(name: str, install: Callable[[Path], None]) -> Path:
     folder = artifacts.find_cache() / name
     with FileLock(f"{folder}.lock"):
         if not (folder / "installed").exists():

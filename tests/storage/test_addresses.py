@@ -4,8 +4,8 @@ import pytest
 
 from jobs import cli, doctor
 from pipeline import collect
-from pipeline.inputs.plan import build_plan
-from pipeline.inputs.spark_checkpoint import (
+from pipeline.bronze.inputs.plan import build_plan
+from pipeline.bronze.inputs.spark_checkpoint import (
     CheckpointProblem,
     UnreadableCheckpoint,
     read_checkpoint,

@@ -10,9 +10,9 @@ from functools import cache
 import pytest
 
 from jobs import cli, doctor, lock
-from pipeline.inputs import remote
-from pipeline.inputs.plan import build_plan
-from pipeline.inputs.spark_checkpoint import (
+from pipeline.bronze.inputs import remote
+from pipeline.bronze.inputs.plan import build_plan
+from pipeline.bronze.inputs.spark_checkpoint import (
     CheckpointProblem,
     UnreadableCheckpoint,
     read_checkpoint,
@@ -22,8 +22,8 @@ from pipeline.run.expiry import expire_runs
 from pipeline.run.steps.run_state import hide_private_parts
 from pipeline.storage import clients, commits, files, lease, store
 from pipeline.storage.failures import FailureCause
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from tests.e2e.processes import run_module
 from tests.storage import released, stores
 from tests.storage.servers import reserve_closed_port

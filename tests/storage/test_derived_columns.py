@@ -7,7 +7,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from pipeline.ingest.entry import RowOrigin, list_details, to_entry_batch
+from pipeline.bronze.ingest.entry import RowOrigin, list_details, to_entry_batch
 from pipeline.storage import parquet
 from pipeline.storage.arrow_arrays import to_nullable
 from pipeline.storage.derived_columns import derive_columns

@@ -11,12 +11,12 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from jobs import lock
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import AuditError
 from pipeline.model.installation import ROOT
 from pipeline.storage import clients, commits, trial
 from pipeline.storage.failures import FailureCause
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import cluster
 from tests.lab.secured import write_stores
 from tests.storage.servers import HOST, make_bucket, start_proxy, use_server
@@ -79,7 +79,7 @@ def test_tables_are_written_without_hard_links(tmp_path):
     output = str(tmp_path / "out")
     program = f"""
 from pipeline.storage import commits
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas.cluster import PRODUCER_ID_BLOCK as table
 for run_id in "ab" * 6:
     stored.replace_rows([{ROW}], table, {output!r}, run_id)

@@ -12,13 +12,13 @@ from deltalake import DeltaTable, write_deltalake
 
 from pipeline.run.expiry import expire_runs, withdraw_expiring_runs
 from pipeline.storage import commits, store
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import gold
 from schemas.table import Column, OneRun, Table
 
 THING = Table(
     "silver",
-    "thing",
+    "owner",  # Only the name of a declared table expires.
     "A thing.",
     (Column("name", "string", "Name."),),
     ("name",),
@@ -31,7 +31,7 @@ def write_run(output: Path, night: int, end: str = "completed") -> None:
     run_id = f"n{night}"
     stored.replace_rows([("a",)], THING, str(output), run_id)
     if end == "completed":
-        row = (run_id, night, "cluster", "passed", 0, 0, True, "{}", None)
+        row = (run_id, night, "cluster", "passed", 0, 0, True, "{}", None, None)
         stored.replace_rows([row], gold.RUN, str(output), run_id)
     file = output / "runs" / run_id / ("report.html" if end == "killed" else "summary.json")
     store.write_bytes(str(file), b"{}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -11,19 +12,20 @@ from deltalake import DeltaTable, write_deltalake
 from pyspark.sql import SparkSession
 
 from jobs import cli
+from pipeline.bronze.ingest import read_export
+from pipeline.bronze.inputs import exports
 from pipeline.gate.profile import build_profile
-from pipeline.ingest import read_export
-from pipeline.inputs import exports
 from pipeline.model.errors import OutputConflict
 from pipeline.storage import commits
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.spark_reader import to_frame
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.history import count_rows, is_intact
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.spark_reader import to_frame
 from schemas import bronze, gold, silver
 from schemas.codes import TXN_TOPIC
 from schemas.table import Table
-from tests.inputs.test_exports import SCHEMA, exported
-from tests.storage.released import refuse_spark, unpack
+from tests.bronze.inputs.test_exports import SCHEMA, exported
+from tests.storage.released import SERIES, refuse_spark, unpack
 from tests.support import stored_output
 from tests.support.recordings import recording
 from tests.support.stored_output import COORDINATOR, PARTITION_HISTORY
@@ -69,6 +71,20 @@ def test_optimize_and_vacuum_change_nothing(tmp_path: Path, monkeypatch) -> None
     assert render(output) == page
 
 
+def test_files_without_statistics_keep_their_rows(tmp_path: Path) -> None:
+    output = unpack(tmp_path, SERIES)
+    counts = count_rows(output)
+    for table in Path(output).glob("*/*/_delta_log"):
+        assert not list(table.glob("*.parquet"))
+        for log in table.glob("*.json"):
+            actions = list(map(json.loads, log.read_text().splitlines()))
+            for action in actions:
+                action.get("add", {}).pop("stats", None)
+            log.write_text("\n".join(map(json.dumps, actions)))
+    assert count_rows(output) == counts
+    assert all(is_intact(run, count_rows(output)) for run in stored.read_completed_runs(output))
+
+
 def test_delete_takes_only_the_rows_that_it_names(tmp_path: Path) -> None:
     output = unpack(tmp_path)
     others = read_rows(silver.TRANSACTION_PARTITION, output)
@@ -100,7 +116,7 @@ def test_delta_spark_reads_the_same_rows(spark: SparkSession, tmp_path: Path) ->
 def test_deletion_vectors_of_spark(
     spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pipeline.tables.search.PIECE_ROWS", 7)
+    monkeypatch.setattr("pipeline.storage.tables.search.PIECE_ROWS", 7)
     output, table = unpack(tmp_path), bronze.ENTRY
     name = f"delta.`{stored.locate(table, output)}`"
     stored.replace_rows([], table, output, "monday")

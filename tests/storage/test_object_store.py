@@ -19,13 +19,20 @@ from moto.server import DomainDispatcherApplication
 
 from jobs import cli, failures, lock, run
 from pipeline.model import attempts
-from pipeline.model.errors import AuditError, OutputLocked, SparkNotStarted, StorageError
+from pipeline.model.errors import (
+    AuditError,
+    ForeignData,
+    OutputLocked,
+    SparkNotStarted,
+    StorageError,
+)
 from pipeline.run.verdict import rejudge
+from pipeline.run.view_files import write_view_files
 from pipeline.settings.config import Config
 from pipeline.storage import clients, lease, store
 from pipeline.storage.failures import FailureCause
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze
 from schemas.table import Column, OneRun, Table
 from tests.e2e.processes import run_module
@@ -89,6 +96,18 @@ def advance_clock(patch: pytest.MonkeyPatch, seconds: float) -> None:
 def run_audit(output: str, *options: str, killed_at: str = "") -> subprocess.CompletedProcess[str]:
     arguments = ("--input", str(recording("07") / "logs"), "--output", output, *options)
     return run_module("tests.reliability.one_run", killed_at, "--run-id", "thursday", *arguments)
+
+
+def test_the_history_views_name_the_bucket_as_each_engine_does(output: str) -> None:
+    for _ in range(2):
+        write_view_files(output.replace("s3:", "s3n:") + "/", is_private=False)
+    spark_address = output.replace("s3:", "s3a:")
+    assert f"delta.`{spark_address}/gold/run`" in store.read_text(f"{output}/views.spark.sql")
+    assert f"delta_scan('{output}/gold/run')" in store.read_text(f"{output}/views.duckdb.sql")
+    store.write_bytes(f"{output}/views.spark.sql", b"mine")
+    with pytest.raises(ForeignData, match=r"views\.spark\.sql"):
+        write_view_files(output, is_private=False)
+    assert store.read_bytes(f"{output}/views.spark.sql") == b"mine"
 
 
 def test_commands_work_on_a_stored_output(
@@ -270,7 +289,7 @@ def test_the_sample_is_audited_into_a_bucket_and_asked_in_sql(output: str) -> No
     assert audit.returncode == 0, audit.stderr
     root = f"{output}/self-check"
     assert cli.run(["report", "--output", root]) == 0
-    answer = run_module("docs.ask", root, "SELECT count(*) FROM bronze_batch")
+    answer = run_module("jobs", "sql", "--output", root, "SELECT count(*) FROM bronze_batch")
     assert answer.stdout.split()[-1:] == ["398"], answer.stderr
 
 
@@ -306,7 +325,8 @@ def fail_audit(output, monkeypatch, make_error):
 
     def fail(*_, log, **__):
         logs.append(log)
-        log.write_text("from Spark\n")
+        with log.open("a") as sink:
+            sink.write("from Spark\n")
         raise make_error(str(log))
 
     monkeypatch.setattr(run, "_with_spark", fail)
@@ -318,10 +338,10 @@ def fail_audit(output, monkeypatch, make_error):
 @pytest.mark.parametrize("kind", [KeyError, SparkNotStarted, StorageError, KeyboardInterrupt])
 def test_the_log_of_a_failure_is_in_the_output(output, monkeypatch, kind):
     address = f"{output}/{failures.LOG}"
-    store.write_bytes(address, b"of an earlier failure")
+    store.write_bytes(address, failures.FIRST_LINE + b"of an earlier failure")
     message, local = fail_audit(output, monkeypatch, kind)
     of_spark, _, trace = store.read_bytes(address).partition(b"Traceback")
-    assert (of_spark, bool(trace)) == (b"from Spark\n", kind is KeyError)
+    assert (of_spark, bool(trace)) == (failures.FIRST_LINE + b"from Spark\n", kind is KeyError)
     assert message.endswith(address) == (kind in (KeyError, SparkNotStarted))
     assert not local.parent.exists()
 

@@ -11,8 +11,8 @@ from deltalake import DeltaTable
 
 from pipeline import catalog
 from pipeline.model.errors import UsageError
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import DOCUMENTED, bronze, get_physical_table, gold, silver
 from tests.spark.audits import run_audit
 from tests.support.recordings import recording

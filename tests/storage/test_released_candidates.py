@@ -14,8 +14,8 @@ from jobs import cli
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.affected_range import RangeKind
 from pipeline.run.verdict import rejudge
-from pipeline.tables.history import History
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.history import History
+from pipeline.storage.tables.run_tables import RunTables
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
 from tests.applications.simulated import Broker
 from tests.support.archives import unpack_archive

@@ -21,8 +21,8 @@ from pipeline.report.figures.facts import NO_FIGURES
 from pipeline.run.verdict import rejudge
 from pipeline.settings.record_rules import SameKeys
 from pipeline.spark import session
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import DOCUMENTED, bronze, gold, silver
 from tests.report.rendered import list_numbers
 from tests.spark.audits import run_audit
@@ -165,7 +165,7 @@ def test_a_lost_table_of_findings_is_not_an_empty_one(
 
 
 def test_stored_tables_need_no_pyspark() -> None:
-    code = "import sys, pipeline.tables.stored; sys.exit('pyspark' in sys.modules)"
+    code = "import sys, pipeline.storage.tables.stored; sys.exit('pyspark' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 

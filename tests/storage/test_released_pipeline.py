@@ -17,8 +17,8 @@ from jobs.publish import publish_stored
 from pipeline.model.query import Span
 from pipeline.run.steps import handover
 from pipeline.run.verdict import rejudge
-from pipeline.tables.history import History
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.history import History
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from tests.spark.audits import run_audit
 from tests.storage.released import read_statuses

@@ -13,8 +13,8 @@ import schemas
 from jobs import cli
 from pipeline.run.steps import handover
 from pipeline.run.verdict import rejudge
-from pipeline.tables.history import History
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.history import History
+from pipeline.storage.tables.run_tables import RunTables
 from tests.storage.released import read_statuses
 from tests.support.archives import unpack_archive
 

@@ -7,9 +7,9 @@ from deltalake import DeltaTable
 
 from pipeline.storage import parquet
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.spark_reader import to_frame
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.spark_reader import to_frame
 from schemas.silver import LSO
 
 COLUMN = "pinned_to_offset"

@@ -9,7 +9,7 @@ import pytest
 
 from pipeline.run.expiry import expire_runs
 from pipeline.storage import commits
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from tests.storage.test_expiry import THING, write_run
 
 FILES, VERSIONS = "delta.deletedFileRetentionDuration", "delta.logRetentionDuration"
@@ -75,5 +75,5 @@ def test_an_expiry_names_the_property_that_it_cannot_read(tmp_path):
     write_old_table(tmp_path, {FILES: "3 months"})
     write_run(tmp_path, 1)
     write_run(tmp_path, 2)
-    with pytest.warns(UserWarning, match=f"silver/thing.*{FILES}.*3 months"):
+    with pytest.warns(UserWarning, match=f"silver/owner.*{FILES}.*3 months"):
         assert expire_runs(str(tmp_path), 1) == {"n1"}

@@ -4,7 +4,7 @@ import pyarrow.compute as pc
 import pytest
 from deltalake import DeltaTable
 
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from tests.storage.test_expiry import THING
 from tests.support import stored_output
 

@@ -12,19 +12,19 @@ import pytest
 from moto.server import DomainDispatcherApplication
 
 from jobs import lock
+from pipeline.bronze.ingest.bronze import read_details
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.gate.profile import build_profile
-from pipeline.ingest.bronze import read_details
-from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import StorageError
 from pipeline.model.query import Query
 from pipeline.run import expiry
 from pipeline.storage import cache, clients, commits, data_files, parquet, store
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.tables import spark_reader, stored
-from pipeline.tables.packed import PackedList
-from pipeline.tables.queries import RunQueries
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.scan import are_sound
+from pipeline.storage.tables import spark_reader, stored
+from pipeline.storage.tables.packed import PackedList
+from pipeline.storage.tables.queries import RunQueries
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.scan import are_sound
 from schemas import bronze
 from tests.storage import released, servers
 from tests.support import s3_server

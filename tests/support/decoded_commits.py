@@ -2,9 +2,9 @@
 
 from types import SimpleNamespace
 
-from pipeline.ingest.chunk_rows import build_chunk_rows
-from pipeline.ingest.entry import to_entry_batch
-from pipeline.ingest.formats import Formats
+from pipeline.bronze.ingest.chunk_rows import build_chunk_rows
+from pipeline.bronze.ingest.entry import to_entry_batch
+from pipeline.bronze.ingest.formats import Formats
 from pipeline.wire.internal_topics import group_offsets
 from pipeline.wire.internal_topics.commit_arrays import decode_commits
 from pipeline.wire.internal_topics.keyed import decode_each, find_data_batches

@@ -1,10 +1,10 @@
 """The doubts of an audit as the sentences that a user reads."""
 
-from pipeline.coverage.doubts import list_messages
+from pipeline.bronze.coverage.doubts import list_messages
 from pipeline.gate.policy import is_failing
 from pipeline.gate.unproven import list_unproven_doubts
+from pipeline.gold.registry import extents
 from pipeline.model.finding import Finding
-from pipeline.registry import extents
 from pipeline.silver.facts import Facts
 
 

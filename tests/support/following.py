@@ -1,10 +1,10 @@
 """Several audits of the harness, as if they had one output."""
 
-from pipeline.gold import findings as finding_rows
-from pipeline.gold.lifecycle import Comparison, Memory
+from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs.proof import Proof
-from pipeline.registry.detectors import BY_CODE
-from pipeline.registry.extents import find_unmet_needs
+from pipeline.gold.registry.detectors import BY_CODE
+from pipeline.gold.registry.extents import find_unmet_needs
+from pipeline.run.stages import finding_passes
 from schemas import gold
 from tests.support.harness import Audit
 from tests.support.safe_advice import check_advice
@@ -12,8 +12,9 @@ from tests.support.safe_advice import check_advice
 
 def follow_findings(facts, unmet_needs, memory, run_id):
     """Runs the detectors and compares their findings with the memory, as the stage `findings` does."""
-    comparison = Comparison(facts, unmet_needs, memory, run_id)
-    followed = comparison.follow(finding_rows.detect(comparison.recall_facts(), unmet_needs))
+    followed = finding_passes.follow(facts, unmet_needs, memory, run_id)
+    findings, _ = finding_passes.advise(facts, followed.findings)
+    followed = followed._replace(findings=findings)
     if isinstance(facts, Audit):  # Other tests make up their findings, with any advice.
         check_advice(followed.findings)
     return followed
@@ -21,7 +22,7 @@ def follow_findings(facts, unmet_needs, memory, run_id):
 
 def follow(*audits, memory=None, codes=None):
     """Returns the result of each audit. The proofs pass from one to the next as rows. `codes` limits the detectors."""
-    results, memory = [], memory or Memory()
+    results, logs, memory = [], {}, memory or Memory()
     for number, audit in enumerate(audits):
         needs = (
             find_unmet_needs(audit)
@@ -33,7 +34,10 @@ def follow(*audits, memory=None, codes=None):
         statuses = {
             row.finding_id: row.status for row in result.findings if row.status not in gold.ENDED
         }
-        memory = Memory(list(map(Proof.from_row, rows)), statuses)
+        logs[f"n{number}"] = list(audit.replayed_logs.values())
+        memory = Memory(
+            list(map(Proof.from_row, rows)), statuses, read_logs=lambda run_id: logs.get(run_id, ())
+        )
         results.append(result)
     return results
 

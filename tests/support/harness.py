@@ -1,21 +1,20 @@
 """Runs the product's stages and detectors so that many small audits share each Spark job.
 
 `shared_frames` and `shared_spark` say how. There is no Delta log, no verdict and no report.
-`tests/stages/test_audit_recordings.py` checks that the tables and findings are those of a whole audit.
+`tests/run/stages/test_audit_recordings.py` checks that the tables and findings are those of a whole audit.
 """
 
 from dataclasses import dataclass
 
-from pipeline.gold import findings
-from pipeline.gold.broker_advice import fit_to_brokers
-from pipeline.ingest.redaction import redact_plan
-from pipeline.inputs.plan import build_plan
-from pipeline.registry.detectors import DETECTORS
-from pipeline.registry.extents import find_unmet_needs
+from pipeline.bronze.ingest.redaction import redact_plan
+from pipeline.bronze.inputs.plan import build_plan
+from pipeline.gold.registry.detectors import DETECTORS
+from pipeline.gold.registry.extents import find_unmet_needs
+from pipeline.run.stages.coverage import measure_coverage
+from pipeline.run.stages.finding_passes import advise, detect
+from pipeline.run.stages.ingest import ingest_logs
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
-from pipeline.stages.coverage import measure_coverage
-from pipeline.stages.ingest import ingest_logs
 from schemas import bronze, silver
 from tests.support.harness_tables import Tables
 from tests.support.safe_advice import check_advice
@@ -40,8 +39,8 @@ def find_with(code, root, config=None):
     """Returns the findings of one detector. Stages and queries that only the others need do not run."""
     audit = read(root, config)
     others = {detector.code: "left out" for detector in DETECTORS if detector.code != code}
-    detected = findings.detect(audit, find_unmet_needs(audit) | others)
-    return [finding.to_row() for finding in check_advice(fit_to_brokers(audit, detected))]
+    findings, _ = advise(audit, detect(audit, find_unmet_needs(audit) | others))
+    return [finding.to_row() for finding in check_advice(findings)]
 
 
 def detect_together(*audits):
@@ -102,8 +101,8 @@ class Audit(Facts):
 
     def detect(self):
         """Returns the findings as objects, which have their ranges."""
-        detected = findings.detect(self, find_unmet_needs(self), self.tables.map_detectors)
-        return check_advice(fit_to_brokers(self, detected))
+        findings, _ = advise(self, detect(self, find_unmet_needs(self), self.tables.map_detectors))
+        return check_advice(findings)
 
     def read_rows(self, table, columns=(), **only):
         """Returns the rows with some values, in the order in which they were made."""

@@ -59,7 +59,7 @@ _OLD = (
     in_health.timeout_above_max, in_health.interleaved_producers,
     *in_gaps.CAUSES,
     in_coordinator.forgotten_producer_id,
-    in_contents.resent, in_contents.resent_without_id, in_contents.repeated,
+    in_contents.new_epoch, in_contents.resent, in_contents.resent_without_id, in_contents.repeated,
     in_formats.transaction_version, in_formats.broker_version, in_formats.group_coordinator,
 )  # fmt: skip
 _NEW = (

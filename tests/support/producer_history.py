@@ -11,7 +11,7 @@ from pipeline.replay.producer.arrays import INPUT
 from pipeline.silver.producers import partition_txns, sequence_events
 from pipeline.silver.producers import sequence_windows as history
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze
 from tests.support.builders import ABORT

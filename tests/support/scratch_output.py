@@ -11,7 +11,7 @@ import weakref
 
 from pipeline.storage import commits, store
 from pipeline.storage.parquet import KIND, RUN
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 
 _commit_to_delta, _list_delta_files = commits.commit, commits.list_files
 _outputs = weakref.WeakValueDictionary()

@@ -21,10 +21,10 @@ import pyarrow as pa
 from pyspark.sql import functions
 from pyspark.sql.pandas.types import from_arrow_schema, to_arrow_schema
 
-from pipeline import stages
+from pipeline.run import stages
 from pipeline.silver import stateful
 from pipeline.storage.arrow import parse_ddl
-from pipeline.tables import log_reader, spark_reader
+from pipeline.storage.tables import log_reader, spark_reader
 from tests.support.shared_spark import get_spark
 
 _REPLICA_FILTER = re.compile(r"true|\(?(replica_id (>= 0|IN \([-\d, L]+\))( OR )?)+\)?")
@@ -203,6 +203,6 @@ _replace(spark_reader, "_read_files", lambda session, scan: _Frame(session, scan
 _replace(functions, "expr", cache(functions.expr))  # Each call would go to the JVM several times.
 _replace(stateful, "count_tasks", lambda *_: 1)
 _replace(log_reader, "join_into_steps", _cut_into_steps)
-for _module in pkgutil.iter_modules(stages.__path__, "pipeline.stages."):
+for _module in pkgutil.iter_modules(stages.__path__, "pipeline.run.stages."):
     if hasattr(_stage := import_module(_module.name), "JobThreads"):
         _replace(_stage, "JobThreads", lambda _: _SameThread())

@@ -16,14 +16,14 @@ import pyarrow as pa
 
 from pipeline.gold import figures
 from pipeline.gold.finding_ids import compute_finding_id
+from pipeline.gold.registry.detectors import DETECTORS
 from pipeline.model.earlier_formats import SHARED_FOLDERS
 from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary
 from pipeline.model.version import VERSION
-from pipeline.registry.detectors import DETECTORS
 from pipeline.storage import parquet, store
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import DOCUMENTED, TABLES, bronze, gold, silver
 from schemas.table import Column, Table
 

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 from unittest import mock
 
 from jobs import blocked
-from pipeline.cluster import positions, topic_scope
-from pipeline.cluster.fetch import cluster as fetch
-from pipeline.cluster.fetch import plan
-from pipeline.cluster.messages import ActiveProducer, Refusal, TopicPartition, Transaction
-from pipeline.cluster.visit import cluster as visit
+from pipeline.bronze.cluster import positions, topic_scope
+from pipeline.bronze.cluster.fetch import cluster as fetch
+from pipeline.bronze.cluster.fetch import plan
+from pipeline.bronze.cluster.messages import ActiveProducer, Refusal, TopicPartition, Transaction
+from pipeline.bronze.cluster.visit import cluster as visit
 from pipeline.model import attempts
 from pipeline.settings.config import load
 from pipeline.wire.log_dir import partition_for

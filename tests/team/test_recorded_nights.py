@@ -9,9 +9,9 @@ from typing import NamedTuple
 import pytest
 
 import kafka_transaction_audit as kta
-from pipeline.coverage.doubts import DoubtKind, read_doubts
+from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
 from pipeline.run.topic_scope import ASK_ADMINISTRATOR
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from schemas.delivery import DELIVERY, DELIVERY_RANGE
 from tests.applications.delivery.simulated_pipelines import check_counts
@@ -105,14 +105,14 @@ def check_like_administrator(spark, folder):
 
 
 def test_young_positions_give_a_doubt_and_then_the_offsets(spark, recording):
-    run = check_one_night_later(spark, recording)[-1].run
+    first, *_, run = (night.run for night in check_one_night_later(spark, recording))
     assert run.summary["audit_scope"] == "topics"
     assert {topic.split("-")[0] for topic in run.summary["scope_topics"]} == {"shop"}
     assert "coordinators" in repr(run).splitlines()[0]
     (advice,) = run.findings.query("code == 'hanging_transaction'").advice
     assert advice.startswith(ASK_ADMINISTRATOR)
     assert ORDERS in repr(run.application(SINKS[0]))
-    assert "KAFKA-17507" in repr(run)
+    assert "KAFKA-17507" in repr(first)
     assert "DescribeConfigs" not in repr(run)
     assert 'scope="topics"} 1' in Path(run.report).with_name("metrics.prom").read_text()
     assert RunTables(run.output, run.run_id).read(gold.RUN)["audit_scope"].to_pylist() == ["topics"]

@@ -8,9 +8,9 @@ import pytest
 
 import kafka_transaction_audit as kta
 from jobs import cli
-from pipeline.coverage.doubts import DoubtKind, read_doubts
+from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.gold.broker_advice import ON_REDPANDA, fit_to_brokers
-from pipeline.inputs.plan import build_plan
 from pipeline.model.advice import Advice
 from pipeline.model.finding import CRITICAL, Finding
 from pipeline.run.topic_scope import adopt_scope

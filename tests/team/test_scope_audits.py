@@ -7,10 +7,10 @@ import pytest
 import kafka_transaction_audit as kta
 from jobs import cli
 from pipeline.applications.delivery.due.progress import Moments, Reached, trace_answers
-from pipeline.coverage.doubts import DoubtKind, read_doubts
-from pipeline.coverage.fetches.topic_scope import NEEDS_COMMITS
+from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
+from pipeline.bronze.coverage.fetches.topic_scope import NEEDS_COMMITS
 from pipeline.model.installation import ROOT
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.delivery import DELIVERY, DELIVERY_RANGE, DeliveryObstacle
 from tests.applications.delivery.simulated_pipelines import check_counts
 from tests.support.spark_checkpoints import write_checkpoint

@@ -6,11 +6,11 @@ from unittest import mock
 import pytest
 
 from jobs import cli
-from pipeline.cluster.messages import Refusal, TopicPartition
-from pipeline.cluster.positions import ask_positions
-from pipeline.coverage.completeness import find_gaps
-from pipeline.ingest.redaction import redact_plan
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.cluster.messages import Refusal, TopicPartition
+from pipeline.bronze.cluster.positions import ask_positions
+from pipeline.bronze.coverage.completeness import find_gaps
+from pipeline.bronze.ingest.redaction import redact_plan
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import UsageError
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.run.topic_scope import adopt_scope

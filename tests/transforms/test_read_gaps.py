@@ -8,9 +8,9 @@ import pytest
 
 import kafka_transaction_audit as kta
 from kafka_transaction_audit import transforms
-from pipeline.coverage.doubts import DoubtKind
-from pipeline.coverage.open_questions import list_questions
-from pipeline.registry.extents import list_doubts
+from pipeline.bronze.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.open_questions import list_questions
+from pipeline.gold.registry.extents import list_doubts
 from pipeline.transforms.gaps import GAP_KINDS
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.support import harness

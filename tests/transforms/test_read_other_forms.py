@@ -5,8 +5,8 @@ import pytest
 import kafka_transaction_audit as kta
 from kafka_transaction_audit import transforms
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from tests.bronze.inputs.test_exports import exported, write_export
 from tests.collect import collecting
-from tests.inputs.test_exports import exported, write_export
 from tests.support import harness
 from tests.support.recordings import recording
 from tests.support.s3_server import start_moto, upload_recording

@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.inputs.inventory import TextKind
-from pipeline.inputs.text_flaws import WRAPPED
-from pipeline.wire.dump_text.reader import NOT_UNDERSTOOD, parse
-from tests.inputs.reading import DUMPS, plan_inputs, read_input
+from pipeline.bronze.inputs.inventory import TextKind
+from pipeline.bronze.inputs.text_flaws import WRAPPED
+from pipeline.wire.dump_text.section import NOT_UNDERSTOOD
+from tests.bronze.inputs.reading import DUMPS, plan_inputs, read_input
+from tests.support.dump_sections import parse
 
 
 def read_dump(name: str) -> bytes:

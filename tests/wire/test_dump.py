@@ -8,11 +8,11 @@ import pytest
 from pipeline.wire.batch import Batch
 from pipeline.wire.dump_text import lines
 from pipeline.wire.dump_text.batch import parse_record
-from pipeline.wire.dump_text.reader import parse
 from pipeline.wire.internal_topics import group_offsets, txn_state
 from pipeline.wire.record import decode_records
 from pipeline.wire.sidecars import indexes, producer_snapshot, txn_index
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from tests.support.dump_sections import parse
 from tests.support.recordings import all_recordings
 from tests.support.segments import read_and_split
 

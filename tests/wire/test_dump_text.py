@@ -9,14 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.ingest.read_file import read_task
-from pipeline.ingest.tasks import list_tasks
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.ingest.read_file import read_task
+from pipeline.bronze.ingest.tasks import list_tasks
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.wire.dump_text.keyed import parse_group_entry
-from pipeline.wire.dump_text.reader import Section, is_dump, parse
+from pipeline.wire.dump_text.reader import is_dump
+from pipeline.wire.dump_text.section import Section
 from pipeline.wire.errors import WireError
-from tests.inputs.reading import DUMPS
+from tests.bronze.inputs.reading import DUMPS
 from tests.support.counts import choose_count
+from tests.support.dump_sections import parse
 
 # name, batches, records of internal topics, producers of snapshots, lines that gave no row
 TICKETS = [

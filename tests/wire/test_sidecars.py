@@ -10,7 +10,7 @@ import pytest
 from pipeline.wire import log_dir
 from pipeline.wire.errors import WireError
 from pipeline.wire.sidecars import checkpoints, indexes, producer_snapshot, txn_index
-from tests.inputs.reading import plan_inputs
+from tests.bronze.inputs.reading import plan_inputs
 from tests.support import log_layout
 from tests.support.recordings import all_recordings
 

@@ -9,7 +9,7 @@ from unittest import mock
 import pyarrow as pa
 import pytest
 
-from pipeline.ingest import record_rows
+from pipeline.bronze.ingest import record_rows
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import txn_state

@@ -6,8 +6,9 @@ audit="${AUDIT:-$here/../../..}"
 python="${PYTHON:-python3}"
 work="${WORK:-$here/build}"
 mkdir -p "$work"
-# Every run makes a new cluster.
-rm -rf "$work/broker-logs" "$work/audit"
+# Every run makes a new cluster, so it needs a new folder.
+run="$(mktemp -d "$work/run-XXXXXX")"
+echo "The broker's log and the audit's output are in $run"
 
 jars="${KAFKA_JARS:-}"
 if [[ -z "$jars" ]]; then
@@ -22,20 +23,20 @@ port="$(free_port)"
 controller="$(free_port)"
 {
     cat "$here/server.properties"
-    echo "log.dirs=$work/broker-logs"
+    echo "log.dirs=$run/broker-logs"
     echo "listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$controller"
     echo "advertised.listeners=PLAINTEXT://127.0.0.1:$port"
     echo "controller.quorum.voters=1@127.0.0.1:$controller"
-} >"$work/server.properties"
+} >"$run/server.properties"
 "${kafka[@]}" kafka.tools.StorageTool format -t "$("${kafka[@]}" kafka.tools.StorageTool random-uuid)" \
-    -c "$work/server.properties" >"$work/broker.txt"
-"${kafka[@]}" kafka.Kafka "$work/server.properties" >>"$work/broker.txt" 2>&1 &
+    -c "$run/server.properties" >"$run/broker.txt"
+"${kafka[@]}" kafka.Kafka "$run/server.properties" >>"$run/broker.txt" 2>&1 &
 broker=$!
 trap 'kill "$broker" 2>/dev/null && wait "$broker" || true' EXIT
 
 for ((second = 0; second < 60; second++)); do
     "$python" -c 'import socket, sys; socket.create_connection(("127.0.0.1", int(sys.argv[1])), 1)' "$port" 2>/dev/null && break
-    kill -0 "$broker" 2>/dev/null || { cat "$work/broker.txt" >&2; exit 1; }
+    kill -0 "$broker" 2>/dev/null || { cat "$run/broker.txt" >&2; exit 1; }
     sleep 1
 done
 
@@ -43,4 +44,4 @@ if ! "$python" -c 'import pytest_kafka_audit' 2>/dev/null; then    # not install
     PYTHONPATH="$(cd -- "$audit" && pwd)"
     export PYTHONPATH PYTEST_PLUGINS=kafka_transaction_audit.pytest_plugin
 fi
-BOOTSTRAP="127.0.0.1:$port" "$python" -m pytest "$here/test_orders.py" --kafka-audit-output="$work/audit"
+BOOTSTRAP="127.0.0.1:$port" "$python" -m pytest "$here/test_orders.py" --kafka-audit-output="$run/audit"

@@ -32,5 +32,5 @@ tables = {
     "unreadable": logs.unreadable,
 }
 for name, rows in tables.items():
-    rows.write.format("delta").mode("overwrite").save(f"{lake}/{name}")
+    rows.write.format("delta").save(f"{lake}/{name}")
     print(name, spark.read.format("delta").load(f"{lake}/{name}").count())

@@ -12,27 +12,52 @@ import sys
 from http.client import HTTPException
 from typing import Any
 from urllib.error import HTTPError
+from urllib.parse import quote
 from urllib.request import Request, urlopen
 
 TEAMS = re.compile(r"(?i)https://[^/]*\.(logic\.azure|api\.powerplatform|webhook\.office)\.com[:/]")
+NOT_PLAIN = re.compile(r"[^\w .,:;'()=/+%-]|:(?! )")
+CHANGES = {"new": "New", "changed": "Changed"}
+OUTCOMES = {"failed": "Failed", "unknown": "Could not be checked"}
+LISTED_CHECKS = (
+    "gate.findings",
+    "gate.coverage",
+)  # The problems and the doubts say more than these names.
+MAX_PROBLEMS = 5
+MAX_DOUBTS = 2
 
 
 def describe_run(summary: dict[str, Any], pages: str) -> str:
-    """Names no id from the logs: in a chat, an id such as `@channel` would call everybody."""
-    counts = summary["counts"]["by_severity"]
-    severities = [name for name in ("critical", "major", "minor", "info") if counts.get(name)]
-    lines = [
-        f"Kafka transaction audit: {summary['verdict'].upper()}",
-        "Findings: " + (", ".join(f"{counts[name]} {name}" for name in severities) or "none"),
+    """Says what is new, where, and how many records it affects, and then what could not be checked."""
+    lines = [f"Kafka transaction audit: {summary['verdict'].upper()}"]
+    problems = summary.get("problems", [])[:MAX_PROBLEMS]
+    for problem in problems:
+        lines += describe_problem(problem)
+    if rest := summary.get("problem_count", 0) - len(problems):
+        lines.append(f"Further problems: {rest}")
+    for check in summary["expectations"]:
+        if check["outcome"] in OUTCOMES and check["name"] not in LISTED_CHECKS:
+            lines.append(f"{OUTCOMES[check['outcome']]}: {check['name']}")
+    doubts = summary["could_not_judge"]
+    lines += [f"{OUTCOMES['unknown']}: {doubt}" for doubt in doubts[:MAX_DOUBTS]]
+    if doubts[MAX_DOUBTS:]:
+        lines.append("The report lists more that could not be checked.")
+    link = f"{pages.rstrip('/')}/runs/{summary['run_id']}/report.html"
+    return "\n".join([*map(make_plain, lines), link])
+
+
+def describe_problem(problem: dict[str, Any]) -> list[str]:
+    unproven = "" if problem["certainty"] == "proven" else ", unproven"
+    change = CHANGES.get(problem["change"], "Still open")
+    return [
+        f"{change} ({problem['severity']}{unproven}): {problem['title']}",
+        f"  Where: {problem['where']}. Records: {problem['records']}. Id: {problem['finding_id'][:12]}",
     ]
-    if classes := summary["counts"]["by_class"]:
-        lines.append("Kinds: " + ", ".join(sorted(classes)))
-    for outcome, label in (("failed", "Failed"), ("unknown", "Could not be checked")):
-        if names := [
-            check["name"] for check in summary["expectations"] if check["outcome"] == outcome
-        ]:
-            lines.append(f"{label}: {', '.join(names)}")
-    return "\n".join([*lines, f"{pages.rstrip('/')}/runs/{summary['run_id']}/report.html"])
+
+
+def make_plain(line: str) -> str:
+    """Encodes what a chat could read as a mention, a link or markup. A group may have the name `@channel`."""
+    return NOT_PLAIN.sub(lambda match: quote(match[0], safe=""), line)
 
 
 def build_body(message: str, url: str) -> dict[str, Any]:

@@ -12,7 +12,9 @@ fail() { echo "take-copies.sh: $1" >&2; exit "$2"; }
 (($# >= 2)) || fail "usage: take-copies.sh TARGET [HOST:]LOG_DIR..." 2
 target="${1%/}"
 sources=("${@:2}")
-[[ ! -e "$target" ]] || fail "$target exists; a copy needs a new folder" 2
+for name in "$target" "$target.started"; do
+    [[ ! -e "$name" && ! -L "$name" ]] || fail "$name exists; a copy needs a new folder" 2
+done
 
 # Writes a tar stream of the entries of a log directory that a condition of find(1) selects.
 pack() {

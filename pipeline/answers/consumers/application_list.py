@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from rich.console import Console
 
-from pipeline.report.applications.view import STATE_TEXTS, ApplicationView, Flow, format_total
+from pipeline.report.applications.view import ApplicationView, Flow, format_total
 from pipeline.report.screen import COLOURS, print_line, print_whole
 from pipeline.report.words import join_some
 
@@ -21,9 +21,11 @@ def print_applications(
 ) -> None:
     """Prints all views, or only the first ones if there is a command that lists all."""
     jobs = " or Spark job" if any(view.is_spark_job for view in views) else ""
-    print_line(target, f"Applications, one for each consumer group{jobs}: {len(views):,}", "bold")
+    producers = " or producer" if any(view.is_producer for view in views) else ""
+    kinds = f"consumer group{jobs}{producers}"
+    print_line(target, f"Applications, one for each {kinds}: {len(views):,}", "bold")
     for view in views[:MAX_LISTED] if command_for_all else views:
-        heading = f"{view.group_id}: {STATE_TEXTS[view.state]}"
+        heading = f"{view.group_id}: {view.state_text}"
         print_line(target, heading, COLOURS.get(view.state, ""), "  ")
         flows = [*_describe("It read", view.inputs), *_describe("It wrote", view.outputs)]
         flows += [delivery.describe() for delivery in view.deliveries]

@@ -41,7 +41,6 @@ from pipeline.answers.consumers.offset_causes import (
     WITHOUT_MEMBER_CAUSES,
     Commit,
     Lag,
-    LogStart,
 )
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import describe_counted_logs, describe_expired
@@ -65,9 +64,8 @@ from pipeline.applications.consumers.classes import NO_COMMIT, POSSIBLE_SKIP, SK
 from pipeline.applications.consumers.skips import divide_offsets
 from pipeline.applications.consumers.waits import POLL_MS
 from pipeline.applications.detectors import spark_checkpoint
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.detect import committed_offset, offset_race, replica_divergence
-from pipeline.detect.common.detector import FindingClass
 from pipeline.detect.served_offset import STILL_SERVED
 from pipeline.model.advice import Step
 from pipeline.model.finding import Finding
@@ -192,7 +190,9 @@ def _read_group(copy: CopyTables, name: str) -> _Group | None:
     newest = read_newest(copy, name, ["materialised", "deleted", "no_group"])
     commits = {key: row for key, row in newest.items() if row["outcome"] == "materialised"}
     positions = _locate(copy, commits)
-    former_topics = {finding.topic for finding in _list_findings(copy, name, FORMER_INPUT)}
+    former_topics = {
+        row.topic for row in copy.findings if row.group_id == name and row.is_of(FORMER_INPUT)
+    }
     troubles = {
         key: trouble
         for key, position in positions.items()
@@ -350,10 +350,6 @@ def _list_free_positions(copy: CopyTables, group: _Group) -> list[_Position]:
         for key, position in group.positions.items()
         if key not in troubled and position.commit["topic"] not in group.former_topics
     ]
-
-
-def _list_findings(copy: CopyTables, group: str, finding_class: FindingClass) -> list[Finding]:
-    return [row for row in copy.findings if row.group_id == group and row.is_of(finding_class)]
 
 
 def _list_doubtful_notes(copy: CopyTables, group: str) -> list[Finding]:
@@ -656,7 +652,7 @@ def _describe_below_start(copy: CopyTables, position: _Position, stands: str) ->
     )
     return [
         Fact(Word.REMOVED, text, "below_start"),
-        weigh("the older offsets are gone", BELOW_START_CAUSES, LogStart(is_known=True)),
+        weigh("the older offsets are gone", BELOW_START_CAUSES, evidence=True),
         Step(advice, kind="choose_offset"),
     ]
 

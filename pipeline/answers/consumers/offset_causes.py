@@ -164,13 +164,7 @@ LARGE_LAG_CAUSES: tuple[Cause[Lag], ...] = (
 )
 
 
-class LogStart(NamedTuple):
-    """`is_known` says that the offsets are certainly deleted (`CopiedLog.deleted_below`)."""
-
-    is_known: bool
-
-
-BELOW_START_CAUSES: tuple[Cause[LogStart], ...] = (
+BELOW_START_CAUSES: tuple[Cause[bool], ...] = (
     Cause("retention", "Retention removed the oldest segments (retention.ms or retention.bytes)."),
     Cause(
         "delete_records",
@@ -179,9 +173,10 @@ BELOW_START_CAUSES: tuple[Cause[LogStart], ...] = (
     Cause(
         "not_copied",
         "The older segments exist, but were left out of the copy.",
-        condition=lambda start: decide(refuted=start.is_known),
+        condition=lambda is_deleted: decide(refuted=is_deleted),
     ),
 )
+"""The evidence is whether the offsets are certainly deleted (`CopiedLog.deleted_below`)."""
 
 
 class Removal(NamedTuple):

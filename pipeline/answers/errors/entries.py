@@ -13,6 +13,7 @@ from pipeline.answers.answer import Cause, Status, decide
 from pipeline.answers.consumers import offset_causes
 from pipeline.applications.spark_jobs import spark_advice
 from pipeline.model.advice import ACL_WARNING, READ_COMMITTED_IN_SPARK, Step
+from pipeline.model.manual import cite_page
 from pipeline.replay.known_defects import get_defect
 
 
@@ -24,6 +25,10 @@ _SHARED: dict[str, Iterable[object]] = {
     "$acl_warning": [f"{ACL_WARNING}."],
     "$after_lower_end": _format_steps(*spark_advice.AFTER_LOWER_END),
     "$beyond_end": offset_causes.BEYOND_END_CAUSES,
+    "$check_sends": [
+        "To learn which sends are missing, compare the producer's own record of them with the topic, as "
+        f"{cite_page('guides/producers.md')} shows."
+    ],
     "$large_lag": offset_causes.LARGE_LAG_CAUSES,
     "$remove_partial_batch": _format_steps(spark_advice.REMOVE_PARTIAL_BATCH),
     "$rewind": offset_causes.REWIND_CAUSES,

@@ -15,9 +15,9 @@ from pipeline.answers.live.hang_text import (
     print_hang_table,
     print_remedies,
 )
-from pipeline.cluster.visit.pending_commits import PendingCommits
-from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.coverage.fetches.visits import list_unanswered
+from pipeline.bronze.cluster.visit.pending_commits import PendingCommits
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.fetches.visits import list_unanswered
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.common.rows import CommittedOffset, PartitionTxnRow
 from pipeline.detect.hangs.advice import Hang

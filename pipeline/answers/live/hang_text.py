@@ -9,15 +9,15 @@ from typing import NamedTuple
 
 from rich.console import Console
 
-from pipeline.certainty.advice import fit_steps
 from pipeline.detect import hanging_transaction
 from pipeline.detect.hangs.advice import Hang
 from pipeline.detect.hangs.early_end import EarlyEnd
+from pipeline.gold.certainty.advice import fit_steps
 from pipeline.gold.findings import complete_finding
+from pipeline.gold.registry.detectors import get_class
 from pipeline.model.advice import Step, are_plain, fill_command, number_steps
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count, sanitise
-from pipeline.registry.detectors import get_class
 from pipeline.replay.markers.outcome import RecordOutcome
 from pipeline.report.screen import COLOURS, print_line, print_step, print_whole
 from pipeline.report.words import join_some

@@ -19,20 +19,20 @@ from pipeline.answers.producers.transactions import (
     name_offsets,
     name_owner,
 )
-from pipeline.answers.record_checks import check_idempotence, describe_clear_topic
-from pipeline.coverage.doubts import DoubtKind
-from pipeline.detect import hanging_transaction
+from pipeline.answers.record_checks import CHECK_SENDS, check_idempotence, describe_clear_topic
+from pipeline.bronze.coverage.doubts import DoubtKind
+from pipeline.detect import hanging_transaction, sequence_gap
 from pipeline.detect.markers.classes import TORN
 from pipeline.detect.mixed_epochs import SHARED_MARKER
 from pipeline.detect.replica_divergence import is_about_outcomes
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.gold.declared_outputs import select_by_output
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.advice import Step
 from pipeline.model.errors import LostTable
-from pipeline.model.finding import Finding
+from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count, format_offsets
-from pipeline.registry.detectors import get_detector
 from pipeline.replay.markers.labels import MarkerStatus
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from pipeline.silver.totals import OLD_ALIGNMENTS
@@ -60,6 +60,7 @@ def answer_partition(copy: CopyTables, replica: Row) -> Iterator[Part]:
     yield from _list_aborts(copy, [replica])
     yield from describe_counted_logs(copy, {(replica["topic"], replica["partition"]): 0})
     yield from advise_readers(copy, [replica])
+    yield from [CHECK_SENDS] if _cite_gaps(copy, [replica]) else []
     yield from _list_groups(copy, [replica])
     yield from check_idempotence(copy, [replica])
 
@@ -75,7 +76,7 @@ def answer_topic(copy: CopyTables, topic: str) -> Iterator[Part]:
         copy,
         f"{topic} ({format_count(len(keys), 'partition')} copied)",
         replicas,
-        _list_absent(copy, topic),
+        list_absent_partitions(copy, topic),
     )
     if topic not in INTERNAL_TOPICS:
         yield _count_records(copy, replicas)
@@ -97,6 +98,7 @@ def answer_topic(copy: CopyTables, topic: str) -> Iterator[Part]:
     yield from _list_aborts(copy, replicas)
     yield from describe_counted_logs(copy, dict.fromkeys(keys, 0))
     yield from advise_readers(copy, replicas)
+    yield from [CHECK_SENDS] if _cite_gaps(copy, replicas) else []
     yield from _list_groups(copy, replicas)
     yield from check_idempotence(copy, replicas)
 
@@ -122,7 +124,7 @@ def _list_groups(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Part]:
         yield Step(text, kind="ask_record")
 
 
-def _list_absent(copy: CopyTables, topic: str) -> list[str]:
+def list_absent_partitions(copy: CopyTables, topic: str) -> list[str]:
     """Names the partitions of a topic that the run knows of, and that are not in the copy."""
     if topic in INTERNAL_TOPICS:
         return []
@@ -388,6 +390,7 @@ def _describe_state(
     if unread := [*absent, *(name_partition(row) for row in free if is_partly_read(copy, row))]:
         lines.append(_describe_unread(name, unread, is_blocked=bool(blockers or hangs)))
     lines += _cite_damage(copy, replicas)
+    lines += _cite_gaps(copy, replicas)
     lines += list_warnings(copy, replicas)
     return [
         *(lines or _describe_without_warnings(copy, name, replicas)),
@@ -413,6 +416,18 @@ def _cite_damage(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
     ]
     findings += select_by_output(copy.findings, copy.declarations, replicas[0]["topic"])
     return _shorten_each_kind([cite_finding(Word.WARNING, finding) for finding in findings])
+
+
+def _cite_gaps(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
+    """A first batch that does not begin at sequence 0 is only a note, but the earlier sends may be lost."""
+    names = set(map(name_partition, replicas))
+    return _shorten_each_kind(
+        [
+            cite_finding(Word.UNKNOWN if row.severity == INFO else Word.WARNING, row)
+            for row in copy.findings
+            if row.is_of(sequence_gap.LOST) and row.partition_name in names
+        ]
+    )
 
 
 def find_unchecked_offsets(copy: CopyTables, replicas: Sequence[Row]) -> dict[str, range]:

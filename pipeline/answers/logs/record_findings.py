@@ -24,8 +24,13 @@ from schemas import gold
 from schemas.codes import ControlType
 
 
-def name_findings(copy: CopyTables, replica: Row, offset: int) -> Iterator[Fact]:
-    """Yields a fact for each finding that affects or may affect the record. Its kind is the effect, or `resolved`."""
+def name_findings(
+    copy: CopyTables, replica: Row, offset: int, *, is_present_record: bool = False
+) -> Iterator[Fact]:
+    """Yields a fact for each finding that affects or may affect the record. Its kind is the effect, or `resolved`.
+
+    With `is_present_record`, it leaves out the findings about records that this offset held before.
+    """
     topic = replica["topic"]
     partition = replica["partition"]
     includes = (pc.field("first_offset") <= offset) & (pc.field("last_offset") >= offset)
@@ -42,6 +47,8 @@ def name_findings(copy: CopyTables, replica: Row, offset: int) -> Iterator[Fact]
     for finding in sort_findings([row for row in copy.all_findings if row.finding_id in by_id]):
         stored = map(AffectedRange.from_row, by_id[finding.finding_id])
         for span in label_ranges(finding, stored).ranges:
+            if is_present_record and span.is_readable is False:
+                continue
             if relation := _relate(finding, span, batch, is_aborted=is_aborted):
                 yield _describe_range(finding, span, relation)
                 if finding.status == "resolved":  # Its fact is the same for each range.
@@ -62,7 +69,7 @@ def _relate(
 
 
 def _describe_range(finding: Finding, span: AffectedRange, relation: str) -> Fact:
-    group = f" of {format_group(finding.group_id)}" if finding.group_id else ""
+    group = f" of {format_group(finding)}" if finding.group_id else ""
     name = f"Finding {finding.finding_id[:12]}{group}"
     kind = f"{finding.code}/{finding.label}"
     if finding.status == "resolved":

@@ -5,7 +5,6 @@ A run without a ledger has no rows in its tables, so nothing is said about it.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Any
@@ -15,6 +14,7 @@ import pyarrow.compute as pc
 from pipeline.answers.answer import Fact
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.producers.transactions import format_at, name_offsets, name_owner
+from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count
 from pipeline.report.words import Row, name_partition
 from schemas.applications import (
@@ -146,11 +146,9 @@ def describe_consumers(copy: CopyTables, replica: Row, offset: int) -> Iterator[
         partition=[replica["partition"]],
         outcome=[str(LedgerOutcome.COMMITTED)],
     )
-    by_group = defaultdict(list)
-    for commit in sorted(commits, key=itemgetter("group_id", "record_offset", "is_latest")):
-        if commit["count_reason"] != InputReason.TOPIC_RECREATED:
-            by_group[commit["group_id"]].append(commit)
-    groups = list(by_group.values())
+    present = [row for row in commits if row["count_reason"] != InputReason.TOPIC_RECREATED]
+    present.sort(key=itemgetter("group_id", "record_offset", "is_latest"))
+    groups = list(group_rows(present, itemgetter("group_id")).values())
     for own in groups[:_MAX_LINES]:
         yield from _describe_group(copy, own, offset)
     yield from _count_rest("Group", groups, "group", TRANSACTION_INPUT)

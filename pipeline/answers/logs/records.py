@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pyarrow.compute as pc
 
 from pipeline.answers.answer import Cause, Fact, Part, Word, decide, weigh
-from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES, LogStart
+from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, READ_AGAIN
 from pipeline.answers.logs.contents import Content, Contents, count_contents
@@ -70,7 +70,7 @@ def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]
         yield Fact(Word.REMOVED, text, "below_start")
         yield from _describe_earlier_night(copy, replica, batch)
         yield from describe_consumers(copy, replica, offset)
-        yield weigh("the offset was removed", BELOW_START_CAUSES, LogStart(is_known=True))
+        yield weigh("the offset was removed", BELOW_START_CAUSES, evidence=True)
     elif copy.find_start(replica) <= offset < copy.get_kept_offset(key):
         yield from _describe_expired(copy, replica, offset)
     elif batch is None or offset < copy.find_start(replica):
@@ -167,19 +167,16 @@ def _describe_absence(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
     elif offset < first and offset >= (replica["cleaner_offset"] or 0):
         text = f"{place} is before the copied log, which begins at offset {first}."
         yield Fact(Word.UNKNOWN, text, "before_copy")
-        yield weigh("the offset is missing", BELOW_START_CAUSES, LogStart(is_known=False))
+        yield weigh("the offset is missing", BELOW_START_CAUSES, evidence=False)
     else:
         is_cleaned = offset < (replica["cleaner_offset"] or 0)
-        explanation = weigh("the offset is missing", _GAP_CAUSES, is_cleaned)
         text = f"{place} is in a gap of the log, so its outcome is unknown."
-        if explanation.is_proven:
+        if is_cleaned:
             text += f" The log was compacted up to offset {replica['cleaner_offset']}."
-        yield (
-            Fact(Word.REMOVED, text, "compacted")
-            if explanation.is_proven
-            else Fact(Word.UNKNOWN, text, "gap")
-        )
-        yield explanation
+            yield Fact(Word.REMOVED, text, "compacted")
+        else:
+            yield Fact(Word.UNKNOWN, text, "gap")
+        yield weigh("the offset is missing", _GAP_CAUSES, is_cleaned)
 
 
 def _describe_beyond_end(copy: CopyTables, replica: Row, offset: int) -> Fact:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -23,6 +22,7 @@ from pipeline.answers.paste.lines import (
 from pipeline.answers.paste.progress import ReportedBatch, take_progress
 from pipeline.answers.paste.times import DAY_S, TIME_OF_DAY, LogTime
 from pipeline.answers.texts.tool_tables import Cells, read_rows
+from pipeline.model.grouping import group_rows
 
 _DUMP_LINE = re.compile(
     r"\b(?:baseOffset|offset): \d+ (?:lastOffset|position|producerId|count|CreateTime|LogAppendTime|endTxnMarker): "
@@ -229,9 +229,7 @@ def _is_wrapped(previous: Line, line: Line, width: int, *, is_log: bool) -> bool
 
 
 def _sort_events(events: Iterable[LogEvent]) -> list[LogEvent]:
-    logs = defaultdict(list)
-    for event in events:
-        logs[event.log].append(event)
+    logs = group_rows(events, lambda event: event.log)
     return [event for log in logs.values() for event in _sort_log(log)]
 
 

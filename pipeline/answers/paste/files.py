@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import codecs
 import gzip
 import io
 import re
 import sys
 import zlib
+from json import detect_encoding
 from pathlib import Path
 from textwrap import dedent
 from typing import BinaryIO
@@ -40,9 +40,12 @@ def read_text_file(file: str) -> str:
         raise UsageError(
             f"--from {file} is an archive. Unpack the log first. To audit Kafka's own files, use --input"
         )
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace")
-    is_binary = "\0" in text and len(_BINARY.findall(text[:_HEADER_LENGTH])) > 1
+    encoding = detect_encoding(content)
+    text = content.decode(encoding, "replace")
+    # The zeros of a segment look like UTF-16 or UTF-32 without a byte order mark.
+    is_binary = encoding.endswith(("-le", "-be")) or (
+        "\0" in text and len(_BINARY.findall(text[:_HEADER_LENGTH])) > 1
+    )
     text = dedent(_HOLE.sub("\n", text)).strip()
     if not text or is_binary or _BINARY.match(text):
         raise UsageError(

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
 
-from pipeline.answers.answer import Cause, Explanation, Fact, Status, Word, decide, weigh
+from pipeline.answers.answer import Cause, Explanation, Fact, Word, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.producers.transactions import format_at
 from pipeline.detect.markers.classes import TORN
@@ -46,17 +45,14 @@ _MERGED = (
 )
 
 
-class _Abort(NamedTuple):
-    """The names of the causes that fit the rows of an abort."""
-
-    fitting: frozenset[str]
-
-    def check(self, name: str) -> Status:
-        return decide(proven=self.fitting == {name}, refuted=name not in self.fitting)
-
-
-def _define(name: AbortCause, text: str, remedy: str) -> Cause[_Abort]:
-    return Cause(name.value, text, remedy, lambda abort: abort.check(name))
+def _define(name: AbortCause, text: str, remedy: str = "") -> Cause[frozenset[str]]:
+    """The evidence is the names of the causes that fit the rows of an abort."""
+    return Cause(
+        name.value,
+        text,
+        remedy,
+        lambda fitting: decide(proven=fitting == {name}, refuted=name not in fitting),
+    )
 
 
 _ABORT_CAUSES = (
@@ -71,7 +67,6 @@ _ABORT_CAUSES = (
         AbortCause.ABORT_BEFORE_RESTART,
         "The application aborted the transaction and started a new producer at once. With transaction version 2, "
         "that leaves the same records as a fence.",
-        "",
     ),
     _define(
         AbortCause.TIMEOUT,
@@ -94,18 +89,15 @@ _ABORT_CAUSES = (
     _define(
         AbortCause.OPERATOR,
         "An operator aborted the transaction by hand, for example with kafka-transactions.sh.",
-        "",
     ),
     _define(
         AbortCause.LOST_MARKER,
         "A COMMIT marker was lost, so the producer's next ABORT marker ended the committed records together with any "
         "later ones.",
-        "",
     ),
     _define(
         AbortCause.STRAY_MARKER,
         "The partition got an ABORT marker that does not belong to this transaction.",
-        "",
     ),
 )
 
@@ -120,7 +112,7 @@ def _weigh_abort(
     fitting: frozenset[str], timeout_ms: int | None = None, subject: str = _SUBJECT
 ) -> Explanation:
     timeout = "its timeout" if timeout_ms is None else f"its timeout of {format_span(timeout_ms)}"
-    return weigh(f"{subject} was aborted", _ABORT_CAUSES, _Abort(fitting), timeout=timeout)
+    return weigh(f"{subject} was aborted", _ABORT_CAUSES, fitting, timeout=timeout)
 
 
 def explain_decision(transaction: Row, subject: str = _SUBJECT) -> list[Explanation]:
@@ -178,6 +170,8 @@ def describe_end(partition_txn: Row) -> str:
         return f"{OUTCOMES[marker_type]}{when} {_MERGED}"
     if partition_txn["reason_code"] == Reason.SURPLUS_ABORT:
         return f"{OUTCOMES[marker_type]}{when} Its coordinator seems to have decided the opposite."
+    if partition_txn["reason_code"] == Reason.ONLY_BY_TIME:
+        return f"{OUTCOMES[marker_type]}{when} Its coordinator did not decide that, unless a clock was wrong."
     if may_end_two_transactions(partition_txn) and alignment not in _AGAINST_DECISION:
         return f"{OUTCOMES[marker_type]}{when} {_MAYBE_MERGED}"
     remarks = _AGAINST_DECISION | (_WITHOUT_DECISION if marker_type == ControlType.ABORT else {})

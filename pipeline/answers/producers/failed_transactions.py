@@ -14,17 +14,22 @@ import pyarrow.compute as pc
 from pipeline.answers.answer import Fact, Part, Word
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.errors.resending import Sender, WriteOutcome
+from pipeline.answers.logs.partitions import is_partly_read
 from pipeline.answers.producers.clients import answer_epoch, describe_ended
 from pipeline.answers.producers.endings import explain_decision
 from pipeline.answers.producers.id_history import list_epoch_ends, select_writer, trace_writer
 from pipeline.answers.texts.failures import Failure
 from pipeline.answers.texts.mentions import Writer
 from pipeline.model.advice import Step
+from pipeline.replay.coordinator.transaction_state import EMPTY
 from pipeline.report.words import MAX_NAMED, format_utc, join_some
 from schemas import silver
+from schemas.codes import TXN_TOPIC
 
 _MAX_COMPARED = 20
-_OUTCOMES = (Word.ABORTED, Word.OPEN, Word.UNKNOWN, Word.COMMITTED)
+EMPTY_TRANSACTION = "empty_transaction"
+"""The kind of a fact, and a cause in the catalogue."""
+_OUTCOMES = (Word.ABORTED, Word.OPEN, Word.UNKNOWN, Word.IDLE, Word.COMMITTED)
 """The order in which they are printed. COMMITTED is the first word only if it holds for every failure."""
 _LOOK_FOR_RECORDS = Step(
     "Before you send records again or count them as written, look for them in the topic with a read_committed "
@@ -43,6 +48,7 @@ def answer_failures(copy: CopyTables, failures: Sequence[Failure]) -> Iterator[P
     for failure in by_precision[:_MAX_COMPARED]:
         if (
             fact := _identify_by_epoch(copy, failure)
+            or _identify_empty(copy, failure)
             or _identify_by_fence(copy, failure)
             or _read_outcome(failure)
         ):
@@ -124,6 +130,40 @@ def _identify_by_epoch(copy: CopyTables, failure: Failure) -> Fact | None:
             return None
         text += " A record whose send failed may still be missing from it."
     return Fact(outcome, text, "failed_transaction")
+
+
+def _identify_empty(copy: CopyTables, failure: Failure) -> Fact | None:
+    """Flink can commit the transaction of a checkpoint without records, which the coordinator refuses (FLINK-31363).
+
+    The id's last record is then still the one that gave out this epoch.
+    """
+    writer = failure.writer
+    if writer is None or not _has_epoch(failure) or not _is_of_flink_commit(failure):
+        return None
+    if "InvalidTxnStateException" not in failure.error_names:
+        return None
+    of_id = select_writer(writer.owner)
+    steps = copy.read_last(silver.COORDINATOR_STEP, ["offset"], 1, **of_id)
+    if not steps or steps[0]["state"] != EMPTY:
+        return None
+    if any([steps[0][column]] != value for column, value in select_writer(writer).items()):
+        return None
+    owners = copy.read(silver.OWNER, None, **of_id)
+    logs = [copy.partitions.get((TXN_TOPIC, row["coordinator_partition"])) for row in owners]
+    if not logs or any(log is None or is_partly_read(copy, log) for log in logs):
+        return None
+    lead = (
+        f"{_name_failure(writer, failure.error_names)} The coordinator's log shows that this epoch began no "
+        "transaction"
+    )
+    if all(time_ms is not None and time_ms <= copy.end_ms for time_ms in failure.times_ms):
+        text = f"{lead}. So the transaction was empty, and had no records to lose."
+        return Fact(Word.IDLE, text, EMPTY_TRANSACTION)
+    text = (
+        f"{lead} before the logs were copied. If the failure is older than the copy, the transaction was empty, and "
+        "had no records to lose. Otherwise, audit again."
+    )
+    return Fact(Word.UNKNOWN, text, EMPTY_TRANSACTION)
 
 
 def _identify_by_fence(copy: CopyTables, failure: Failure) -> Fact | None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.answers.answer import Cause, Fact, Part, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.detect import hanging_transaction
 from pipeline.detect.hangs.early_end import EarlyEnd
 from pipeline.detect.hangs.left_behind import LEFT_BEHIND

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from pipeline.answers.errors.client_errors import PRODUCERS, ClientError, find_errors_by_event
 from pipeline.answers.paste.events import LogEvent, Paste
+from pipeline.answers.texts.client_refusals import is_out_of_order
 from pipeline.answers.texts.mentions import Mentions, Writer, find_mentions, remove_time
 from pipeline.answers.texts.refusals import find_refusals
 
@@ -75,7 +76,7 @@ def _list_failed(
     if not is_failed_write and not _FAILED.search(event.text):
         return []
     alone = Paste([event])
-    if find_refusals(alone):  # These have an answer of their own.
+    if find_refusals(alone) or is_out_of_order(event.text):  # These have an answer of their own.
         return []
 
     mentions = find_mentions(alone, ids=ids)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
+from typing import TypeVar
 
 from pipeline.answers import questions
 from pipeline.answers.answer import Aside, Fact, Part, SubjectAnswer, Word
@@ -16,12 +17,31 @@ from pipeline.answers.expired_rows import EXPIRED, describe_expired
 from pipeline.answers.first_word import settle_first_word
 from pipeline.answers.logs.partitions import cite_finding
 from pipeline.answers.paste.events import Paste
-from pipeline.answers.producers.failed_transactions import answer_failures
+from pipeline.answers.producers.failed_transactions import EMPTY_TRANSACTION, answer_failures
 from pipeline.answers.producers.id_history import trace_writer
+from pipeline.answers.record_checks import CHECK_SENDS
 from pipeline.answers.texts.absent_names import answer_absent
+from pipeline.answers.texts.acknowledgements import (
+    describe_repeats,
+    find_acknowledgements,
+    remove_responses,
+    widen_acknowledged,
+)
+from pipeline.answers.texts.client_refusals import (
+    describe_refused_batch,
+    describe_unmatched_acks,
+    find_implicit_acks,
+    find_refused_batches,
+)
 from pipeline.answers.texts.failures import find_failures
 from pipeline.answers.texts.job_progress import INCOMPLETE_REPORT, describe_batches
-from pipeline.answers.texts.mentions import Mentions, find_mentions, parse_place, parse_writer
+from pipeline.answers.texts.mentions import (
+    MentionedPlace,
+    Mentions,
+    find_mentions,
+    parse_place,
+    parse_writer,
+)
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.answers.texts.refusals import (
     Outcome,
@@ -47,11 +67,22 @@ from pipeline.report.words import MAX_NAMED, join_some, name_partition
 
 MAX_QUESTIONS = 10
 """How many subjects of a pasted text are answered."""
+_RefusalT = TypeVar("_RefusalT")
 
 
 def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[SubjectAnswer]:
     """Returns nothing if the run knows nothing about any subject of the text."""
-    mentions = questions.read_text(copies, paste)
+    acknowledgements = find_acknowledgements(paste)
+    refusals = find_refusals(paste)
+    batches = find_refused_batches(paste)
+    troubled = {
+        *(MentionedPlace(refusal.topic, refusal.partition) for refusal in refusals),
+        *(batch.place for batch in batches),
+        *find_implicit_acks(paste),
+        *(place.drop_offset() for place in acknowledgements.repeated),
+    }
+    mentions = questions.read_text(copies, remove_responses(paste))
+    mentions.places = widen_acknowledged(mentions.places, acknowledgements, troubled)
     subjects = questions.list_questions(copies, mentions)
     answers = {
         subject: questions.answer(copies, subject) or _answer_absent(copies, subject, mentions)
@@ -64,11 +95,14 @@ def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[SubjectAnswe
         return []
     _add_findings(copies[0], answers)
     resets = _answer_resets(copies[0], paste)
-    refusals = find_refusals(paste)
-    refused = _answer_refusals(copies[0], refusals)
+    refused = _answer_refusals(copies[0], refusals, describe_refusal)
+    sends = _answer_refusals(copies[0], batches, describe_refused_batch)
+    sends.add([*describe_unmatched_acks(paste, batches), *describe_repeats(acknowledgements)])
     failed = _answer_failed_writes(copies[0], paste, answers)
+    if unsure := next(filter(_may_have_lost_sends, [refused, sends, failed]), None):
+        unsure.add([CHECK_SENDS])
     result = [
-        *filter(None, [job, resets, refused, failed]),
+        *filter(None, [job, resets, refused, sends, failed]),
         *questions.answer_timeouts(copies, subjects),
     ]
     for answer in chain.from_iterable(sorted(answers.values(), key=_is_ordinary)):
@@ -77,6 +111,9 @@ def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[SubjectAnswe
     clues = _collect_clues(copies[0], answers, mentions)
     if refusals:
         clues = _add_refusal_clues(clues, copies[0], refusals, refused)
+    elif batches and {fact.kind for fact in sends.facts} == {Outcome.NOT_STORED}:
+        clues = clues._replace(refuted=frozenset([Outcome.OLD_RETRY]))
+    clues = _add_empty_clues(clues, failed)
     result += answer_errors(
         paste, clues._replace(shown=clues.shown | {fact.kind for fact in job.facts})
     )
@@ -198,10 +235,13 @@ def _answer_resets(copy: CopyTables, paste: Paste) -> SubjectAnswer:
     return result
 
 
-def _answer_refusals(copy: CopyTables, refusals: Sequence[Refusal]) -> SubjectAnswer:
-    result = SubjectAnswer(
-        [describe_refusal(copy, refusal) for refusal in refusals[:MAX_QUESTIONS]]
-    )
+def _answer_refusals(
+    copy: CopyTables,
+    refusals: Sequence[_RefusalT],
+    describe: Callable[[CopyTables, _RefusalT], Fact],
+) -> SubjectAnswer:
+    result = SubjectAnswer([describe(copy, refusal) for refusal in refusals[:MAX_QUESTIONS]])
+    result.facts.sort(key=lambda fact: fact.label is not Word.LOST)
     if rest := refusals[MAX_QUESTIONS:]:
         result.add(
             [
@@ -212,6 +252,23 @@ def _answer_refusals(copy: CopyTables, refusals: Sequence[Refusal]) -> SubjectAn
             ]
         )
     return result
+
+
+def _may_have_lost_sends(answer: SubjectAnswer) -> bool:
+    """The logs do not settle that, whereas they show what an aborted or an empty transaction held."""
+    settled = ("failed_transaction", "stated_outcome", EMPTY_TRANSACTION)
+    return any(fact.is_outcome and fact.kind not in settled for fact in answer.facts)
+
+
+def _add_empty_clues(clues: Clues, failed: SubjectAnswer) -> Clues:
+    """A transaction that never began was neither committed nor aborted."""
+    outcomes = [fact for fact in failed.facts if fact.is_outcome]
+    if {fact.kind for fact in outcomes} != {EMPTY_TRANSACTION}:
+        return clues
+    refuted = {"already_committed", "timeout", "newer_producer", "commit_after_abort"}
+    is_proven = all(fact.label is Word.IDLE for fact in outcomes)
+    proven = {EMPTY_TRANSACTION, "no_transaction"} if is_proven else set()
+    return clues._replace(proven=clues.proven | proven, refuted=clues.refuted | refuted)
 
 
 def _add_refusal_clues(

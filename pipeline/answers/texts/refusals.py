@@ -25,8 +25,8 @@ _REFUSED = re.compile(
     r"(?P<end_sequence>-?\d{1,10}) \(current end sequence number\)",
     re.ASCII,
 )
-_FIRST_SEQUENCE = pc.field("base_sequence")
-_LAST_SEQUENCE = pc.field("last_offset") - pc.field("base_offset") + _FIRST_SEQUENCE
+FIRST_SEQUENCE = pc.field("base_sequence")
+LAST_SEQUENCE = pc.field("last_offset") - pc.field("base_offset") + FIRST_SEQUENCE
 
 
 class Outcome(StrEnum):
@@ -36,6 +36,7 @@ class Outcome(StrEnum):
     OLD_RETRY = "old_retry"
     STORED_LATER = "stored_later"
     NOT_STORED = "not_stored"
+    REPORTED_DELIVERED = "reported_delivered"
     UNKNOWN = "refusal_unknown"
 
 
@@ -95,7 +96,7 @@ def describe_refusal(copy: CopyTables, refusal: Refusal) -> Fact:
 
     of_producer = _select_producer(previous["replica_id"], refusal)
     of_epoch = of_producer | {"producer_epoch": [previous["producer_epoch"]]}
-    has_sequence = (refusal.sequence >= _FIRST_SEQUENCE) & (refusal.sequence <= _LAST_SEQUENCE)
+    has_sequence = (refusal.sequence >= FIRST_SEQUENCE) & (refusal.sequence <= LAST_SEQUENCE)
     if stored := next(copy.read(bronze.BATCH, has_sequence, **of_epoch), None):
         place = f"in the batch at offset {stored['base_offset']}"
         if stored["base_offset"] < refusal.offset:
@@ -105,7 +106,7 @@ def describe_refusal(copy: CopyTables, refusal: Refusal) -> Fact:
         return Fact(
             Word.REFUSED, f"{lead} That sequence was stored later, {place}.", Outcome.STORED_LATER
         )
-    if not _is_absence_proven(copy, refusal, of_epoch):
+    if not is_absence_proven(copy, (refusal.topic, refusal.partition), refusal.sequence, of_epoch):
         text = f"{lead} The run lacks that sequence, but also older parts of the log, which may have held it."
         return Fact(Word.UNKNOWN, text, Outcome.UNKNOWN)
 
@@ -117,7 +118,7 @@ def describe_refusal(copy: CopyTables, refusal: Refusal) -> Fact:
     if successor is None or successor["base_offset"] >= refusal.offset:
         text = f"{lead} It was not stored in that epoch before the log was copied. {ending}"
         if missing := _find_missing_before(copy, refusal, of_epoch):
-            text += f" {_describe_missing(missing)}"
+            text += f" {describe_missing(missing)}"
         return Fact(Word.REFUSED, text, Outcome.NOT_STORED)
     end = successor["base_sequence"]
     text = (
@@ -130,7 +131,7 @@ def describe_refusal(copy: CopyTables, refusal: Refusal) -> Fact:
 
 def _find_missing_before(copy: CopyTables, refusal: Refusal, of_epoch: dict[str, Any]) -> range:
     """Returns the sequences that the refused batch stepped over, and that no later retry has stored."""
-    is_between = (refusal.end_sequence < _FIRST_SEQUENCE) & (refusal.sequence > _FIRST_SEQUENCE)
+    is_between = (refusal.end_sequence < FIRST_SEQUENCE) & (refusal.sequence > FIRST_SEQUENCE)
     last_sequences = (
         row["base_sequence"] + row["last_offset"] - row["base_offset"]
         for row in copy.read(bronze.BATCH, is_between, **of_epoch)
@@ -138,7 +139,7 @@ def _find_missing_before(copy: CopyTables, refusal: Refusal, of_epoch: dict[str,
     return range(max(last_sequences, default=refusal.end_sequence) + 1, refusal.sequence)
 
 
-def _describe_missing(sequences: range) -> str:
+def describe_missing(sequences: range) -> str:
     numbers = f"{sequences[0]} to {sequences[-1]}" if sequences[1:] else str(sequences[0])
     return (
         f"The log also lacks {format_count(len(sequences), 'sequence number')} before the refused batch ({numbers}). "
@@ -158,7 +159,7 @@ def _find_previous_batch(copy: CopyTables, refusal: Refusal) -> Row | None:
     of_producer = _select_producer(replica["replica_id"], refusal)
     is_earlier = pc.field("last_offset") < refusal.offset
     fitting = copy.read(
-        bronze.BATCH, is_earlier & (refusal.end_sequence == _LAST_SEQUENCE), **of_producer
+        bronze.BATCH, is_earlier & (refusal.end_sequence == LAST_SEQUENCE), **of_producer
     )
     batch = max(fitting, key=itemgetter("last_offset"), default=None)
     if batch is None:
@@ -167,11 +168,12 @@ def _find_previous_batch(copy: CopyTables, refusal: Refusal) -> Row | None:
     return None if any(copy.scan(bronze.BATCH, is_between, **of_producer)) else batch
 
 
-def _is_absence_proven(copy: CopyTables, refusal: Refusal, of_epoch: dict[str, Any]) -> bool:
+def is_absence_proven(
+    copy: CopyTables, key: tuple[str, int], sequence: int, of_epoch: dict[str, Any]
+) -> bool:
     """Whether the log is complete from its beginning, or from a lower sequence number on."""
-    key = (refusal.topic, refusal.partition)
     if copy.has_all_rows(key):
         return True
     start = max(copy.partitions[key]["history_start_offset"], copy.get_kept_offset(key))
-    is_lower = (pc.field("base_offset") >= start) & (refusal.sequence > _FIRST_SEQUENCE)
+    is_lower = (pc.field("base_offset") >= start) & (sequence > FIRST_SEQUENCE)
     return any(copy.scan(bronze.BATCH, is_lower, **of_epoch))

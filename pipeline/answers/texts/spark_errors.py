@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from pipeline.answers.answer import Fact, Part, Word, weigh
-from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES, JOB_AHEAD_CAUSES, LogStart
+from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES, JOB_AHEAD_CAUSES
 from pipeline.answers.consumers.stable_ends import (
     LowerEnd,
     describe_stable_end,
@@ -126,7 +126,7 @@ def describe_job_offset(copy: CopyTables, job: JobOffset) -> Iterator[Part]:
         if job.batch_end is not None and job.batch_end < start:
             text += f" The message itself is only about the offsets below {job.batch_end}."
         yield Fact(Word.REMOVED, text, "below_start")
-        yield weigh("the older offsets are gone", BELOW_START_CAUSES, LogStart(is_known=True))
+        yield weigh("the older offsets are gone", BELOW_START_CAUSES, evidence=True)
         yield from AFTER_REMOVAL
     elif job.is_failed and job.offset < copy.find_start(replica):
         text = (

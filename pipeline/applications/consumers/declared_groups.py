@@ -7,8 +7,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.applications.counting.profiles import GROUPS, read_profiles
-from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.coverage.fetches.topic_scope import NEEDS_COMMITS, NEEDS_KAFKA
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.fetches.topic_scope import NEEDS_COMMITS, NEEDS_KAFKA
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
 from pipeline.model.text import sanitise, suggest_nearest

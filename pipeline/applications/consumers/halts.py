@@ -25,7 +25,6 @@ from pipeline.applications.consumers.waits import (
 )
 from pipeline.detect.common.declarations import assume_position
 from pipeline.model.advice import Advice, Case, Step
-from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MINOR, Finding
 from pipeline.model.grouping import group_rows
@@ -36,7 +35,6 @@ from pipeline.silver.facts import Facts
 from pipeline.silver.ledger_logs import LedgerLog
 from pipeline.silver.readable_records import Offsets, count_readable
 from schemas.codes import OFFSETS_TOPIC
-from schemas.gold import Effect
 
 _EARLIER_WAITS = 3
 """A stuck group has left records waiting for so many times as long as it did before."""
@@ -131,7 +129,6 @@ class Halts:
 
     def _describe(self, wait: _Wait, *, is_stuck: bool) -> Finding:
         row = wait.row
-        log = self._logs[row.key]
         sentences = [
             f"Member {row.turns[-1].member_id} owns {row.name}, where records have waited for at least "
             f"{format_span(wait.length_ms)}. The group has moved in none of its partitions meanwhile."
@@ -144,16 +141,8 @@ class Halts:
             sentences.append(
                 "A consumer that is only slow, or that commits rarely, can look the same."
             )
-        waiting = AffectedRange(
-            row.topic,
-            row.partition,
-            max(row.offset or 0, log.start_offset),
-            log.end_offset - 1,
-            Effect.BLOCKED,
-            record_count=None,
-            is_exact=True,
-        )
-        is_broker_time = self._readable[self._locate_waiting(row)].is_broker_time
+        waiting = self._locate_waiting(row)
+        is_broker_time = self._readable[waiting].is_broker_time
         return row.describe(
             row.since_ms,
             label=STUCK_GROUP.name,
@@ -178,5 +167,5 @@ class Halts:
                 *Assumption.TIMESTAMP_IS_ARRIVAL.unless(is_broker_time),
             ],
             places=row.cite("commit of this offset"),
-            ranges=[waiting] if is_stuck else [],
+            ranges=[row.cover_waiting(waiting)] if is_stuck else [],
         )

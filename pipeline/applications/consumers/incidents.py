@@ -10,6 +10,7 @@ from pipeline.model.group_tool import GroupTool
 from pipeline.model.keys import PartitionKey, TopicKey
 from pipeline.model.query import Query
 from pipeline.replay.group_history import Advance, Pause, Turn
+from pipeline.silver.readable_records import Offsets
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import Effect
 
@@ -61,17 +62,13 @@ class GroupIncident(NamedTuple):
         """Commits do not show what a consumer received, so the range is not exact."""
         if end <= first:
             return []
-        return [
-            AffectedRange(
-                self.topic,
-                self.partition,
-                first,
-                end - 1,
-                effect,
-                record_count=None,
-                is_exact=False,
-            )
-        ]
+        return [AffectedRange.from_bounds(self, first, end - 1, effect)]
+
+    def cover_waiting(self, offsets: Offsets) -> AffectedRange:
+        """Each readable record among these offsets waits, so the range is exact."""
+        last = offsets.end_offset - 1
+        bounds = AffectedRange.from_bounds(self, offsets.first_offset, last, Effect.BLOCKED)
+        return bounds._replace(is_exact=True)
 
     def describe(self, first_ms: int, **statement: Unpack[Statement]) -> Finding:
         return Finding(

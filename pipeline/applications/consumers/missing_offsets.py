@@ -12,7 +12,6 @@ offset 20, and that offset expired:
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
 
 from pipeline.applications.consumers.classes import ADDED_PARTITION, LOST_OFFSET
 from pipeline.applications.consumers.incidents import INCIDENTS, GroupIncident
@@ -26,6 +25,7 @@ from pipeline.detect.offsets.deleted_offsets import (
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MAJOR, MINOR, Finding
+from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span
 from pipeline.replay.markers.partition import Key
 from pipeline.silver.facts import Facts
@@ -38,13 +38,8 @@ _LOOKUP_MS = 2_000
 """A consumer may ask for the end of a log so long after the partition was assigned to it."""
 
 
-class _ShortReturn(NamedTuple):
-    copy: int
-    group_id: str
-
-
 _SHORT_RETURNS = Query(
-    _ShortReturn,
+    GroupKey,
     """
     SELECT DISTINCT copy, group_id FROM {transaction_ledger} JOIN {removals} USING (copy, group_id)
     WHERE outcome = 'committed' AND input_reason = 'first_commit' AND marker_ms >= removed_ms

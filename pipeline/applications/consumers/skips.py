@@ -33,7 +33,9 @@ from pipeline.applications.consumers.arrivals import Arrival, select_proven_arri
 from pipeline.applications.consumers.classes import MOVED, POSSIBLE_SKIP, RESET, SKIPPED
 from pipeline.applications.consumers.incidents import GroupIncident
 from pipeline.applications.inferred.deleted_input import classify_topics
+from pipeline.applications.inferred.overtaken_input import may_lack_commits
 from pipeline.applications.inferred.takeovers import Takeover, list_doubtful_takeovers
+from pipeline.bronze.inputs.inventory import TEXT
 from pipeline.detect.common.declarations import assume_position, must_read
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.affected_range import AffectedRange
@@ -217,14 +219,15 @@ def _check_resets(
         arrivals.append(_claim_arrival(row, passed, readable[passed], are_records=are_records))
     proven_arrivals = select_proven_arrivals(facts, set(filter(None, arrivals)))
     harmless = _list_harmless_resets(facts)
+    dumped_ids = {log.replica_id for log in facts.plan.replicas if log.source == TEXT}
     for row, arrival in zip(resets, arrivals, strict=True):
         log = logs.get(row.key)
+        was_harmless = _ResetKey(row.group_id, row.topic, row.partition, row.since_ms) in harmless
         if log is None:
-            yield _describe_reset(row)
+            yield _describe_reset(row, is_checked=was_harmless)
             continue
         topic = topics[row.topic_key]
         deleted_count = log.start_offset - (row.offset or 0)
-        was_harmless = _ResetKey(row.group_id, row.topic, row.partition, row.since_ms) in harmless
         is_arrival_proven = arrival in proven_arrivals
         first_ms = readable[_locate_passed(row, log)].first_ms
         has_waited = is_arrival_proven or 0 < first_ms < row.since_ms
@@ -235,12 +238,15 @@ def _check_resets(
             has_waited=has_waited,
         )
         if skip is None:
-            yield _describe_reset(row)
+            # A dump does not show the log start.
+            yield _describe_reset(row, is_checked=was_harmless or log.replica_id not in dumped_ids)
             continue
         # Other negative offsets do not say where the consumer went on.
         is_unread = skip.is_lost and row.reset_offset in (_LATEST, _EARLIEST)
+        is_end_known = not may_lack_commits(facts, row.copy, row.offsets_partition)
         assumes = [
             *assume_position(facts.config, row.group_id, row.topic),
+            *Assumption.COPY_HAS_LATEST_COMMIT.unless(row.next_offset is not None or is_end_known),
             *Assumption.TIMESTAMP_IS_ARRIVAL.unless(is_arrival_proven or not has_waited),
             *Assumption.DELETED_BEFORE_READ.unless(is_unread),
             # A record that waited and was passed over is still there to be seen.
@@ -329,7 +335,8 @@ def _describe_skip(
     )
 
 
-def _describe_reset(row: GroupIncident) -> Finding:
+def _describe_reset(row: GroupIncident, *, is_checked: bool) -> Finding:
+    """Only a reset that was checked for a gap gets the time of the next commit. See `_list_harmless_resets`."""
     first = row.offset or 0
     ranges = []
     if row.next_offset is not None:
@@ -337,7 +344,7 @@ def _describe_reset(row: GroupIncident) -> Finding:
             ranges = row.enclose(0, first, Effect.REPEATED)
         else:
             ranges = row.enclose(first, row.next_offset, Effect.LOST)
-    return row.describe(
+    finding = row.describe(
         row.since_ms,
         label=RESET.name,
         title=f"Group {row.group_id} gave up offset {first} of {row.name} by committing {row.reset_offset}",
@@ -350,6 +357,7 @@ def _describe_reset(row: GroupIncident) -> Finding:
         places=row.cite("negative commit"),
         ranges=ranges,
     )
+    return finding if is_checked else replace(finding, last_timestamp_ms=None)
 
 
 def _describe_move(row: GroupIncident, log: LedgerLog | None) -> Finding:
@@ -402,14 +410,7 @@ class _Resumption(NamedTuple):
 
     @property
     def gap(self) -> _Gap:
-        return _Gap(
-            copy=self.copy,
-            group_id=self.group_id,
-            topic=self.topic,
-            partition=self.partition,
-            gap_start=self.gap_start,
-            gap_end=self.gap_end,
-        )
+        return _Gap._make(getattr(self, name) for name in _Gap._fields)
 
 
 _BEYOND_GAP = """
@@ -508,17 +509,7 @@ def _describe_resumption(row: _Resumption, assumes: Sequence[Assumption]) -> Fin
         advice=Advice(extent, _REPAIR),
         assumes=assumes,
         places=[Place(OFFSETS_TOPIC, row.offsets_partition, row.record_offset, "later commit")],
-        ranges=[
-            AffectedRange(
-                row.topic,
-                row.partition,
-                first,
-                end - 1,
-                Effect.LOST,
-                record_count=None,
-                is_exact=False,
-            )
-        ],
+        ranges=[AffectedRange.from_bounds(row, first, end - 1, Effect.LOST)],
         group_id=row.group_id,
         topic=row.topic,
         partition=row.partition,

@@ -15,7 +15,6 @@ from pipeline.applications.consumers.classes import NO_COMMIT, REBALANCE_LOOP, S
 from pipeline.applications.consumers.incidents import GroupIncident
 from pipeline.detect.common.declarations import assume_position
 from pipeline.model.advice import Advice, Case, Step
-from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MINOR, Finding
 from pipeline.model.query import Query
@@ -215,21 +214,11 @@ class Waits:
         waited_ms = last_ms - max(arrival_ms, turn.start_ms, row.since_ms)
         if waited_ms < STANDSTILL_MS:
             return
-        offsets = self._locate(row)
         is_current = row.next_offset is None
         is_stuck = is_current and arrival_ms > 0 and self._is_left_out(row, arrival_ms)
         ending = f"Left to read: {self._count(row)}." if is_current else _describe_end(row)
         if not is_stuck:
             ending += " A consumer that is only slow, or that commits rarely, can look the same."
-        waiting = AffectedRange(
-            row.topic,
-            row.partition,
-            offsets.first_offset,
-            offsets.end_offset - 1,
-            Effect.BLOCKED,
-            record_count=None,
-            is_exact=True,
-        )
         finding = row.describe(
             row.since_ms,
             label=STUCK_PARTITION.name,
@@ -254,7 +243,7 @@ class Waits:
                 *Assumption.TIMESTAMP_IS_ARRIVAL.unless(readable.is_broker_time),
             ],
             places=row.cite("commit of this offset"),
-            ranges=[waiting] if is_stuck else [],
+            ranges=[row.cover_waiting(self._locate(row))] if is_stuck else [],
         )
         yield replace(finding, last_timestamp_ms=row.next_ms or last_ms)
 

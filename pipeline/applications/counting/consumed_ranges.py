@@ -60,15 +60,7 @@ class ConsumedInput:
 
     def list_ranges(self, period: Period, effect: Effect) -> list[AffectedRange]:
         return [
-            AffectedRange(
-                row.topic,
-                row.partition,
-                row.first_offset,
-                row.last_offset,
-                effect,
-                record_count=None,
-                is_exact=False,
-            )
+            AffectedRange.from_bounds(row, row.first_offset, row.last_offset, effect)
             for row in self._rows[period]
             if row.first_offset <= row.last_offset
         ]

@@ -125,14 +125,8 @@ class ImbalanceRanges:
             first = max(row.first_offset, commit.start_offset)
             last = min(row.last_offset, commit.committed_offset - 1)
             parts.append(
-                AffectedRange(
-                    commit.topic,
-                    commit.partition,
-                    first,
-                    last,
-                    Effect.ABORTED,
-                    record_count=last - first + 1,
-                    is_exact=True,
+                AffectedRange.from_offsets(
+                    commit.topic, commit.partition, first, last, Effect.ABORTED
                 )
             )
         if sum(part.record_count or 0 for part in parts) == commit.aborted_records:

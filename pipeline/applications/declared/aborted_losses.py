@@ -65,7 +65,7 @@ class AbortedLoss(NamedTuple):
     def summarise(self) -> str:
         """Returns the end of the finding's title."""
         is_all = self.explains_all and not self.outputs[1:]
-        return f"{'their output' if is_all else 'some of their output'} is in {_describe(self.outputs[0])}"
+        return f"{'their output' if is_all else 'some of their output'} is in {describe_abort(self.outputs[0])}"
 
     def describe(self) -> Iterator[str]:
         """Yields the first sentences of the finding's explanation."""
@@ -73,7 +73,7 @@ class AbortedLoss(NamedTuple):
         if not self.explains_all:
             subject = f"at least {self.record_count:,} of {subject}"
         yield f"The output of {subject} was written, but aborted, so read_committed consumers never see it."
-        yield f"Records with the same ids are in {'; and in '.join(map(_describe, self.outputs[:_MAX_NAMED]))}."
+        yield f"Records with the same ids are in {'; and in '.join(map(describe_abort, self.outputs[:_MAX_NAMED]))}."
         if rest := self.outputs[_MAX_NAMED:]:
             yield (
                 "The column aborted_outputs of silver.delivery lists "
@@ -97,7 +97,7 @@ class AbortedLoss(NamedTuple):
         return steps
 
 
-def _describe(output: AbortedOutput) -> str:
+def describe_abort(output: AbortedOutput) -> str:
     timeout = f" of {format_span(output.txn_timeout_ms)}" if output.txn_timeout_ms else ""
     reason = _REASONS.get(frozenset(output.causes), _NO_REASON).format(timeout=timeout)
     offsets = format_offsets([(output.first_offset, output.last_offset)])

@@ -11,7 +11,8 @@ from pipeline.applications.spark_jobs.job_positions import POSITIONS, JobPositio
 from pipeline.applications.spark_jobs.micro_batches import BatchStep
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.delivery import Delivery
-from pipeline.model.grouping import group_rows
+from pipeline.model.grouping import group_rows, merge_spans
+from pipeline.model.text import join_first
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.facts import Facts
 from schemas.gold import Effect
@@ -61,8 +62,7 @@ class BatchesAtRanges(NamedTuple):
             f"batch {ids.start}" if len(ids) == 1 else f"the batches {ids.start} to {ids[-1]}"
             for ids in self.batch_ids
         ]
-        more = f" and {len(names) - _MAX_NAMED:,} more" if names[_MAX_NAMED:] else ""
-        return ", ".join(names[:_MAX_NAMED]) + more
+        return join_first(names, _MAX_NAMED)
 
 
 def find_batches(
@@ -144,12 +144,7 @@ def _overlaps(offsets: range, spans: Sequence[AffectedRange]) -> bool:
 
 def _count_covered(parts: Sequence[range], spans: Sequence[AffectedRange]) -> int:
     """Counts the ranges of which each offset is in one of the parts."""
-    passed: list[range] = []
-    for offsets in sorted(parts, key=attrgetter("start")):
-        if passed and offsets.start <= passed[-1].stop:
-            passed[-1] = range(passed[-1].start, max(passed[-1].stop, offsets.stop))
-        else:
-            passed.append(offsets)
+    passed = [range(*span) for span in merge_spans((part.start, part.stop) for part in parts)]
     return sum(
         any(span.first_offset in offsets and span.last_offset in offsets for offsets in passed)
         for span in spans

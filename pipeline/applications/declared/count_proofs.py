@@ -16,7 +16,7 @@ from pipeline.applications.declared.detoured_output import (
     DetouredOutput,
     count_detoured_output,
 )
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
@@ -225,6 +225,8 @@ def _explain_by_other_output(
         return Behaviour.OUTPUT_WITHOUT_OFFSETS
     if others.is_cut or (is_cut and not tally.output_records):
         return Behaviour.REMOVED_OUTPUT
+    if tally.side_records and any(log.is_end_missing or log.may_end_early for log in logs):
+        return Behaviour.STATE  # The missing end may hold the output of the records that waited.
     return None
 
 

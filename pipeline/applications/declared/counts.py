@@ -449,7 +449,8 @@ def _says_more(stretch: Stretch) -> bool:
     """Whether a stretch says more than the reasons of its single transactions."""
     if stretch.fits or not stretch.obstacles or not stretch.is_new:
         return True
-    return stretch.follows_earlier_night and stretch.sums.compacted_ms is not None
+    follows_earlier_night = stretch.sums.night > 0
+    return follows_earlier_night and stretch.sums.compacted_ms is not None
 
 
 def _find_detours(facts: Facts, account: Account) -> dict[str, Detour]:

@@ -11,7 +11,7 @@ from pipeline.applications.declared.stretch_sums import (
     Move,
     StretchSums,
 )
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.keys import TopicKey
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts

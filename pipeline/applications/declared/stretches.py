@@ -102,10 +102,6 @@ class Stretch(NamedTuple):
         """The difference, if both sides were counted."""
         return 0 if self.obstacles else self.difference
 
-    @property
-    def follows_earlier_night(self) -> bool:
-        return self.sums.night > 0
-
 
 def count_stretches(
     facts: Facts, subjects: Mapping[Account, Subject], counted_groups: Sequence[GroupKey]

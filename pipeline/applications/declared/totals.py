@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from pipeline.applications.declared.stretch_counts import measure_deviation
-from pipeline.coverage.fetches.topic_scope import explain_unknown_position, find_positions
-from pipeline.coverage.fetches.visits import find_visits
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.fetches.topic_scope import explain_unknown_position, find_positions
+from pipeline.bronze.coverage.fetches.visits import find_visits
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.text import format_count
 from pipeline.settings.applications import CountedApplication
 from pipeline.silver.facts import Facts

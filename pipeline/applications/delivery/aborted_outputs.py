@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from operator import attrgetter
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -30,7 +29,8 @@ from pipeline.model.keys import Partition
 from pipeline.model.query import Span
 from pipeline.replay.markers.abort_causes import list_marker_causes
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.nodes import watch_task
+from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas import silver
 from schemas.delivery import DELIVERY_RANGE, MissingCause
@@ -72,7 +72,8 @@ def _search(
     readings = _list_readings(judgement, [*inputs, *outputs])
     decoders = list(map(load_decoder, run.config.gate.records.formats))
     events = share_logs(run, readings, transactions).mapInArrow(
-        partial(_read_candidates, decoders, hash_key, len(inputs)), from_arrow_schema(EVENT)
+        watch_task(partial(_read_candidates, decoders, hash_key, len(inputs))),
+        from_arrow_schema(EVENT),
     )
     logs = [(own.number, own.window.replica_id, *own.window.key) for own in readings]
     ddl = "reading int, replica_id bigint, topic string, partition int"
@@ -83,11 +84,11 @@ def _search(
         & (F.col("output") == output)
         & F.expr(f"effect = 'lost' AND cause = '{MissingCause.NEVER_ARRIVED}' AND is_exact")
     )
-    decisions = run.read(silver.TRANSACTION, span=Span.HISTORY)
-    matches = _add_transactions(_match(events, lost, aborted), aborted, decisions)
-    rows = sorted(matches.collect(), key=attrgetter("rank"))
-    by_input = group_rows(rows, lambda row: Partition(row.topic, row.partition))
-    return {key: list(map(_to_aborted_output, own)) for key, own in by_input.items()}
+    matches = describe_aborts(run, _match(events, lost, aborted), aborted)
+    by_input: dict[Partition, list[AbortedOutput]] = {}
+    for row, aborted_output in sorted(matches, key=lambda match: match[0].rank):
+        by_input.setdefault(Partition(row.topic, row.partition), []).append(aborted_output)
+    return by_input
 
 
 def _cover_losses(judgement: PipelineJudgement) -> list[LogWindow]:
@@ -162,8 +163,8 @@ def _match(events: DataFrame, lost: DataFrame, aborted: DataFrame) -> DataFrame:
     )
     lost = lost.select(*_INPUT, "first_offset", "last_offset")
     spans = aborted.select(*_MARKER, "producer_id", "marker_ms", "first_offset", "last_offset")
-    pairs = _join_ranges(pairs, "offset", lost, _INPUT)
-    pairs = _join_ranges(pairs, "output_offset", spans, ["replica_id", "producer_id"])
+    pairs = join_ranges(pairs, "offset", lost, _INPUT)
+    pairs = join_ranges(pairs, "output_offset", spans, ["replica_id", "producer_id"])
     newest_first = Window.partitionBy(*_INPUT, "offset").orderBy(
         F.desc("marker_ms"), "replica_id", F.desc("output_offset")
     )
@@ -183,7 +184,7 @@ def _match(events: DataFrame, lost: DataFrame, aborted: DataFrame) -> DataFrame:
     )
 
 
-def _join_ranges(rows: DataFrame, offset: str, ranges: DataFrame, key: list[str]) -> DataFrame:
+def join_ranges(rows: DataFrame, offset: str, ranges: DataFrame, key: list[str]) -> DataFrame:
     """Returns the rows whose offset is in a range, with its other columns. Only the ranges of one block meet a row."""
     blocks = f"explode(sequence(first_offset DIV {_BLOCK}, last_offset DIV {_BLOCK})) AS block"
     return (
@@ -194,8 +195,11 @@ def _join_ranges(rows: DataFrame, offset: str, ranges: DataFrame, key: list[str]
     )
 
 
-def _add_transactions(matches: DataFrame, aborted: DataFrame, decisions: DataFrame) -> DataFrame:
-    """Adds the rows of `silver.partition_txn` and `silver.transaction` as structs."""
+def describe_aborts(
+    run: ActiveRun, matches: DataFrame, aborted: DataFrame
+) -> list[tuple[Row, AbortedOutput]]:
+    """Collects the matches, each with what `silver.partition_txn` and `silver.transaction` say about its marker."""
+    decisions = run.read(silver.TRANSACTION, span=Span.HISTORY)
     link = ["copy", "coordinator_partition", "transaction_offset"]
     markers = aborted.select(*_MARKER, *link, F.struct("*").alias("partition_txn"))
     decisions = decisions.select(
@@ -203,7 +207,8 @@ def _add_transactions(matches: DataFrame, aborted: DataFrame, decisions: DataFra
         F.col("first_step_offset").alias("transaction_offset"),
         F.struct(*decisions.drop("partitions").columns).alias("transaction"),
     )
-    return matches.join(markers, _MARKER).join(decisions, link, "left")
+    rows = matches.join(markers, _MARKER).join(decisions, link, "left").collect()
+    return [(row, _to_aborted_output(row)) for row in rows]
 
 
 def _to_aborted_output(row: Row) -> AbortedOutput:

@@ -24,8 +24,8 @@ from pipeline.replay.pseudonyms import is_private_topic
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import ActiveRun
 from pipeline.silver.topic_graph import TopicGraph
-from pipeline.tables.kept_rows import keep_records, keep_rows
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.kept_rows import keep_records, keep_rows
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.delivery import DEAD_LETTER, DeliveryObstacle
 
 _PLACE = ["topic", "partition", "offset"]

@@ -10,12 +10,13 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.due.logs import Log, PipelineLogs
-from pipeline.model.delivery import Delivery
+from pipeline.model.delivery import ComparedRange, Delivery
 from pipeline.model.keys import Partition
 from pipeline.model.query import build_row
+from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication, is_continued_by
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.spark_reader import make_local_frame, to_frame
+from pipeline.storage.tables.spark_reader import make_local_frame, to_frame
 from schemas.delivery import DELIVERY, DELIVERY_OUTPUT
 from schemas.table import Table
 
@@ -63,9 +64,21 @@ class EarlierRun(NamedTuple):
         """Whether nothing was added to the declaration since."""
         return entry.format_declaration() in {row.declaration for row in self.all_inputs.values()}
 
+    def get_compared_ranges(self, key: Partition) -> list[ComparedRange]:
+        row = self.inputs.get(key)
+        return (row.compared_ranges or []) if row else []
+
     def get_due_offset(self, log: Log) -> int:
         row = self.inputs.get(log.key)
         return (row.due_offset or 0) if row else 0
+
+    def date_cut(self, log: Log, copied_ms: int, first_kept_ms: int | None) -> int:
+        """Returns a time before which all records that an output has lost were written."""
+        state = self.outputs.get(log.key)
+        times = [copied_ms, first_kept_ms]
+        if state and log.start <= state.end_offset:
+            times.append(state.cut_ms if log.start <= state.start_offset else self.copied_ms)
+        return min(filter(None, times), default=ALWAYS)
 
     def is_added(self, key: Partition) -> bool:
         """Whether a run has checked the pipeline on this topic before the partition existed."""

@@ -17,8 +17,8 @@ from pipeline.applications.delivery.lake.stored_causes import has_losses_by_high
 from pipeline.applications.delivery.overlay import Zone, overlay
 from pipeline.applications.delivery.results import ranges
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.kept_rows import keep_rows
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.kept_rows import keep_rows
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.delivery import DELIVERY_RANGE, MissingCause
 
 _LOG = ["topic", "partition"]

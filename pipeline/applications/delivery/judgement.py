@@ -39,10 +39,19 @@ _KEEP_OUTPUT = (
     "If compaction or retention removed them, set the topic's min.compaction.lag.ms or retention.ms to more than the "
     "time between two audits"
 )
+_OUTDATED_COPY = (
+    "its table has the ids of aborted records, but the job has read on long after the copy, so they may have been sent "
+    "again since. Audit a new copy, or the cluster itself"
+)
 _SHARED_IDS = (
     "several input records have the same id, so a difference at the edge of the copy proves nothing. "
     "Set by to a unique event id"
 )
+
+
+def are_ids_shared(shared_count: int, input_count: int) -> bool:
+    """Whether so many inputs repeat an id that it does not identify an event."""
+    return shared_count * _RARELY_SHARED > input_count
 
 
 class PipelineJudgement:
@@ -304,22 +313,18 @@ class PipelineJudgement:
         for total in self._totals[RecordFault.UNEXPECTED] if stops and self.is_only_writer else ():
             if total.last_offset >= (stop := self._limit(total).stop):
                 stops[total.key] = min(stops[total.key], max(stop, total.first_offset))
-        for number, stop in enumerate(stops.values()):
-            yield self.windows.describe_output(self.request, number, stop)
+        ahead = {total.key: total.first_offset for total in self._totals[ComparisonSign.AHEAD]}
+        for number, (key, stop) in enumerate(stops.items()):
+            yield self.windows.describe_output(self.request, number, stop, ahead.get(key))
 
     @property
     def is_only_writer(self) -> bool:
-        """Whether every output needs an input. Without an upper limit, the application may also write by a timer."""
-        own = set(self._entry.output_names)
-        return self._entry.outputs_per_input.max is not None and all(
-            other == self._entry or own.isdisjoint(other.output_names)
-            for other in self.windows.logs.facts.config.applications
-        )
+        return self._entry.is_only_writer(self.windows.logs.facts.config.applications)
 
     @cached_property
     def has_shared_ids(self) -> bool:
         input_count = self.count(InputFate.DUE) + self.count(InputFate.PENDING)
-        return self.count(ComparisonSign.SHARED_ID) * _RARELY_SHARED > input_count
+        return are_ids_shared(self.count(ComparisonSign.SHARED_ID), input_count)
 
     @property
     def _has_ever_matched(self) -> bool:
@@ -354,6 +359,10 @@ class PipelineJudgement:
                 "is the filter that the pipeline had for them",
             )
             yield RecordFault.LOST
+        has_aborted_rows = windows.tables and self._totals[RecordFault.ABORTED]
+        if has_aborted_rows and self._entry.compares_ids and windows.is_copy_outdated:
+            self._note(DeliveryObstacle.NOT_COPIED, _OUTDATED_COPY)
+            yield RecordFault.ABORTED
         if windows.absent or not self.is_only_writer:
             yield RecordFault.UNEXPECTED
         for log in self._logs.values():
@@ -463,7 +472,11 @@ class PipelineJudgement:
         """A connector often reads several topics, and writes a table for each."""
         entry = self._entry
         topics = {log.topic for log in self.windows.inputs}
-        if entry.starts != "earliest" or entry.inputs or len(topics) == 1:
+        has_plain_start = any(
+            row.started_by is None and row.moved_from is not None
+            for row in self.windows.timeline.progress.values()
+        )
+        if not (entry.starts == "earliest" or has_plain_start) or entry.inputs or len(topics) == 1:
             return
         matched = {
             log.topic for log in self.windows.inputs if self.find_first_row(log.key) is not None

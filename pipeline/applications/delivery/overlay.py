@@ -15,8 +15,8 @@ from pyspark.sql import functions as F
 
 from pipeline.model.keys import Partition
 from pipeline.spark.unions import unite
-from pipeline.tables.kept_rows import keep_rows
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.kept_rows import keep_rows
+from pipeline.storage.tables.spark_reader import make_local_frame
 
 Zone = Mapping[Partition, range]
 """A layer that the driver knows."""

@@ -1,9 +1,11 @@
-"""Decides about the records for which no answer to OffsetFetch is old enough.
+"""Decides about the records that a pipeline has passed at an unknown time.
 
-An answer does not say when a group reached its position. So two kinds of records are compared *on trial*:
+An answer to OffsetFetch does not say when a group reached its position. A checkpoint that was copied without the times
+of its files does not say when a batch ended. So these records are compared *on trial*:
 
 * those behind a position that is younger than `max_delay`, if their timestamps are older than that
 * in a first run, those whose timestamps suggest that retention has left their output
+* those of a finished batch in such a checkpoint, if it began more than `max_delay` before the copy
 
 If all have arrived, the result stands. Otherwise their partition is compared again without the missing ones, and the
 run has a doubt instead of a finding.
@@ -46,7 +48,7 @@ def find_failed_trials(
     judgement: PipelineJudgement, totals: Sequence[Total], before: FailedTrials
 ) -> FailedTrials:
     """A partition that has also failed `before` gets no further trial."""
-    if not judgement.windows.timeline.has_asked_positions:
+    if not judgement.windows.timeline.has_trials:
         return {}
     has_stand_ins = any(row.fate == RecordFault.LOST and not row.is_exact for row in totals)
     fates = (RecordFault.LOST, FaultCandidate.LOST) if has_stand_ins else (RecordFault.LOST,)
@@ -96,6 +98,8 @@ def _judge_young_trial(
         f"{_name_missing(windows, log, max(offsets), losses)}. They are lost, unless it has only just read them. "
         f"To find out, audit again with the same --output after {format_span(windows.entry.max_delay)} (max_delay)"
     )
+    if windows.checkpoint:
+        text += ". Or copy its checkpoint again, and keep the times of the files, as cp -a does"
     return FailedTrial(end_offset, (DeliveryObstacle.NOT_DUE, text))
 
 
@@ -137,7 +141,7 @@ def _list_possible_stalls(windows: PipelineWindows) -> Iterator[tuple[Partition,
     waits = logs.find_waits(unmoved)
     for log, _ in unmoved:
         wait = waits.get(log.replica_id)
-        if wait and wait.first_ms < limit_ms and (wait.is_broker_time or entry.max_pause):
+        if wait and wait.first_ms < limit_ms:
             text = (
                 f"records of {log.name} have waited for longer than max_pause, and no run has seen it move there. To "
                 f"find out whether it has stopped, audit again with the same --output after "

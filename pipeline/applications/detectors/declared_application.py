@@ -71,8 +71,8 @@ from pipeline.applications.declared.stretch_findings import (
     is_refuted,
 )
 from pipeline.applications.declared.totals import explain_unconfirmed
-from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.coverage.fetches.topic_scope import NEEDS_COMMITS
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.fetches.topic_scope import NEEDS_COMMITS
 from pipeline.detect.common.declarations import format_declaration, list_declared_outputs
 from pipeline.detect.common.detector import (
     ClassIdentity,

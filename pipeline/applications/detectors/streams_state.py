@@ -41,7 +41,7 @@ from operator import attrgetter
 from pipeline.applications.streams import changelog_findings, store_findings
 from pipeline.applications.streams.changelogs import ChangelogRow
 from pipeline.applications.streams.state_stores import StoreRow
-from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import (
     ClassLifecycle,
     ClassReport,
@@ -52,12 +52,11 @@ from pipeline.detect.common.detector import (
     Need,
     Repair,
 )
-from pipeline.inputs.input_check import join_first
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, PROVEN, SUSPICION, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.premises import Premise
 from pipeline.model.query import Query
-from pipeline.model.text import format_count, sanitise
+from pipeline.model.text import format_count, join_first, sanitise
 from pipeline.silver.facts import Facts
 from schemas.streams import NOT_CHECKED, NOT_COMPARED, ChangelogStatus, StoreStatus
 

@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.applications.counting.profiles import Profile
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.advice import Advice, Role, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.grouping import group_rows

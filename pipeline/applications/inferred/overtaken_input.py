@@ -19,7 +19,7 @@ from pipeline.applications.inferred.deleted_input import (
     classify_topics,
     cover_lost,
 )
-from pipeline.coverage.replicas.replica_facts import has_stood_still
+from pipeline.bronze.coverage.replicas.replica_facts import has_stood_still
 from pipeline.detect.common.declarations import assume_position, must_read
 from pipeline.model.advice import Advice, Step
 from pipeline.model.assumptions import Assumption
@@ -181,6 +181,18 @@ def _find_widest(commits: Sequence[_Behind]) -> _Behind:
     return max(commits, key=attrgetter("gap"))
 
 
+def may_lack_commits(facts: Facts, copy: int, offsets_partition: int) -> bool:
+    """Whether the copy of a partition of `__consumer_offsets` may be stale, cut or damaged."""
+    key = copy, OFFSETS_TOPIC, offsets_partition
+    log = facts.coverage.partitions.get(key)
+    replayed = facts.replayed_logs.get(key)
+    if log is None or replayed is None:
+        return True
+    may_lack_end = not log.is_current or log.may_end_early or log.is_end_lost
+    has_hole = replayed.is_damaged or replayed.lacks_segment or replayed.has_unread_records
+    return may_lack_end or has_hole
+
+
 def _assume_latest(facts: Facts, commit: _Behind) -> tuple[Assumption, ...]:
     """Returns what it takes to say that the group made no later commit before the records were deleted.
 
@@ -188,13 +200,10 @@ def _assume_latest(facts: Facts, commit: _Behind) -> tuple[Assumption, ...]:
     repartition topics within a minute of committing them.
     """
     key = commit.copy, OFFSETS_TOPIC, commit.offsets_partition
-    log = facts.coverage.partitions.get(key)
-    replayed = facts.replayed_logs.get(key)
-    if log is None or replayed is None or not log.is_current or log.may_end_early:
+    if may_lack_commits(facts, commit.copy, commit.offsets_partition):
         return (Assumption.COPY_HAS_LATEST_COMMIT,)
-    if replayed.is_damaged or replayed.lacks_segment or replayed.has_unread_records:
-        return (Assumption.COPY_HAS_LATEST_COMMIT,)
-    if log.is_one_instant or has_stood_still(facts.plan, replayed):
+    log = facts.coverage.partitions[key]
+    if log.is_one_instant or has_stood_still(facts.plan, facts.replayed_logs[key]):
         return ()
     patience_ms = facts.coverage.tolerances.patience_ms
     read_ms = max(log.read_until_ms, log.copied_ms)

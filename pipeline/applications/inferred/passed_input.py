@@ -36,15 +36,7 @@ class PassedInput(NamedTuple):
 
     def to_range(self) -> AffectedRange:
         """It is not exact, because the member may still be working on the records."""
-        return AffectedRange(
-            self.topic,
-            self.partition,
-            self.first_offset,
-            self.last_offset,
-            Effect.LOST,
-            record_count=None,
-            is_exact=False,
-        )
+        return AffectedRange.from_bounds(self, self.first_offset, self.last_offset, Effect.LOST)
 
 
 _PASSED = Query(

@@ -72,9 +72,7 @@ def _describe(commits: list[CommittedOffset], log_start: int, *, is_cut: bool) -
         assumes=[Assumption.NO_INTENDED_RESET],
         places=[last.cite(row.record_offset, "lower commit") for row in commits[-_PLACES_CITED:]],
         ranges=[
-            AffectedRange(
-                last.topic, last.partition, max(low, 0), high - 1, Effect.REPEATED, None, False
-            )
+            AffectedRange.from_bounds(last, max(low, 0), high - 1, Effect.REPEATED)
             for low, high in {
                 (row.committed_offset or 0, row.previous_committed_offset or 0) for row in commits
             }

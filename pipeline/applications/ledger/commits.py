@@ -18,15 +18,15 @@ from pipeline.applications.ledger.links import (
     link_transactions,
     to_nullable,
 )
-from pipeline.coverage.nights.night import NightLog
+from pipeline.bronze.coverage.nights.night import NightLog
 from pipeline.replay.columns import HIGH, LOW, Longs, Mask
 from pipeline.replay.markers.partition import Key
 from pipeline.silver.ledger_logs import LedgerLog
 from pipeline.silver.stateful import group_sorted
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, has_value, to_batch, to_longs
-from pipeline.tables.scan import Scan
-from pipeline.tables.search import Only, Search
+from pipeline.storage.tables.scan import Scan
+from pipeline.storage.tables.search import Only, Search
 from schemas import silver
 from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome
 from schemas.codes import OFFSETS_TOPIC

@@ -44,8 +44,8 @@ from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, has_value, to_longs
 from pipeline.storage.parquet import GROUP_ROWS, TableRows
-from pipeline.tables.log_reader import read_earlier_batches
-from pipeline.tables.scan import Scan
+from pipeline.storage.tables.log_reader import read_earlier_batches
+from pipeline.storage.tables.scan import Scan
 from schemas import bronze
 from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome
 from schemas.codes import OFFSETS_TOPIC

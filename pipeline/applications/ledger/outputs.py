@@ -26,7 +26,7 @@ from pipeline.replay.markers.partition import Key
 from pipeline.silver.ledger_logs import LedgerLog
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, has_value, to_batch, to_longs
-from pipeline.tables.search import Search
+from pipeline.storage.tables.search import Search
 from schemas import silver
 from schemas.applications import TRANSACTION_OUTPUT, LedgerOutcome, Link, OutputReason
 from schemas.codes import OFFSETS_TOPIC

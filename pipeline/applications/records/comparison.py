@@ -6,7 +6,7 @@ Tests: `tests/applications/records/test_comparison.py`.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import partial, reduce
+from functools import partial
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
@@ -33,10 +33,10 @@ from pipeline.applications.records.offsets import count_copies, unite_requests
 from pipeline.applications.records.request import MAYBE_DELETED, RESENT, RESULT, RecordNeed, Request
 from pipeline.model.query import Span
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.spark.unions import unite
+from pipeline.storage.tables.spark_reader import make_local_frame
 
 NOT_READ = "it was removed from the log, or its batch cannot be read"
-_MAX_GUESSED_ROWS = 200_000_000
 
 _IS_INPUT = "NOT is_target AND NOT is_aborted"
 _IS_DUE = f"zone = {Zone.DUE}"
@@ -79,6 +79,8 @@ _FATES_OF_EVENT: dict[Fate, str] = {
     Recount.DUE: f"is_selective AND NOT is_aborted AND {_IS_DUE} AND offset < counted_below",
     ComparisonSign.SHARED_ID: f"{_IS_INPUT} AND number > 1",
     ComparisonSign.DELIVERED: f"{_IS_INPUT} AND NOT has_duplicate AND in_target > greatest(least, 1) * (in_source - 1)",
+    ComparisonSign.AHEAD: """is_target AND topic IS NOT NULL AND in_source + open_inputs > earlier_inputs + due_inputs
+        AND number > least * (earlier_inputs + due_inputs)""",
     InputFate.DUE: f"is_selective AND NOT is_aborted AND {_IS_DUE}",
     InputFate.PENDING: f"is_selective AND NOT is_aborted AND zone = {Zone.PENDING}",
     OutputFate.EARLIER: f"is_target AND in_source + in_aborted = 0 AND zone = {Zone.EARLIER}",
@@ -136,10 +138,7 @@ def compare(run: ActiveRun, requests: Sequence[Request], hash_key: bytes) -> Dat
     if by_id:
         ranges += _compare_ids(run, by_id, hash_key)
     empty = make_local_frame(run.spark, [], f"{RESULT}, is_early boolean")
-    united = reduce(
-        lambda left, right: left.unionByName(right, allowMissingColumns=True), ranges, empty
-    )
-    return _form_runs(united).select(empty.columns[:-1])
+    return _form_runs(unite([empty, *ranges])).select(empty.columns[:-1])
 
 
 def _compare_ids(

@@ -22,11 +22,12 @@ from pipeline.applications.records.formats import Decode, Decoder, decode_json
 from pipeline.applications.records.holes import HoleFinder
 from pipeline.applications.records.identity import Identities
 from pipeline.applications.records.request import LogWindow
-from pipeline.ingest.shares import unpickle_share
-from pipeline.ingest.tasks import Task
+from pipeline.bronze.ingest.shares import unpickle_share
+from pipeline.bronze.ingest.tasks import Task
 from pipeline.settings.patterns import fits
 from pipeline.settings.record_rules import Comparison, Flow, Ordered, SameOrder, Unique
 from pipeline.silver.record_reader import read_chunks
+from pipeline.storage.arrow_arrays import build_batch
 from pipeline.wire.arrays import Array, BatchArrays
 from pipeline.wire.record_arrays import RecordArrays, locate_records
 
@@ -73,6 +74,7 @@ class DeliveryRule:
     """The rule of a declared pipeline. Its attributes mean the same as those of `Flow`.
 
     With `selects_input`, Spark drops some input events. So all of them pass the sieve, and Spark counts the rest.
+    With `has_sends`, the logs are the outputs of a producer, although they are read as inputs are.
     """
 
     kind: ClassVar[str] = "delivery"
@@ -82,6 +84,7 @@ class DeliveryRule:
     has_table: bool
     deduplicates: bool = False
     selects_input: bool = False
+    has_sends: bool = False
 
 
 class Reading(NamedTuple):
@@ -214,7 +217,8 @@ def _read_part(
 
 def _build_gone(readings: Sequence[Reading], offset: int) -> Iterator[pa.RecordBatch]:
     for reading in readings:
-        if isinstance(reading.rule, DeliveryRule) and reading.is_target:
+        rule = reading.rule
+        if isinstance(rule, DeliveryRule) and (reading.is_target or rule.has_sends):
             row = {
                 "reading": reading.number,
                 "remark": ComparisonSign.GONE,
@@ -386,16 +390,13 @@ def read_table_events(
         "zone": Zone.DUE.value,
     }
     for rows in batches:
-        columns = {
-            field.name: pa.repeat(pa.scalar(constants.get(field.name), field.type), len(rows))
-            for field in EVENT
-        }
+        columns = {name: pa.repeat(value, len(rows)) for name, value in constants.items()}
         hash_high = pc.bit_wise_xor(rows["hash_high"], reading.rule_number)
         columns |= {
             "hash_high": pc.if_else(rows["remark"].is_null(), hash_high, np.arange(len(rows))),
             "hash_low": rows["hash_low"],
             "remark": rows["remark"],
         }
-        yield pa.record_batch(columns).cast(EVENT)
+        yield build_batch(EVENT, columns, len(rows))
         total = {"reading": reading.number, "remark": OutputFate.ALL, "weight": len(rows)}
         yield pa.RecordBatch.from_pylist([total], EVENT)

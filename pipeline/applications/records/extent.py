@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from pipeline.applications.records.topic_partitions import TopicPartitions
-from pipeline.coverage.fetches.fetched_copies import list_notes
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts, is_unlisted
-from pipeline.inputs.inventory import LOG
+from pipeline.bronze.coverage.fetches.fetched_copies import list_notes
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts, is_unlisted
+from pipeline.bronze.inputs.inventory import LOG
 from pipeline.model.query import Query
 from pipeline.settings.patterns import fits, suggest
 from pipeline.settings.record_rules import Flow

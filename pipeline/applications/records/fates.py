@@ -56,6 +56,8 @@ class ComparisonSign(StrEnum):
 
     DELIVERED = "delivered"
     """Input that arrived. Its `first_offset` has a meaning, but its count is not that of all arrived records."""
+    AHEAD = "ahead"
+    """Output of pending input. Only its `first_offset` has a meaning."""
     SHARED_ID = "shared_id"
     """Input with the id of an earlier input record."""
     UNDECODED = "undecoded"

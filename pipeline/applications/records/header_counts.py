@@ -9,7 +9,7 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.records.offsets import join_uncommitted, list_uncommitted, read_batches
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 
 
 class LogSpan(NamedTuple):

@@ -63,6 +63,12 @@ class Identities:
             self.hashed[identity] = _hash_parts(columns, identity, self.hash_key)
         return self.hashed[identity]
 
+    def read(self, identity: str) -> Values:
+        """Returns a tuple for each record, with the bytes of each part of its id."""
+        columns = [self._read_part(part) for part in identity.split(",")]
+        reasons = {row: why for column in columns for row, why in column.reasons.items()}
+        return Values(list(zip(*(column.values for column in columns))), reasons)
+
     def read_ranks(self, part: str) -> Values:
         """Returns a whole number or a time of each record as a 64-bit number."""
         ranks, reasons = _convert(self._read_part(part), partial(_to_rank, part))
@@ -121,6 +127,14 @@ def hash_columns(columns: Sequence[Sequence[object]], identity: str, hash_key: b
         for part, column in zip(identity.split(","), columns, strict=True)
     ]
     return _hash_parts(parts, identity, hash_key)
+
+
+def format_row(values: Sequence[object], identity: str) -> tuple[bytes, ...]:
+    """Returns the id of a table's row as `Identities.read` returns that of a record. Spark 3 gives a `bytearray`."""
+    return tuple(
+        _format_value(part, bytes(value) if isinstance(value, bytearray) else value)
+        for part, value in zip(identity.split(","), values, strict=True)
+    )
 
 
 def rank_column(column: Sequence[object], part: str) -> Values:

@@ -19,6 +19,7 @@ from pipeline.model.query import Span
 from pipeline.silver.record_reader import read_chunks
 from pipeline.silver.run import ActiveRun
 from pipeline.spark_compat import create_frame
+from pipeline.storage.nodes import watch_task
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.errors import WireError
 from pipeline.wire.record import decode_record_headers, decode_records
@@ -60,7 +61,9 @@ def read_records(
     readings = [Reading(number, window) for number, window in enumerate(windows)]
     shares = share_logs(run, readings, read_transactions(run, readings, Span.HISTORY))
     read = partial(_read_shares, with_headers or bool(changes and changes.needs_headers), changes)
-    records = shares.mapInArrow(read, from_arrow_schema(_WITH_CHANGE if changes else _RECORD))
+    records = shares.mapInArrow(
+        watch_task(read), from_arrow_schema(_WITH_CHANGE if changes else _RECORD)
+    )
     return _convert_timestamp(records)
 
 

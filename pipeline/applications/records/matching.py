@@ -16,16 +16,17 @@ from pipeline.applications.records.events import (
     read_table_events,
 )
 from pipeline.applications.records.formats import load_decoder
+from pipeline.applications.records.parcels import pack_events
 from pipeline.applications.records.request import LogWindow
-from pipeline.applications.records.sieve import EVENTS_PER_TASK, pack_events, sift_events
-from pipeline.ingest.shares import count_cores, divide_tasks, pickle_as_rows, send_to_shares
-from pipeline.ingest.tasks import Task
+from pipeline.applications.records.sieve import EVENTS_PER_TASK, sift_events
+from pipeline.bronze.ingest.shares import count_cores, divide_tasks, pickle_as_rows, send_to_shares
+from pipeline.bronze.ingest.tasks import Task
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Span
 from pipeline.settings.record_rules import Flow
 from pipeline.silver.record_reader import list_record_tasks, share_rate
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 

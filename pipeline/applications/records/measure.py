@@ -101,13 +101,9 @@ def _build_plan(
     )
 
 
-def _count_offsets(extent: TopicExtent) -> int:
-    return sum(map(len, extent.visible.values()))
-
-
 def _summarise_topic(topic: str, extent: TopicExtent, counts: Mapping[str, int]) -> dict[str, Any]:
     gaps = extent.gaps[:EXAMPLES]
-    unread = _count_offsets(extent) - counts.get(OFFSETS, 0)
+    unread = sum(map(len, extent.visible.values())) - counts.get(OFFSETS, 0)
     if unread and not gaps:
         gaps = [
             f"{format_count(abs(unread), 'record')} of {topic} could not be decoded. "

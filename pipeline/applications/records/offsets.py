@@ -33,8 +33,8 @@ from pipeline.applications.records.request import RecordNeed, Request
 from pipeline.model.query import Span
 from pipeline.silver.run import ActiveRun
 from pipeline.spark.unions import unite
-from pipeline.tables.kept_rows import keep_rows
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.kept_rows import keep_rows
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas import bronze, silver
 from schemas.codes import ControlType
 

@@ -17,7 +17,7 @@ from pipeline.applications.records.suite import SETTLED
 from pipeline.model.query import Span
 from pipeline.settings.record_rules import Comparison, FanOut, Matches, SameKeys, list_sides
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas import applications, bronze
 from schemas.applications import InputReason, LedgerOutcome
 

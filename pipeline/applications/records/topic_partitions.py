@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pipeline.coverage.fetches.fetched_copies import find_partition_counts, list_notes
+from pipeline.bronze.coverage.fetches.fetched_copies import find_partition_counts, list_notes
 from pipeline.model.keys import Partition
 from pipeline.model.query import Query, Span
 from pipeline.replay.markers.labels import MarkerStatus

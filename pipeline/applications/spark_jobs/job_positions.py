@@ -22,7 +22,7 @@ from pipeline.applications.spark_jobs.micro_batches import (
     list_steps,
 )
 from pipeline.applications.spark_jobs.stable_offsets import may_be_stable_offset
-from pipeline.inputs.spark_checkpoint import (
+from pipeline.bronze.inputs.spark_checkpoint import (
     MicroBatch,
     Offsets,
     SparkCheckpoint,

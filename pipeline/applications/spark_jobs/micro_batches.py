@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from pipeline.inputs.spark_checkpoint import SparkCheckpoint
+from pipeline.bronze.inputs.spark_checkpoint import SparkCheckpoint
 
 
 class BatchStep(NamedTuple):

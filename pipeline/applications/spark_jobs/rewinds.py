@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
 from pipeline.applications.spark_jobs.job_positions import JobPosition
-from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
 from pipeline.model.advice import Step
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
@@ -62,6 +62,7 @@ def advise_against_repeats(rows: Sequence[JobPosition]) -> Iterator[Step]:
             "Directly after load(), filter out the records of each partition that lie below its reached_offset in "
             f"silver.spark_job. Then start the job again. {keep}",
             kind="filter_repeats",
+            is_irreversible=True,
         )
         return
     repeated = " OR ".join(
@@ -72,4 +73,5 @@ def advise_against_repeats(rows: Sequence[JobPosition]) -> Iterator[Step]:
         f"Add this filter directly after load(), and start the job again. {keep}",
         f'.where("NOT ({repeated})")',
         kind="filter_repeats",
+        is_irreversible=True,
     )

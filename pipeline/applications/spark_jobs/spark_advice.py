@@ -6,7 +6,11 @@ Two habits of Spark's Kafka source decide most of them:
 * It writes a batch to `offsets/` before it checks that batch, and runs it again at each restart
   (`MicroBatchExecution`). So a batch that cannot work still stops the job when its cause is gone.
 
-`tests/broker/test_spark_advice.py` follows these steps with a real job.
+A planned batch may be deleted only if it cannot have run. Spark gives its id to the next batch, and a sink that knows
+that id ignores the new records. Only a batch that contradicts the one before it cannot have run, because Spark then
+refuses it at every attempt (`getOffsetRangesFromResolvedOffsets`). One that contradicts the present log may have run.
+
+`tests/broker/test_spark_advice.py` follows these steps with real jobs.
 """
 
 from pipeline.model.advice import Step, make_command
@@ -53,6 +57,7 @@ START_NEW_CHECKPOINT = Step(
     "If the log was replaced or truncated, keep the old checkpoint, and start the job with a new checkpointLocation. "
     "In startingOffsets, give each partition the first offset that the job has not processed. For a new topic, "
     "that is -2 (earliest). For a truncated log, it is the offset at which the log was cut, if the job had passed it. "
+    "For the other partitions, take it from the last batch of which the output has all records. "
     "A new checkpoint has none of the query's state, and its batch ids begin at 0, so also change a txnAppId that "
     "you have set."
 )
@@ -61,17 +66,21 @@ AFTER_OTHER_LOG = (CHECK_LOG, START_NEW_CHECKPOINT)
 
 _REMOVE_BATCH = (
     "Spark runs the planned batch that failed again at every restart. It is the newest file in the checkpoint's folder "
-    "offsets/. Check that {is_wrong}, that the folder commits/ has no file of that name, and that the job has not run "
-    "it with failOnDataLoss=false. If all that holds, make a backup of the checkpoint, and delete the file together "
-    "with its hidden .crc file, if there is one. Otherwise delete nothing, because the batch may have written output."
+    "offsets/. Compare it with the file before it, or for batch 0 with the file 0 in sources/. Check that {is_wrong}, "
+    "that the folder commits/ has no file of that name, and that the job has not run it with failOnDataLoss=false. If "
+    "all that holds, make a backup of the checkpoint, and delete the file together with its hidden .crc file, if there "
+    "is one. Otherwise delete nothing, because the batch may have written output."
 )
 REMOVE_BACKWARD_BATCH = Step(
-    _REMOVE_BATCH.format(is_wrong="it has an offset below the one that the job had reached")
+    _REMOVE_BATCH.format(is_wrong="it has a lower offset for a partition than that file")
     + " If the job has gone back with failOnDataLoss=false, stop here, because a restart would repeat records. "
     "Declare its checkpoint, audit again, and give that path to the command show. It prints a filter for those "
-    "records."
+    "records.",
+    is_irreversible=True,
 )
-REMOVE_PARTIAL_BATCH = Step(_REMOVE_BATCH.format(is_wrong="it lacks those partitions"))
+REMOVE_PARTIAL_BATCH = Step(
+    _REMOVE_BATCH.format(is_wrong="it lacks a partition which that file has"), is_irreversible=True
+)
 RESTART = Step(
     "Start the job again, and keep its checkpointLocation and its options. It continues after its last finished batch."
 )

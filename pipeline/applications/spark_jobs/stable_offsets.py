@@ -22,6 +22,10 @@ def may_be_stable_offset(facts: Facts, key: PartitionKey, log: LedgerLog, offset
     totals = _read_totals(facts).get(key)
     if totals and totals.lso is not None:
         return offset >= totals.lso
-    # The totals of an incremental audit lack the transactions of its earlier nights.
-    has_transactions = facts.is_continued or bool(totals and totals.transactions)
-    return has_transactions and offset >= log.end_offset
+    return may_have_transactions(facts, key) and offset >= log.end_offset
+
+
+def may_have_transactions(facts: Facts, key: PartitionKey) -> bool:
+    """The totals of an incremental audit lack the transactions of its earlier nights."""
+    totals = _read_totals(facts).get(key)
+    return facts.is_continued or bool(totals and totals.transactions)

@@ -9,8 +9,8 @@ from collections.abc import Collection, Mapping
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.inputs.store_folder import CHANGELOG_SUFFIX, StoreFolder
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.store_folder import CHANGELOG_SUFFIX, StoreFolder
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts

@@ -120,17 +120,7 @@ def _describe_trimmed(row: ChangelogRow, *, lacks_keys: bool) -> Finding:
         assumes=_assume_harmful_deletion(row, lacks_keys=lacks_keys),
         first_offset=0,
         last_offset=row.log_start_offset - 1,
-        ranges=[
-            AffectedRange(
-                row.topic,
-                row.partition,
-                0,
-                row.log_start_offset - 1,
-                Effect.LOST,
-                record_count=None,
-                is_exact=False,
-            )
-        ],
+        ranges=[AffectedRange.from_bounds(row, 0, row.log_start_offset - 1, Effect.LOST)],
         places=[Place(row.topic, row.partition, row.log_start_offset, "start of the changelog")],
     )
 
@@ -186,14 +176,8 @@ def _describe_changed(row: ChangelogRow) -> Finding:
         "that depend on the clock. A store that kept aborted writes (KAFKA-20685) is also possible."
     )
     # Each later value of such a key may be computed from the wrong one.
-    later_records = AffectedRange(
-        topic=row.topic,
-        partition=row.partition,
-        first_offset=row.abort_offset or 0,
-        last_offset=row.log_end_offset - 1,
-        effect=Effect.UNEXPECTED,
-        record_count=None,
-        is_exact=False,
+    later_records = AffectedRange.from_bounds(
+        row, row.abort_offset or 0, row.log_end_offset - 1, Effect.UNEXPECTED
     )
     return _start_finding(row)(
         label="changed_after_abort",

@@ -36,8 +36,8 @@ from pipeline.applications.streams.changelog_clues import (
     has_own_prefix,
     read_clues,
 )
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.inputs.store_folder import CHANGELOG_SUFFIX, StoreFolder
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.store_folder import CHANGELOG_SUFFIX, StoreFolder
 from pipeline.model.grouping import group_rows
 from pipeline.replay.application import identify_application
 from pipeline.silver.facts import Facts

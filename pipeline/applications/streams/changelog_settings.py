@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
-from pipeline.inputs.fetch_notes import FetchNotes
-from pipeline.inputs.store_folder import StoreFolder
+from pipeline.bronze.inputs.fetch_notes import FetchNotes
+from pipeline.bronze.inputs.store_folder import StoreFolder
 from pipeline.replay.cluster_history import ClusterHistory, Setting
 from pipeline.wire.internal_topics.metadata_records import UNCLEAN_ELECTION
 from schemas.codes import INTERNAL_TOPICS

@@ -18,11 +18,11 @@ from pipeline.applications.streams.changelog_settings import (
     decide_kind,
     list_inherited,
 )
-from pipeline.coverage.fetches.fetched_state import build_fetched_states
-from pipeline.coverage.files.clean_stops import group_into_logs
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts, has_gap
-from pipeline.inputs.inventory import LOG
-from pipeline.inputs.store_folder import CHANGELOG_SUFFIX, StoreFolder
+from pipeline.bronze.coverage.fetches.fetched_state import build_fetched_states
+from pipeline.bronze.coverage.files.clean_stops import group_into_logs
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts, has_gap
+from pipeline.bronze.inputs.inventory import LOG
+from pipeline.bronze.inputs.store_folder import CHANGELOG_SUFFIX, StoreFolder
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, Span
 from pipeline.replay.cluster_history import ClusterHistory
@@ -63,7 +63,6 @@ class Changelog(NamedTuple):
     Attributes:
         is_read_whole: The copy has every batch from the log start to the end.
         is_transactional: Its last batch belongs to a transaction.
-        was_replaced: An earlier topic had this name, even if the application was reset then.
         first_abort_offset: The first offset of the first aborted transaction that a committed one follows.
     """
 
@@ -72,7 +71,6 @@ class Changelog(NamedTuple):
     is_read_whole: bool
     has_payloads: bool
     is_transactional: bool
-    was_replaced: bool
     first_abort_offset: int | None
 
 
@@ -150,7 +148,8 @@ class Changelogs:
         ]
         self.owners = find_changelog_owners(facts, self._replicas)
         self._stores = group_rows(self.owners.stores, attrgetter("topic"))
-        self._writers = self._find_writers()
+        logs = [(replica.replica_id,) for replica in self._replicas]
+        self._writers = {row.replica_id: row for row in facts.select(_WRITERS, logs=logs)}
         self._sizes = self._measure_sizes()
 
     def describe(self) -> list[Changelog]:
@@ -191,7 +190,6 @@ class Changelogs:
                     has_payloads=folder.has_payloads,
                     is_transactional=writers is not None
                     and writers.last_offset + 1 >= replica.log_end_offset,
-                    was_replaced=row.recreated_ms is not None,
                     first_abort_offset=first_abort,
                 )
             )
@@ -260,10 +258,6 @@ class Changelogs:
 
     def _get_start(self, replica: ReplicaFacts) -> int:
         return self._facts.copied_logs[replica.replica_id].deleted_below
-
-    def _find_writers(self) -> dict[int, _Writers]:
-        logs = [(replica.replica_id,) for replica in self._replicas]
-        return {row.replica_id: row for row in self._facts.select(_WRITERS, logs=logs)}
 
     @cached_property
     def _histories(self) -> dict[int, ClusterHistory]:

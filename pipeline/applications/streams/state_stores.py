@@ -13,7 +13,7 @@ from pipeline.applications.streams.changelog_clues import PROCESS_ID
 from pipeline.applications.streams.changelog_owners import ChangelogOwners
 from pipeline.applications.streams.changelog_settings import CLEANUP_POLICY
 from pipeline.applications.streams.changelogs import Changelog
-from pipeline.inputs.store_folder import StoreFolder
+from pipeline.bronze.inputs.store_folder import StoreFolder
 from pipeline.model.query import Query
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.settings.patterns import fits
@@ -237,7 +237,8 @@ class StoreJudge:
         can_rebuild = (
             status in (StoreStatus.AGREES, StoreStatus.OUTLIVED_CRASH, StoreStatus.ABORTED_WRITES)
             and not (counts.extra_key_count or counts.different_key_count)
-            and not (log.row.log_start_offset or log.was_replaced)
+            and not log.row.log_start_offset
+            and log.row.recreated_ms is None
             and CLEANUP_POLICY not in log.row.unsafe_settings
         )
         return row._replace(**counts._asdict(), can_rebuild=can_rebuild)

@@ -24,14 +24,15 @@ from pipeline.applications.streams.store_hashes import (
     StoreFiles,
     hash_sources,
 )
-from pipeline.ingest.shares import count_cores, pickle_share, send_to_shares
-from pipeline.ingest.tasks import balance_tasks
-from pipeline.inputs.store_folder import StoreFolder
+from pipeline.bronze.ingest.shares import count_cores, pickle_share, send_to_shares
+from pipeline.bronze.ingest.tasks import balance_tasks
+from pipeline.bronze.inputs.store_folder import StoreFolder
 from pipeline.model.query import Query, RowT
 from pipeline.silver.record_reader import list_record_tasks, make_hash_key, share_rate
 from pipeline.silver.run import ActiveRun
-from pipeline.tables import queries
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.nodes import watch_task
+from pipeline.storage.tables import queries
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.codes import ControlType
 from schemas.streams import StoreStatus
 
@@ -294,7 +295,7 @@ class ContentReader:
             uncommitted, "replica_id", "left"
         )
         return send_to_shares(rows, task_count).mapInArrow(
-            partial(hash_sources, make_hash_key()), HASHES
+            watch_task(partial(hash_sources, make_hash_key())), HASHES
         )
 
 

@@ -31,7 +31,8 @@ KEEP_DIRECTORIES = Advice(
     "Do not delete any state directory of this application, because it may hold the only copy of some entries.",
     Step(
         "Back up the state directories before an instance starts or a task moves. Kafka Streams may wipe them at "
-        "those moments."
+        "those moments.",
+        saves_records=True,
     ),
 )
 REPROCESSING_COST = (
@@ -234,7 +235,9 @@ def _advise_on_differences(row: StoreRow, log: ChangelogRow) -> Advice:
     if row.extra_key_count and log.status in (ChangelogStatus.TRIMMED, ChangelogStatus.RECREATED):
         return Advice(KEEP_DIRECTORIES, RESTORE_LOST_ENTRIES)
     return Advice(
-        KEEP_DIRECTORIES if row.extra_key_count else Step("Back up the state directory."),
+        KEEP_DIRECTORIES
+        if row.extra_key_count
+        else Step("Back up the state directory.", saves_records=True),
         Step("Use the input to check whether the store or the changelog is right."),
         Step("Check the results that the application has published from this store."),
     )

@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 
 import pyarrow as pa
 
-from pipeline.ingest.shares import unpickle_share
-from pipeline.ingest.tasks import Task
-from pipeline.inputs import rocksdb
+from pipeline.bronze.ingest.shares import unpickle_share
+from pipeline.bronze.ingest.tasks import Task
+from pipeline.bronze.inputs import rocksdb
 from pipeline.silver.record_reader import batch_rows, read_chunks
 from pipeline.storage.arrow import parse_ddl
 from pipeline.wire.errors import WireError

@@ -6,8 +6,8 @@ A simple detector needs only the first fields of `Detector` and `FindingClass`. 
 |-------------|------------------------------------------------|-------------------------------------------------|
 | `identity`  | When two findings are the same one.            | `gold/finding_ids.py`, `gold/lifecycle.py`      |
 | `lifecycle` | How long a finding lasts, and what ends it.    | `gold/lifecycle.py`, `gold/proofs`              |
-| `coverage`  | What a detector could not check.               | `registry/extents.py`                           |
-| `gate`      | How an unproven finding affects the verdict.   | `gate`, `registry/doubt_rules.py`               |
+| `coverage`  | What a detector could not check.               | `gold/registry/extents.py`                           |
+| `gate`      | How an unproven finding affects the verdict.   | `gate`, `gold/registry/doubt_rules.py`               |
 | `report`    | How findings are grouped, counted and shown.   | `report`, above all `report/causes.py`          |
 """
 
@@ -17,7 +17,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
-from pipeline.coverage.doubts import Doubt
+from pipeline.bronze.coverage.doubts import Doubt
 from pipeline.model.advice import Advice
 from pipeline.model.finding import Finding
 from pipeline.model.premises import Premise
@@ -94,7 +94,7 @@ class CausedBy(NamedTuple):
 
 
 class DoubtRule(Enum):
-    """How an unproven finding can keep a run from passing. `pipeline.registry.doubt_rules` says when it does."""
+    """How an unproven finding can keep a run from passing. `pipeline.gold.registry.doubt_rules` says when it does."""
 
     OTHER_COUNT = auto()
     PASSED_RECORDS = auto()
@@ -186,11 +186,12 @@ class FindingClass(NamedTuple):
         severities: There are several if the circumstances decide. The first is the usual one.
         certainty: The highest that its rule can reach. A finding's open assumptions (`Finding.assumes`) lower it.
         rests_on: What its proof needs from the input. It has no default, because a class that rests on nothing is
-            proven in any dump and under any clock. `pipeline/certainty/decision.py` decides from it.
+            proven in any dump and under any clock. `pipeline/gold/certainty/decision.py` decides from it.
         list_compared_logs: For `COPY_AFTER_COMMIT` and `ORDER_OF_EVENTS`, the logs whose times a finding has compared
             with a commit of its group.
         can_follow_lost_tail: An unclean leader election can cause it.
         has_coordinator_offset: Its `first_offset` is an offset of `__transaction_state`, not of its partition.
+        has_record_times: Its times are the timestamps of its records, which do not say when the fault happened.
         shows_unread_input: A group has passed input without reading it, or is about to. One continuing fault gets
             several such classes over time, so they form one problem, and one suppression accepts them all.
     """
@@ -205,6 +206,7 @@ class FindingClass(NamedTuple):
     list_compared_logs: Callable[[Config, Finding], Iterable[ComparedLog]] = list_own_log
     can_follow_lost_tail: bool = False
     has_coordinator_offset: bool = False
+    has_record_times: bool = False
     shows_unread_input: bool = False
 
     identity: ClassIdentity = ClassIdentity()

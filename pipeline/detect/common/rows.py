@@ -23,6 +23,8 @@ from schemas.gold import Effect
 NO_MARKER = "no_marker"
 """The kind of the open transactions in `UNUSUAL_TXNS`."""
 _WILL_END = (TxnJudgement.OPEN, TxnJudgement.IN_FLIGHT)
+FIRST_OF_TRANSACTION = "first record of the transaction"
+"""The name of a piece of evidence. Stored findings have it too."""
 _PLAIN_ALIGNMENTS = (
     MarkerAlignment.NONE,
     MarkerAlignment.ALIGNED,
@@ -101,8 +103,9 @@ class PartitionTxnRow(NamedTuple):
         return Place(self.topic, self.partition, offset, what)
 
     def cite_transaction(self) -> Place:
-        what = "first record of the transaction"
-        return Place(TXN_TOPIC, self.coordinator_partition, self.transaction_offset, what)
+        return Place(
+            TXN_TOPIC, self.coordinator_partition, self.transaction_offset, FIRST_OF_TRANSACTION
+        )
 
     def name_records(
         self, effect: Effect, *, epoch: int | None = None, is_partial: bool = False
@@ -354,7 +357,7 @@ class CommittedOffset(NamedTuple):
         is_by_tool = self.group_member_count == 0 and not self.is_transactional
         first = (self.committed_offset or 0) if is_by_tool else 0
         last = (self.previous_committed_offset or 0) - 1
-        return AffectedRange(self.topic, self.partition, first, last, Effect.REPEATED, None, False)
+        return AffectedRange.from_bounds(self, first, last, Effect.REPEATED)
 
     def cite(self, offset: int | None, what: str) -> Place:
         return Place(OFFSETS_TOPIC, self.offsets_partition, offset, what)

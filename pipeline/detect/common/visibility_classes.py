@@ -74,7 +74,8 @@ REWRITE_KEYS = Advice(
     "log that has lost a marker, each of these can hide committed records.",
     Step(
         "Save the records with a read_uncommitted consumer. Find out from the application which value each of "
-        "their keys should have. The cleaner may have removed a committed value in favour of an aborted one."
+        "their keys should have. The cleaner may have removed a committed value in favour of an aborted one.",
+        saves_records=True,
     ),
     Step(
         "Have the application write the right value, or a tombstone, for each of these keys. The next compaction "

@@ -128,15 +128,7 @@ class AbortedRecords(NamedTuple):
 
     def to_range(self) -> AffectedRange:
         """Any of the records may have been written again, so the range is not exact."""
-        return AffectedRange(
-            self.topic,
-            self.partition,
-            self.first_offset,
-            self.last_offset,
-            Effect.LOST,
-            record_count=None,
-            is_exact=False,
-        )
+        return AffectedRange.from_bounds(self, self.first_offset, self.last_offset, Effect.LOST)
 
 
 _ABORTED = Query(

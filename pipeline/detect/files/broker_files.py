@@ -13,11 +13,11 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.certainty_limits import find_altered_dirs
-from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
-from pipeline.coverage.files.clean_stops import identify_broker
-from pipeline.coverage.files.gaps import find_cleaned_topics
-from pipeline.coverage.files.missing_pieces import AHEAD, END, MIXED
+from pipeline.bronze.coverage.certainty_limits import find_altered_dirs
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt
+from pipeline.bronze.coverage.files.clean_stops import identify_broker
+from pipeline.bronze.coverage.files.gaps import find_cleaned_topics
+from pipeline.bronze.coverage.files.missing_pieces import AHEAD, END, MIXED
 from pipeline.model.advice import Advice, Case, Step, format_option, make_command
 from pipeline.silver.facts import Facts, once_per_input
 

@@ -13,8 +13,8 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from pipeline.coverage.files.clean_stops import get_end_offset, group_into_logs
-from pipeline.coverage.files.segments import Segment
+from pipeline.bronze.coverage.files.clean_stops import get_end_offset, group_into_logs
+from pipeline.bronze.coverage.files.segments import Segment
 from pipeline.detect.common.unbroken_spans import UNBROKEN_SPANS, UnbrokenSpan
 from pipeline.detect.files.broker_files import LogPlace, find_log_places
 from pipeline.model.query import Query

@@ -6,10 +6,11 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from pipeline.coverage.files.missing_pieces import find_cut_txn_indexes
+from pipeline.bronze.coverage.files.missing_pieces import find_cut_txn_indexes
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect.common.visibility_classes import (
     ABORTED_EXPOSED,
     COMMITTED_HIDDEN,
@@ -24,14 +25,30 @@ from pipeline.detect.files.broker_files import (
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange, Writer
 from pipeline.model.finding import INFO, MINOR, Finding, Place
+from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, Select, Span
 from pipeline.model.row_limit import RowLimit
+from pipeline.model.text import plural
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 from schemas.gold import Effect
 
 Segments = list[tuple[int, bool]]
 """The base offset of each segment of a replica, in order, and whether its `.txnindex` has entries."""
+_identify = attrgetter("copy", "topic", "partition", "label", "explanation")
+
+
+class IndexedLog(NamedTuple):
+    """A replica whose `.txnindex` files are checked.
+
+    Only one replica of each partition is replayed. So a follower is compared with the markers of that one, and its
+    `place` has only the offsets that both of them hold.
+    """
+
+    place: LogPlace
+    segments: Segments
+    replayed_id: int
+    has_peers: bool = False
 
 
 class Abort(NamedTuple):
@@ -57,9 +74,10 @@ _UNEQUAL_ABORTS = Query(
     Abort,
     f"""
     WITH marker AS (
-        SELECT /*+ BROADCAST(log) */ replica_id, producer_id, marker_offset, coalesce(marker_epoch, -1) AS marker_epoch,
+        SELECT /*+ BROADCAST(log) */ log.replica_id, producer_id, marker_offset,
+            coalesce(marker_epoch, -1) AS marker_epoch,
             if(is_transactional AND first_offset >= start_offset, first_offset, NULL) AS data_offset
-        FROM {{partition_txn}} JOIN {{logs}} AS log USING (replica_id)
+        FROM {{partition_txn}} AS txn JOIN {{logs}} AS log ON txn.replica_id = log.replayed_id
         WHERE marker_type = {CONTROL_ABORT:d} AND marker_offset >= indexed_offset
     ), entry AS (
         SELECT /*+ BROADCAST(log) */ replica_id, producer_id, last_offset AS marker_offset, start_offset,
@@ -74,7 +92,9 @@ _UNEQUAL_ABORTS = Query(
             AND (marker_epoch IS NULL OR listed_offset <> data_offset OR marker_offset < segment_offset)
     )""",
     needs=("logs",),
-    inputs={"logs": "replica_id bigint, start_offset bigint, indexed_offset bigint"},
+    inputs={
+        "logs": "replica_id bigint, replayed_id bigint, start_offset bigint, indexed_offset bigint"
+    },
     limit=RowLimit(
         "aborts that differ from their index",
         kinds="if(listed_offset IS NULL, 'not_listed', 'listed')",
@@ -114,29 +134,53 @@ _COVERED = Query(
 """It has no row for an entry whose producer is not in the log."""
 
 
-def judge(select: Select, replicas: Mapping[int, tuple[LogPlace, Segments]]) -> Iterator[Finding]:
-    """Compares the `.txnindex` entries of some replicas with their markers."""
+class _Replica(NamedTuple):
+    replica_id: int
+
+
+_DIVERGED = Query(
+    _Replica,
+    "SELECT DISTINCT replica_id FROM {replica_comparison} WHERE result = 'different'",
+    needs=("replica_comparison",),
+)
+
+
+def judge(select: Select, replicas: Mapping[int, IndexedLog]) -> Iterator[Finding]:
+    """Compares the `.txnindex` entries of some replicas with their markers. Each fault gives one finding."""
+    found = sorted(_compare(select, replicas), key=lambda pair: pair[0].place.broker_id or 0)
+    for same in group_rows(found, lambda pair: _identify(pair[1])).values():
+        log, finding = same[0]
+        brokers = sorted({other.place.broker_id for other, _ in same} - {None}, key=str)
+        if log.has_peers and brokers:
+            names = f"{plural(len(brokers), 'broker')} {', '.join(map(str, brokers))}"
+            finding = replace(finding, explanation=f"{finding.explanation} This is so on {names}.")
+        yield finding
+
+
+def _compare(
+    select: Select, replicas: Mapping[int, IndexedLog]
+) -> Iterator[tuple[IndexedLog, Finding]]:
     logs = (
-        (replica_id, place.history_start_offset, place.indexed_offset)
-        for replica_id, (place, _) in replicas.items()
+        (replica_id, log.replayed_id, log.place.history_start_offset, log.place.indexed_offset)
+        for replica_id, log in replicas.items()
     )
-    unmatched = {}
+    unmatched = []
     for abort in select(_UNEQUAL_ABORTS, logs=logs):
-        place, segments = replicas[abort.replica_id]
-        if not place.is_settled(abort.marker_offset):
+        log = replicas[abort.replica_id]
+        place = log.place
+        if abort.marker_offset >= place.log_end_offset or not place.is_settled(abort.marker_offset):
             continue
         if abort.marker_epoch is not None:
-            yield from _judge_marker(place, segments, abort)
-        elif abort.marker_offset < place.log_end_offset:
-            unmatched[
-                abort.replica_id, abort.producer_id, abort.marker_offset, abort.listed_offset
-            ] = abort
+            yield from ((log, finding) for finding in _judge_marker(place, log.segments, abort))
+        else:
+            key = log.replayed_id, abort.producer_id, abort.marker_offset, abort.listed_offset
+            unmatched.append((key, log, abort))
     covered: dict[tuple[int | None, ...], _Covered] = {
         (row.replica_id, row.producer_id, row.marker_offset, row.listed_offset): row
-        for row in select(_COVERED, entries=unmatched)
+        for row in select(_COVERED, entries=dict.fromkeys(key for key, _, _ in unmatched))
     }
-    for key, abort in unmatched.items():
-        yield _describe_unmatched(replicas[abort.replica_id][0], abort, covered.get(key))
+    for key, log, abort in unmatched:
+        yield log, _describe_unmatched(log.place, abort, covered.get(key))
 
 
 def list_unusable_indexes(facts: Facts) -> set[int]:
@@ -149,20 +193,48 @@ def list_unusable_indexes(facts: Facts) -> set[int]:
     return broken
 
 
-def list_judged_replicas(facts: Facts) -> dict[int, tuple[LogPlace, Segments]]:
-    """Leaves out the replicas with an unreadable `.txnindex`, or without any."""
+def list_judged_replicas(facts: Facts) -> dict[int, IndexedLog]:
+    """Leaves out the replicas with an unreadable `.txnindex` or without any, and followers with other batches."""
     broken = list_unusable_indexes(facts)
     base_offsets = defaultdict(set)
     for file in facts.plan.files:
         if file.size and file.kind in ("log", "txnindex"):
             base_offsets[file.replica_id, file.kind].add(file.base_offset)
+    places = {
+        replica_id: place
+        for replica_id, place in find_log_places(facts).items()
+        if base_offsets[replica_id, "txnindex"] and replica_id not in broken
+    }
+    diverged = {row.replica_id for row in facts.select(_DIVERGED)}
     replicas = {}
-    for replica_id, place in find_log_places(facts).items():
-        logs = base_offsets[replica_id, "log"]
+    for replica_id, place in places.items():
+        replica = facts.replica_by_id[replica_id]
+        replayed = facts.replayed_logs[replica.key]
+        if replayed.replica_id not in places or replica_id in diverged:
+            continue
+        if not replica.is_replayed and not _can_compare(facts, replica, replayed):
+            continue
         indexes = base_offsets[replica_id, "txnindex"]
-        if indexes and facts.replica_by_id[replica_id].is_replayed and replica_id not in broken:
-            replicas[replica_id] = place, [(base, base in indexes) for base in sorted(logs)]
+        replicas[replica_id] = IndexedLog(
+            place._replace(
+                history_start_offset=max(place.history_start_offset, replayed.history_start_offset),
+                log_end_offset=min(place.log_end_offset, replayed.log_end_offset),
+            ),
+            [(base, base in indexes) for base in sorted(base_offsets[replica_id, "log"])],
+            replayed.replica_id,
+            has_peers=len(facts.replicas_by_partition[replica.key]) > 1,
+        )
     return replicas
+
+
+def _can_compare(facts: Facts, follower: ReplicaFacts, replayed: ReplicaFacts) -> bool:
+    """Whether this run has compared all batches of the two. A night that continues a log compares only new ones."""
+    return (
+        follower.topic_id == replayed.topic_id
+        and not follower.may_end_early
+        and all(facts.copied_logs[log.replica_id].is_intact for log in (follower, replayed))
+        and not facts.get_night_log(follower.replica_id).start_offset
+    )
 
 
 def _judge_marker(place: LogPlace, segments: Segments, abort: Abort) -> Iterator[Finding]:
@@ -178,7 +250,7 @@ def _judge_marker(place: LogPlace, segments: Segments, abort: Abort) -> Iterator
         )
         start, end = sorted((abort.data_offset, abort.listed_offset))
         effect = Effect.ABORTED if start == abort.data_offset else Effect.LOST
-        yield replace(wrong, ranges=[_name_records(place, start, end, effect)])
+        yield replace(wrong, ranges=[AffectedRange.from_bounds(place, start, end - 1, effect)])
     if abort.marker_offset < (abort.segment_offset or 0):
         misplaced = _describe_entry(
             place,
@@ -192,7 +264,7 @@ def _judge_marker(place: LogPlace, segments: Segments, abort: Abort) -> Iterator
 
 def _describe_exposed(place: LogPlace, abort: Abort) -> Finding:
     first = abort.data_offset
-    span = _name_records(place, first or 0, abort.marker_offset, Effect.ABORTED)
+    span = AffectedRange.from_bounds(place, first or 0, abort.marker_offset - 1, Effect.ABORTED)
     title = EXPOSED_TITLE.format(name=place.name, offset=first)
     return replace(
         _describe_entry(place, abort._replace(listed_offset=first), title, ""),
@@ -201,12 +273,6 @@ def _describe_exposed(place: LogPlace, abort: Abort) -> Finding:
         f"{abort.producer_id} that began at {first}, and no .txnindex lists it.",
         producer_epoch=abort.marker_epoch,
         ranges=[span._replace(writer=Writer(abort.producer_id))],
-    )
-
-
-def _name_records(place: LogPlace, start: int, end: int, effect: Effect) -> AffectedRange:
-    return AffectedRange(
-        place.topic, place.partition, start, end - 1, effect, record_count=None, is_exact=False
     )
 
 
@@ -235,7 +301,9 @@ def _describe_unmatched(place: LogPlace, abort: Abort, covered: _Covered | None)
         place, abort, title, f"the marker at {covered.commit_offset} is a COMMIT."
     )
     # A consumer skips the producer's batches until it meets an ABORT marker, or its fetch response ends.
-    span = _name_records(place, covered.hidden_offset, place.log_end_offset, Effect.LOST)
+    span = AffectedRange.from_bounds(
+        place, covered.hidden_offset, place.log_end_offset - 1, Effect.LOST
+    )
     return replace(hiding, label=COMMITTED_HIDDEN.name, ranges=[span])
 
 

@@ -10,10 +10,10 @@ from collections.abc import Collection, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.files.clean_stops import group_into_logs
-from pipeline.coverage.files.segments import Segment
+from pipeline.bronze.coverage.files.clean_stops import group_into_logs
+from pipeline.bronze.coverage.files.segments import Segment
+from pipeline.bronze.inputs.inventory import LOG
 from pipeline.detect.files.broker_files import find_log_places
-from pipeline.inputs.inventory import LOG
 from pipeline.model.query import Query
 from pipeline.silver.facts import Facts
 from pipeline.silver.totals import PARTITION_TOTALS

@@ -16,9 +16,9 @@ The audit and `blocked` both call `Hang.list_steps`. The first row that fits giv
 Every abort comes after its cost, and after a check on the running cluster (`_check_and_abort`). In rows 5 and 6 it may
 hide committed records. But no commit can end them any more, and Kafka's tool writes only ABORT markers.
 
-This is the advice for a proven hang. If the hang turns out to be unproven, `pipeline/certainty/advice.py` takes out the
-abort and the choice of row 8. The abort stays only if the check settles the doubt: at the last producer epoch, and
-for a lost commit whose producer id has no owner any more.
+This is the advice for a proven hang. If the hang turns out to be unproven, `pipeline/gold/certainty/advice.py` takes
+out the abort and the choice of row 8. The abort stays only if the check settles the doubt: at the last producer epoch,
+and for a lost commit whose producer id has no owner any more.
 
 The two questions are the columns `outcome_basis` and `can_commit` of `silver.partition_txn`:
 
@@ -41,7 +41,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum, auto
 
-from pipeline.cluster.login.sasl import MSK_IAM
+from pipeline.bronze.cluster.login.sasl import MSK_IAM
 from pipeline.detect.common.rows import CommittedOffset, PartitionTxnRow
 from pipeline.detect.hangs import advice_texts as texts
 from pipeline.detect.hangs.open_transactions import WHY_MARKERS_GET_LOST, Outlook
@@ -330,7 +330,9 @@ class Hang:
             return
         # Row 8
         yield Step(self._fill(texts.COMMIT_OR_ABORT, costs=costs), stage=Stage.COST)
-        yield self._finish_commit(texts.COMMIT_IF_CHOSEN)._replace(is_irreversible=True)
+        yield self._finish_commit(texts.COMMIT_IF_CHOSEN)._replace(
+            is_irreversible=True, saves_records=False
+        )
         yield Step(STOP_BEFORE_ABORT.format(records=records), stage=Stage.STOP_FOR_ABORT)
         yield from self._check_and_abort(texts.ABORT_IF_CHOSEN)
 
@@ -413,6 +415,7 @@ class Hang:
                 "it is.",
             ),
             stage=Stage.SAVE,
+            saves_records=True,
         )
 
     def _finish_commit(self, opening: str) -> Step:
@@ -436,6 +439,7 @@ class Hang:
                 *([] if self.outlook.are_records_deleted else [texts.KEEP_SAVED_FILE]),
             ),
             stage=Stage.COMMIT,
+            saves_records=True,
         )
 
     def _describe(self) -> str | None:

@@ -3,10 +3,10 @@
 A log may end just before a marker, and then only the time of the copy makes that marker look overdue. That happens if
 the brokers' clocks are behind that time, which no log shows, or if the replica is a lagging follower.
 
-The audit asks this about findings (`certainty/signs.py`), and the DataFrame functions about rows
-(`transforms/partitions.py`). `certainty/decision.py` says what follows from it.
+The audit asks this about findings (`gold/certainty/signs.py`), and the DataFrame functions about rows
+(`transforms/partitions.py`). `gold/certainty/decision.py` says what follows from it.
 
-Tests: `tests/certainty/test_assumed_hangs.py`, `tests/transforms/test_hang_status.py`.
+Tests: `tests/gold/certainty/test_assumed_hangs.py`, `tests/transforms/test_hang_status.py`.
 """
 
 from __future__ import annotations

@@ -14,8 +14,8 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.doubts import Doubt, make_hang_doubt
-from pipeline.coverage.fetches.visits import find_visits, list_unanswered
+from pipeline.bronze.coverage.doubts import Doubt, make_hang_doubt
+from pipeline.bronze.coverage.fetches.visits import find_visits, list_unanswered
 from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_TXNS, PartitionTxnRow
 from pipeline.detect.hangs.open_transactions import (
     FETCH_AGAIN,

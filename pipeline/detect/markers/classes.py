@@ -85,6 +85,7 @@ WRONG_EPOCH = FindingClass(
     "The marker has another producer epoch than the decision.",
     rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     identity=ClassIdentity(replaced_by=[TORN]),
+    gate=ClassGate(prevents_pass=DoubtRule.UNHEALTHY_LOG),
 )
 DUPLICATE = FindingClass(
     CODE,
@@ -103,6 +104,7 @@ UNEXPECTED = FindingClass(
     "A COMMIT marker belongs to no transaction of the coordinator.",
     rests_on=(Premise.BATCH_HEADERS, Premise.PARTITION_NAME),
     identity=ClassIdentity(replaced_by=[TORN, WRONG_OUTCOME, WRONG_EPOCH, DUPLICATE]),
+    gate=ClassGate(prevents_pass=DoubtRule.UNHEALTHY_LOG),
 )
 EARLY_COMPLETION = FindingClass(
     CODE,

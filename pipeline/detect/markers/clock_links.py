@@ -5,7 +5,7 @@ is small (`replay/markers/clock_bounds.py`). Logs with the same leader share a c
 writes to `invoices-0` and commits offsets links both of these leaders with its coordinator, and so with each other.
 Each link allows a difference of about `clock_skew_ms`.
 
-Tests: `tests/registry/test_application_clocks.py`.
+Tests: `tests/gold/registry/test_application_clocks.py`.
 """
 
 from __future__ import annotations
@@ -14,8 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.model.grouping import group_rows
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.query import Query
 from pipeline.replay.markers.clock import COMMIT_ALLOWANCE_MS
 from pipeline.replay.markers.labels import MarkerAlignment
@@ -92,17 +91,15 @@ def _link_by_markers(facts: Facts) -> Iterator[tuple[_Clock, _Clock]]:
 
 def _link_to_brokers(facts: Facts) -> Iterator[tuple[_Clock, _Clock]]:
     """Yields the leaders whose broker is named by the metadata log or by a fetch, or holds the only replica."""
-    replicas = group_rows(facts.replicas, lambda log: log.key)
     for log in facts.replayed_logs.values():
         history = facts.plan.histories.get(log.copy)
-        notes = facts.plan.log_dir_by_path[log.log_dir].fetch
         brokers: dict[int | None, int | None] = {}
         if history:
             states = history.list_states(log.topic, log.partition, log.topic_id)
             brokers = {state.leader_epoch: state.leader for state in states}
-        elif notes and (fetched := notes.get_log(log.topic, log.partition)):
+        elif fetched := facts.get_fetched_log(log):
             brokers = {fetched.leader_epoch: fetched.leader}
-        elif log.is_current and len(replicas[log.key]) == 1:
+        elif log.is_current and len(facts.replicas_by_partition[log.key]) == 1:
             brokers = {log.max_leader_epoch: log.broker_id}
         for leader_epoch, broker_id in brokers.items():
             if broker_id is not None:

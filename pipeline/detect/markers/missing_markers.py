@@ -33,6 +33,11 @@ _SIGNS: dict[str, tuple[Assumption, str]] = {
         Assumption.MARKERS_ARE_OF_OTHERS,
         "the markers of that time in {name} are too few for the producer's transactions, or in another order",
     ),
+    MissingSign.ONLY_BY_TIME: (
+        Assumption.MARKERS_ARE_OF_OTHERS,
+        "no marker in {name} has the time of that decision. By their order, each transaction can have its marker, "
+        "so a broker's clock may have been wrong instead",
+    ),
     MissingSign.EARLY_RECORDS: (
         Assumption.TRANSACTION_WROTE_HERE,
         "{name} has no marker for it, although the producer's first records there seem to be its own",

@@ -242,11 +242,11 @@ def _list_siblings(facts: Facts) -> list[Siblings]:
     return [
         pair
         for pair in pairs
-        if pair.witness.alignment in _WITHOUT_FAULT and _is_in_history(facts, pair.txn)
+        if pair.witness.alignment in _WITHOUT_FAULT and is_in_history(facts, pair.txn)
     ]
 
 
-def _is_in_history(facts: Facts, txn: PartitionTxnRow) -> bool:
+def is_in_history(facts: Facts, txn: PartitionTxnRow) -> bool:
     """Otherwise the cleaner, or a gap in the copy, may have taken its own marker."""
     log = facts.replica_by_id[txn.replica_id]
     return (txn.first_offset or 0) >= log.history_start_offset
@@ -309,6 +309,6 @@ def _pair_by_visit(facts: Facts) -> Iterator[Siblings]:
     }
     tonight = facts.select(_BEGINNING_AT, starts=sorted(transactions))
     for txns in group_rows(tonight, lambda txn: transactions[_get_start(txn)]).values():
-        ended = [txn for txn in txns if txn.marker_type is not None and _is_in_history(facts, txn)]
+        ended = [txn for txn in txns if txn.marker_type is not None and is_in_history(facts, txn)]
         if witness := min(ended, key=lambda txn: (txn.marker_ms or 0, txn.name), default=None):
             yield from (Siblings(txn, witness, is_by_epoch=False) for txn in txns if txn != witness)

@@ -28,6 +28,8 @@ from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC, ControlType
 from schemas.gold import Effect
 
+_UNLOCATED = (MissingSign.MARKER_COUNT, MissingSign.ONLY_BY_TIME, MissingSign.TWO_CLOCKS)
+"""With these signs, it is not known which transaction lacks a marker, if any does."""
 _get_writer = attrgetter("copy", "topic", "partition", "producer_id")
 _LostOutcomes = Mapping[int | None, set[int | None]]
 """For each epoch of one producer, the outcomes of its transactions without a marker in the partition."""
@@ -45,7 +47,7 @@ def find_torn_by_next_marker(
     located = {
         (_get_writer(marker), marker.outcome)
         for marker in missing
-        if marker.missing_sign != MissingSign.MARKER_COUNT
+        if marker.missing_sign not in _UNLOCATED
     }
     for txn, parts in read_epoch_records(facts, txns).items():
         is_commit = txn.marker_type == ControlType.COMMIT

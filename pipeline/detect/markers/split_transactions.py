@@ -24,7 +24,9 @@ from pipeline.detect.common.rows import PartitionTxnRow
 from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.finding import INFO, MAJOR, Finding, Place
 from pipeline.model.grouping import group_rows
+from pipeline.model.keys import Partition
 from pipeline.model.query import Query, Span
+from pipeline.model.text import join_first
 from pipeline.replay.known_defects import warn_of_version_2
 from pipeline.replay.version_bounds import Version
 from pipeline.silver.facts import Facts
@@ -79,11 +81,6 @@ _CANDIDATES = Query(
 """Only aggregates, so that the transactions of a healthy cluster are never sorted."""
 
 
-class _Partition(NamedTuple):
-    topic: str
-    partition: int
-
-
 class _Split(NamedTuple):
     """The first half of a split transaction. The fields `next_*` describe the second half."""
 
@@ -97,7 +94,7 @@ class _Split(NamedTuple):
     prepare_ms: int
     is_commit: bool
     is_by_topic: bool
-    partitions: list[_Partition]
+    partitions: list[Partition]
     shape: list[str]
     next_shape: list[str]
     next_prepare_offset: int
@@ -171,8 +168,10 @@ def find_split_transactions(facts: Facts) -> Iterator[Finding]:
 
 def _describe(split: _Split, records: list[PartitionTxnRow]) -> Finding:
     """An application that gives up on its input also aborts, and then commits only offsets. So that shape is `info`."""
-    first = f"{_name_outcome(split.is_commit)} in {_name_places(split.shape)}"
-    second = f"{_name_outcome(not split.is_commit)} in {_name_places(split.next_shape)}"
+    first = f"{_name_outcome(split.is_commit)} in {join_first(split.shape, _NAMED_PLACES)}"
+    second = (
+        f"{_name_outcome(not split.is_commit)} in {join_first(split.next_shape, _NAMED_PLACES)}"
+    )
     effect = Effect.ABORTED if split.is_commit else Effect.LOST
     decision = Place(
         TXN_TOPIC, split.coordinator_partition, split.prepare_offset, "end of the first half"
@@ -237,8 +236,3 @@ def _advise(split: _Split) -> Advice:
 
 def _name_outcome(is_commit: bool) -> str:
     return "committed" if is_commit else "aborted"
-
-
-def _name_places(shape: list[str]) -> str:
-    more = f" and {len(shape) - _NAMED_PLACES:,} more" if len(shape) > _NAMED_PLACES else ""
-    return ", ".join(shape[:_NAMED_PLACES]) + more

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.markers.clock_differences import ClockDifference, find_clock_differences
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (

@@ -122,7 +122,7 @@ def enclose(
     """Returns some offsets of a commit's partition. It is not known where a consumer without an offset began."""
     if first >= end:
         return []
-    return [AffectedRange(commit.topic, commit.partition, first, end - 1, effect, None, False)]
+    return [AffectedRange.from_bounds(commit, first, end - 1, effect)]
 
 
 def advise_on_restart(offset: int) -> Advice:

@@ -1,14 +1,15 @@
 """Finds the lower commits that only put back an old position, and so shows from where a group can have read again.
 
 A consumer commits after it has read. So a commit of 15 over 35 can come from a member that went back to offset 0 and
-read 15 records, and the logs then put no limit on the repeated records. They do if the member gave up the partition
-before the next commit, and the position is an old one:
+read 15 records. But if the member gave up the partition before the next commit, the lower commit is what it left to
+the next owner. The range then begins below that commit only if the logs give a reason:
 
-    earlier commits                               lower commit   repeated at most
+    earlier commits                               lower commit   range
     10, 15 by member a, then 20, 35 by b          15 by anyone   15..34   The group has been exactly there.
     10, 15 by member a, then 20, 35 by b          17 by a        15..34   Member a went on from its own last commit.
     10, 15 by member a, then 20, 35 by b          10 by c         0..34   One step from the start also ends there.
-    10, 15, 20, 35 by member a                    17 by a         0..34   Member a itself went back.
+    10, 15 by member a, then 20, 35 by b          17 by c         0..34   Member c must have read its way there.
+    10, 15, 20, 35 by member a                    17 by a        17..34   Member a has been there.
 
 A transaction commits the offset after the records that it has processed, so its commit is never taken for an old one.
 """
@@ -63,7 +64,8 @@ _OLD_POSITIONS = Query(
         "candidates": """
             SELECT * FROM (
                 SELECT *, CASE
-                    WHEN was_committed AND committed_offset > lowest_offset THEN committed_offset
+                    WHEN (was_committed OR own_offset > committed_offset) AND committed_offset > lowest_offset
+                        THEN committed_offset
                     WHEN own_offset <= committed_offset THEN own_offset
                 END AS first_offset
                 FROM {history}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect.replicas.missed_markers import Miss, Support
 from pipeline.detect.replicas.pairs import name_brokers
 from pipeline.model.advice import Advice, Case, Step, format_option, make_command
@@ -17,7 +17,10 @@ _PREVENTION = (
     "A replica misses markers and tombstones if it is behind for longer than delete.retention.ms. Keep that setting "
     "above the longest outage of a broker."
 )
-_SAVE = Step("Save the folder of this partition on every broker, before a cleaner removes more.")
+_SAVE = Step(
+    "Save the folder of this partition on every broker, before a cleaner removes more.",
+    saves_records=True,
+)
 _PROTECT_GROUPS = (
     "Another leader may give the groups of this partition other offsets, or none, and then auto.offset.reset decides. "
     "So before you change the leader, stop those groups and note their offsets. Afterwards, check where each has to "

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
+from pipeline.bronze.inputs.inventory import Replica
 from pipeline.detect.common.metadata_evidence import cite_metadata
-from pipeline.inputs.inventory import Replica
 from pipeline.model.finding import Place
+from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_utc
 from pipeline.replay.cluster_history import UNCLEAN, ClusterHistory, PartitionState
 from pipeline.silver.facts import Facts
@@ -42,10 +43,8 @@ Elections = dict[tuple[int, str, int], list[UncleanElection]]
 
 def find_unclean_elections(facts: Facts) -> Elections:
     """Leaves out topics that were deleted, even if only the topic id of the copied folders shows it."""
-    folders = defaultdict(list)
-    for replica in facts.plan.replicas:
-        if not replica.suffix:
-            folders[replica.copy, replica.topic, replica.partition].append(replica)
+    in_use = (replica for replica in facts.plan.replicas if not replica.suffix)
+    folders = group_rows(in_use, lambda replica: (replica.copy, replica.topic, replica.partition))
     elections: Elections = defaultdict(list)
     for copy, history in facts.plan.histories.items():
         live = {topic.topic_id for topic in history.live_topics.values()}

@@ -7,8 +7,8 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect.replicas.advice import advise
 from pipeline.detect.replicas.classes import MISSED_MARKER, RECORDS_ON_ONE_REPLICA
 from pipeline.detect.replicas.lone_records import (
@@ -23,14 +23,13 @@ from pipeline.detect.replicas.missed_markers import Miss, Support, find_misses
 from pipeline.detect.replicas.pairs import (
     ComparisonObstacle,
     LogPair,
-    PartitionKey,
-    get_partition_key,
     name_brokers,
 )
 from pipeline.model.affected_range import AffectedRange, join_ranges
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, MAJOR, Finding, Place
 from pipeline.model.grouping import group_rows
+from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Query
 from pipeline.model.text import format_count, format_offsets
 from pipeline.replay.markers.outcome import RecordOutcome
@@ -94,7 +93,7 @@ def find_other_outcomes(facts: Facts, pairs: Sequence[LogPair]) -> list[Finding]
     """Returns a finding for each transaction with a missed marker, and one for the other lone records of a replica."""
     lone_batches = select_lone_batches(facts, pairs)
     misses = find_misses(facts, pairs, lone_batches)
-    by_partition = group_rows(misses, lambda miss: get_partition_key(miss.replica))
+    by_partition = group_rows(misses, attrgetter("replica.key"))
     producers = sorted({(miss.replica.copy, miss.producer_id) for miss in misses})
     names = {
         (row.copy, row.producer_id): row.transactional_id
@@ -214,7 +213,7 @@ def _describe_lone_batches(
     """Leaves out the batches that a proven miss names."""
     for replica_id, of_replica in group_rows(witnesses, attrgetter("replica_id")).items():
         replica = facts.replica_by_id[replica_id]
-        of_partition = misses.get(get_partition_key(replica), ())
+        of_partition = misses.get(replica.key, ())
         proven = [miss for miss in of_partition if miss.support is Support.PROVEN]
         batches = sorted(
             batch

@@ -10,7 +10,7 @@ from enum import Enum, auto
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect.replicas.pairs import LOGS, PAIRS, ComparedLog, LogPair, list_log_ids
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query

@@ -21,8 +21,8 @@ from enum import Enum, auto
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.fetches.visits import find_visits
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.fetches.visits import find_visits
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect.replicas.lone_records import LoneBatch
 from pipeline.detect.replicas.pairs import LOGS, PAIRS, LogPair, list_log_ids
 from pipeline.detect.replicas.stretches import Decision, MarkerAt, ReplicaStretch, select_stretches

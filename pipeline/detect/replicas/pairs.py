@@ -8,16 +8,17 @@ from itertools import pairwise, permutations
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.files.clean_stops import get_end_offset, group_into_logs
-from pipeline.coverage.files.segments import Segment
-from pipeline.coverage.replicas.replica_facts import (
+from pipeline.bronze.coverage.files.clean_stops import get_end_offset, group_into_logs
+from pipeline.bronze.coverage.files.segments import Segment
+from pipeline.bronze.coverage.replicas.replica_facts import (
     ReplicaFacts,
     find_log_start,
     has_stood_still,
     is_unlisted,
 )
-from pipeline.inputs.inventory import EXPORT
+from pipeline.bronze.inputs.inventory import EXPORT
 from pipeline.model.grouping import group_rows
+from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Query
 from pipeline.model.text import plural
 from pipeline.silver.facts import Facts, once_per_input
@@ -25,7 +26,6 @@ from schemas.codes import METADATA_TOPIC
 
 LOGS = "replica_id bigint"
 PAIRS = "replica_id bigint, other_id bigint, start_offset bigint, end_offset bigint"
-PartitionKey = tuple[int, str, int]
 
 
 class ComparisonObstacle(Enum):
@@ -48,7 +48,6 @@ class ComparedLog(NamedTuple):
     start_offset: int
     end_offset: int
     is_stopped: bool
-    is_fetched: bool
     is_still: bool
     obstacle: ComparisonObstacle | None
 
@@ -78,7 +77,7 @@ class LogPair(NamedTuple):
 
     @property
     def partition_key(self) -> PartitionKey:
-        return get_partition_key(self.own.replica)
+        return self.own.replica.key
 
     @property
     def start_offset(self) -> int:
@@ -156,10 +155,6 @@ _OVERLAPS = Query(
 """The cleaner changes the checksum of a batch, but none of these fields."""
 
 
-def get_partition_key(replica: ReplicaFacts) -> PartitionKey:
-    return replica.copy, replica.topic, replica.partition
-
-
 def name_brokers(replicas: Iterable[ReplicaFacts]) -> str:
     """Returns a text such as `broker 2` or `brokers 2 and 3`."""
     names = sorted({replica.broker_name for replica in replicas})
@@ -174,7 +169,7 @@ def list_log_ids(pairs: Iterable[LogPair]) -> list[tuple[int]]:
 @once_per_input
 def pair_logs(facts: Facts) -> list[LogPair]:
     """Returns the pairs in which the cleaner or retention has removed something."""
-    by_partition = group_rows(_describe_logs(facts), lambda log: get_partition_key(log.replica))
+    by_partition = group_rows(_describe_logs(facts), attrgetter("replica.key"))
     pairs = (LogPair(*logs) for peers in by_partition.values() for logs in permutations(peers, 2))
     return [pair for pair in pairs if pair.compacted_offset > 0]
 
@@ -199,7 +194,7 @@ def _describe_logs(facts: Facts) -> Iterator[ComparedLog]:
     folders = {folder.replica_id: folder for folder in facts.plan.replicas}
     for replica in sorted(facts.replicas, key=attrgetter("log_dir")):
         log = segments[replica.replica_id]
-        replayed = facts.replayed_logs[get_partition_key(replica)]
+        replayed = facts.replayed_logs[replica.key]
         if not log or replica.topic == METADATA_TOPIC or replica.topic_id != replayed.topic_id:
             continue
         log_dir = facts.plan.log_dir_by_path[replica.log_dir]
@@ -223,7 +218,6 @@ def _describe_logs(facts: Facts) -> Iterator[ComparedLog]:
             start_offset=find_log_start(replica, log),
             end_offset=end_offset,
             is_stopped=log_dir.is_clean_shutdown,
-            is_fetched=is_fetched,
             is_still=has_stood_still(facts.plan, replica)
             if is_fetched
             else not replica.may_end_early,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.detect.replicas.elections import Elections, UncleanElection
 from pipeline.model.advice import Advice, Step
@@ -152,7 +152,8 @@ def _advise(log: ReplicaFacts, row: Truncation) -> Advice:
         warning,
         Step(
             f"If a broker with the former log has not run since, save its folder {name} before it starts. As a "
-            "follower, it truncates the records. Also keep any earlier copy that has payloads."
+            "follower, it truncates the records. Also keep any earlier copy that has payloads.",
+            saves_records=True,
         ),
         Step(
             "Get the lost records from those files, or from the system that produced them. Send only those again "

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect.files.broker_files import REBUILD_TXN_INDEXES
-from pipeline.detect.served_aborts.comparison import Mismatch, get_notes
+from pipeline.detect.served_aborts.comparison import Mismatch
 from pipeline.model.advice import CONSOLE_CONSUMER, Advice, Step, format_option, make_command
 from pipeline.model.text import plural
 from pipeline.silver.facts import Facts
@@ -79,7 +79,7 @@ def _make_consumer_command(log: ReplicaFacts, records: Mismatch) -> Step:
 
 
 def _advise_repair(facts: Facts, log: ReplicaFacts, brokers: Sequence[int]) -> Advice:
-    notes = get_notes(facts, log)
+    notes = facts.get_fetched_log(log)
     other_leader = Step(
         "Each replica has its own index, so audit the cluster with --all-replicas. If this partition has an in-sync "
         "replica that no finding names, make it the leader."

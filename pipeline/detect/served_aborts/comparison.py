@@ -12,8 +12,7 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from typing import NamedTuple
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.inputs.fetch_notes import FetchedLog
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
 from pipeline.silver.facts import Facts
@@ -170,7 +169,7 @@ def find_mismatches(facts: Facts) -> Iterator[tuple[Mismatch, Link]]:
     }
     for row in mismatches:
         log = facts.replica_by_id[row.replica_id]
-        notes = get_notes(facts, log)
+        notes = facts.get_fetched_log(log)
         if log.is_damaged and row.is_skipped:
             yield row, Link.UNKNOWN  # The damage may be the ABORT marker that ends the entry.
         elif (
@@ -186,10 +185,4 @@ def find_mismatches(facts: Facts) -> Iterator[tuple[Mismatch, Link]]:
 def list_logs_with_responses(facts: Facts) -> list[ReplicaFacts]:
     """Returns the replicas that have an `.aborts` file."""
     ids = {file.replica_id for file in facts.plan.files if file.kind == abort_lists.KIND}
-    return [log for log in facts.replicas if log.replica_id in ids and get_notes(facts, log)]
-
-
-def get_notes(facts: Facts, log: ReplicaFacts) -> FetchedLog | None:
-    """Returns None unless the replica was fetched."""
-    notes = facts.plan.log_dir_by_path[log.log_dir].fetch
-    return notes.get_log(log.topic, log.partition) if notes else None
+    return [log for log in facts.replicas if log.replica_id in ids and facts.get_fetched_log(log)]

@@ -6,13 +6,8 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.detect.served_aborts.comparison import (
-    Link,
-    find_mismatches,
-    get_notes,
-    list_logs_with_responses,
-)
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.detect.served_aborts.comparison import Link, find_mismatches, list_logs_with_responses
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.limits import Limit
@@ -101,7 +96,7 @@ def count_unchecked(facts: Facts) -> dict[Limit, int]:
     not_compared = set()
     not_asked_again = set()
     for log in facts.replicas:
-        if get_notes(facts, log) is None:
+        if facts.get_fetched_log(log) is None:
             continue
         own = responses.get(log.replica_id, [])
         segments = by_replica[log.replica_id]
@@ -148,7 +143,7 @@ def find_repaired(facts: Facts, findings: Sequence[Finding]) -> set[str]:
         correct: set[int] = set()
         for log in replicas[finding.topic, finding.partition]:
             key = log.replica_id, finding.last_offset or 0
-            if notes := get_notes(facts, log):
+            if notes := facts.get_fetched_log(log):
                 faulty &= set(notes.replicas)
             if key not in wrong and not _is_permanent(facts, log, finding, remains.get(key)):
                 correct |= _list_asked_brokers(facts, log, finding, responses[log.replica_id])

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pipeline.bronze.inputs.served_offsets import NO_OFFSET
 from pipeline.detect.served_offsets.comparison import ComparedOffset
 from pipeline.detect.served_offsets.coordinators import Coordinator
-from pipeline.inputs.served_offsets import NO_OFFSET
 from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.group_tool import GroupTool
 from pipeline.model.manual import cite_page

@@ -15,8 +15,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
+from pipeline.bronze.inputs.served_offsets import NO_OFFSET
 from pipeline.detect.served_offsets.coordinators import find_coordinators
-from pipeline.inputs.served_offsets import NO_OFFSET
 from pipeline.model.query import Query, Span
 from pipeline.model.row_limit import RowLimit
 from pipeline.silver.facts import Facts

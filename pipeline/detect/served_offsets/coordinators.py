@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from pipeline.coverage.copied_log import CopiedLog
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.inputs.fetch_notes import FetchedLog
-from pipeline.inputs.served_offsets import NO_OFFSET, CoordinatorAnswers, OffsetAnswers
+from pipeline.bronze.coverage.copied_log import CopiedLog
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.fetch_notes import FetchedLog
+from pipeline.bronze.inputs.served_offsets import NO_OFFSET, CoordinatorAnswers, OffsetAnswers
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC
 

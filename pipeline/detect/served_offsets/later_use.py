@@ -10,13 +10,13 @@ from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
+from pipeline.bronze.inputs.served_offsets import NO_OFFSET
 from pipeline.detect.served_offsets.comparison import KEY, KEY_TYPES, RUNNING_GROUPS
 from pipeline.detect.served_offsets.coordinators import (
     Coordinator,
     count_unasked_logs,
     find_coordinators,
 )
-from pipeline.inputs.served_offsets import NO_OFFSET
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query, Span
 from pipeline.model.text import sanitise

@@ -27,6 +27,7 @@ AFTER_END = {
     "marker_audit/torn.",
     EndReason.OUTCOME_UNKNOWN: "Check whether the consumers got exactly the records that the application committed.",
     EndReason.RULE_CORRECTED: "Do not follow the advice that earlier runs gave for it.",
+    EndReason.REFUTED: "Do not follow the advice that earlier runs gave for it.",
 }
 MARKER_WAS_PUNCTUAL = (
     "The marker was not lost, or was not due when the partition was copied. The earlier release compared the times of "
@@ -59,19 +60,21 @@ def recall_advice(proof: Proof) -> Advice:
         reason = EndReason(str(finding.end_reason))
         why = _explain_correction(finding) if reason is EndReason.RULE_CORRECTED else ""
         return Advice(END_REASONS[reason], why, AFTER_END.get(reason, ""))
+    saving = finding.advice.select_saving()
     if finding.code == hanging_transaction.CODE:
         if finding.end_reason:
             return Advice()
         if proof.outcome and proof.points_to_commit:
             fact = WERE_COMMITTED if proof.outcome.basis is Basis.LOST_COMMIT else MAY_BE_COMMITTED
             offsets = f"{finding.first_offset}..{proof.outcome.last_offset}"
-            return Advice(fact.format(offsets=offsets), NEXT_MARKER, AUDIT_AGAIN)
-        return Advice(ABORT_NOT_CHECKED, AUDIT_AGAIN)
+            return Advice(fact.format(offsets=offsets), NEXT_MARKER, saving, AUDIT_AGAIN)
+        return Advice(ABORT_NOT_CHECKED, saving, AUDIT_AGAIN)
     if finding.code == lso_pinned.CODE and finding.severity == INFO and finding.advice.commands:
         return Advice() if finding.end_reason else Advice(ABORT_NOT_CHECKED, AUDIT_AGAIN)
     if isinstance(proof.lifetime, Repair) and not finding.end_reason:
         return Advice(
             "This run could not check whether the fault was repaired.",
+            saving,
             Step(
                 f"To find out, and to get the steps that are safe now, {proof.lifetime.how_to_check}."
             ),

@@ -15,11 +15,11 @@ from pipeline.detect.markers.classes import TORN, WRONG_OUTCOME
 from pipeline.detect.mixed_epochs import SHARED_MARKER
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import Proof
+from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, Span
-from pipeline.registry.detectors import get_class, get_detector
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.silver.producers.open_at_snapshot import read_producer_states
 from schemas.codes import OFFSETS_TOPIC, ControlType
@@ -238,11 +238,10 @@ def _find_ended_and_deleted(logs: PresentLogs, states: Sequence[Proof]) -> Itera
     snapshots = read_producer_states(logs.facts) if findings else {}
     for finding in findings:
         if replica := logs.replayed.get((finding.topic or "", finding.partition or 0)):
-            key = (replica.copy, replica.topic, replica.partition)
             offset = finding.first_offset or 0
-            log = logs.facts.coverage.partitions[key]
+            log = logs.facts.coverage.partitions[replica.key]
             if (
-                (state := snapshots.get(key, log.state))
+                (state := snapshots.get(replica.key, log.state))
                 and offset < min(log.history_start_offset, state.offset)
                 and not state.holds_open(offset)
                 and (log.is_current or log.visit)

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from functools import cache, cached_property
 
-from pipeline.coverage.certainty_limits import find_unreliable_copies
-from pipeline.coverage.copied_log import CopiedLog, find_copy_times
-from pipeline.coverage.fetches.fetched_copies import find_partition_counts, list_notes
-from pipeline.coverage.fetches.visits import find_visits
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.detect.served_aborts.comparison import get_notes
+from pipeline.bronze.coverage.certainty_limits import find_unreliable_copies
+from pipeline.bronze.coverage.copied_log import CopiedLog, find_copy_times
+from pipeline.bronze.coverage.fetches.fetched_copies import find_partition_counts, list_notes
+from pipeline.bronze.coverage.fetches.visits import find_visits
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.inventory import LOG
 from pipeline.gold.proofs.proof import InputKind
-from pipeline.inputs.inventory import LOG
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.finding import Finding
-from pipeline.registry.detectors import get_detector
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
 from schemas.codes import INTERNAL_TOPICS, METADATA_TOPIC
@@ -25,7 +24,6 @@ class PresentLogs:
     Attributes:
         replayed: The replayed replica of each topic and partition.
         by_topic: The same, by topic and then by partition.
-        replicas: All replicas of each copy, topic and partition.
         as_of_ms: The newest time that a broker wrote, or at which a fetch began.
     """
 
@@ -38,7 +36,6 @@ class PresentLogs:
         self.by_topic: dict[str, dict[int, ReplicaFacts]] = {}
         for log in self.replayed.values():
             self.by_topic.setdefault(log.topic, {})[log.partition] = log
-        self.replicas = facts.replicas_by_partition
         self._folders = {folder.replica_id: folder for folder in facts.plan.replicas}
         self._unreliable_copies = find_unreliable_copies(facts.plan)
         # Thousands of findings may ask the same.
@@ -78,8 +75,7 @@ class PresentLogs:
     def find_leader_epoch(self, log: ReplicaFacts) -> int:
         """Returns the newest leader epoch that a replica knows, even if nothing was written in it."""
         epochs = [epoch for epoch, _ in self._folders[log.replica_id].leader_epochs]
-        notes = self.facts.plan.log_dir_by_path[log.log_dir].fetch
-        if notes and (fetched := notes.get_log(log.topic, log.partition)):
+        if fetched := self.facts.get_fetched_log(log):
             epochs.append(fetched.leader_epoch)
         return max([log.max_leader_epoch or 0, *epochs])
 
@@ -88,9 +84,9 @@ class PresentLogs:
         history = self.facts.plan.histories.get(log.copy)
         if history and (states := history.list_states(log.topic, log.partition, log.topic_id)):
             brokers = brokers & set(states[-1].replicas)
-        if (notes := get_notes(self.facts, log)) and notes.replicas:
+        if (notes := self.facts.get_fetched_log(log)) and notes.replicas:
             brokers = brokers & set(notes.replicas)
-        return brokers - {row.broker_id for row in self.replicas[log.key]}
+        return brokers - {row.broker_id for row in self.facts.replicas_by_partition[log.key]}
 
     def _list_doubted(self, code: str) -> set[tuple[str, int]]:
         """Returns the partitions that a detector could not check completely."""

@@ -7,15 +7,15 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from pipeline.certainty import decision
 from pipeline.detect.common.detector import AnyLifetime
+from pipeline.gold.certainty import decision
+from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CRITICAL, MAJOR, Finding
-from pipeline.registry.detectors import get_class, get_detector
 from pipeline.replay.markers.outcome import Basis
 from schemas import gold
 
-RULE_VERSION = 5
+RULE_VERSION = 6
 """Raise it when a release corrects a rule that gave false findings, and set `corrected_in` of their classes."""
 
 

@@ -20,18 +20,17 @@ from pipeline.applications.detectors import delivery
 from pipeline.applications.detectors.declared_application import MISSING_OUTPUT
 from pipeline.applications.detectors.spark_checkpoint import BEYOND_END
 from pipeline.applications.detectors.streams_state import CHANGELOG_TRIMMED
-from pipeline.certainty.advice import fit_stored_advice
-from pipeline.certainty.decision import decide_stored
-from pipeline.certainty.signs import Sign
 from pipeline.detect.common.declarations import assume_position
 from pipeline.detect.markers.classes import TORN
+from pipeline.gold.certainty.decision import decide_stored
+from pipeline.gold.certainty.signs import Sign
 from pipeline.gold.proofs.proof import WITHOUT_FILES, InputKind, Proof
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model import earlier_formats
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import sanitise
-from pipeline.registry.detectors import get_class, get_detector
 from pipeline.replay.markers.outcome import Basis
 from pipeline.silver.facts import Facts
 from pipeline.silver.topic_graph import Detour
@@ -52,12 +51,7 @@ _CHECK_FIRST = (
 
 
 def reassess(facts: Facts, proof: Proof) -> Proof:
-    """Returns a stored proof with the assumptions that are open in this run, and with advice that fits them."""
-    proof = _update_assumptions(facts, proof)
-    return replace(proof, finding=fit_stored_advice(proof.finding, get_class(proof.finding)))
-
-
-def _update_assumptions(facts: Facts, proof: Proof) -> Proof:
+    """Returns a stored proof with the assumptions that are open in this run."""
     if proof.input_kind in WITHOUT_FILES:
         proof = _weaken_outcome(proof)
     if proof.finding.is_of(SKIPPED_AFTER_ABORT) and proof.finding.is_lower_bound is None:
@@ -71,7 +65,9 @@ def _update_assumptions(facts: Facts, proof: Proof) -> Proof:
     if proof.rule_version < _MARKER_ASSUMPTIONS_SINCE and not proof.finding.assumes:
         proof = _reassess_lost_marker(proof)
     finding = proof.finding
-    if not finding.is_of(SKIPPED, OVERTAKEN):
+    # Settings without any application may only have been forgotten, so they take no proof away.
+    may_be_forgotten = not facts.config.applications and proof.rule_version >= _ASSUMPTIONS_SINCE
+    if may_be_forgotten or not finding.is_of(SKIPPED, OVERTAKEN):
         return proof
     others = [item for item in finding.assumes if item is not Assumption.COMMITS_ARE_POSITION]
     assumes = (*assume_position(facts.config, finding.group_id, finding.topic), *others)

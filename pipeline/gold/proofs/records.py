@@ -6,18 +6,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import Enum, auto
 
-from pipeline.certainty.decision import is_lasting
-from pipeline.coverage.nights.night import MAX_AGE_MS
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.nights.night import MAX_AGE_MS
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.detect.common.detector import Ending, Lifetime
+from pipeline.gold.certainty.decision import is_lasting
 from pipeline.gold.proofs.batches import FirstBatch, ProducerRange, read_first_batches, sum_batches
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import LogRange, Proof
-from pipeline.inputs.plan import UNKNOWN_CLUSTER
+from pipeline.gold.registry.detectors import get_class, get_detector, get_offset_topic
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import MAJOR, Finding
 from pipeline.model.grouping import group_rows
-from pipeline.registry.detectors import get_class, get_detector, get_offset_topic
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import EndReason
 

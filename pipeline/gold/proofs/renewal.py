@@ -9,13 +9,14 @@ from operator import attrgetter
 
 from pipeline.applications.classes import OVERTAKEN
 from pipeline.applications.inferred.overtaken_input import format_overtaken
-from pipeline.certainty.decision import is_outweighed
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect import mixed_epochs
 from pipeline.detect.common.detector import DoubtRule, Lifetime, Repair
+from pipeline.gold.certainty.decision import is_outweighed
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import WITHOUT_FILES, InputKind, LastCount, Proof
 from pipeline.gold.proofs.records import is_about_group_records, locate_records
+from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.affected_range import (
     AffectedRange,
     add_earlier_ranges,
@@ -23,7 +24,6 @@ from pipeline.model.affected_range import (
 )
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import format_count
-from pipeline.registry.detectors import get_class, get_detector
 from schemas import gold
 
 get_place = attrgetter("topic", "partition", "producer_id", "first_offset", "group_id")

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from pipeline.applications.counting.profiles import read_profiles
 from pipeline.applications.detectors import declared_application
-from pipeline.coverage.fetches.fetched_copies import is_fetched
+from pipeline.bronze.coverage.fetches.fetched_copies import is_fetched
 from pipeline.detect import served_offset, visibility
 from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.served_aborts import extent as served_extent
@@ -14,10 +14,10 @@ from pipeline.detect.served_aborts.findings import is_served
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import InputKind, LogRange, Proof
 from pipeline.gold.proofs.records import is_about_group_records
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding
 from pipeline.model.keys import GroupKey
-from pipeline.registry.detectors import get_detector
 from pipeline.replay.log_coverage import ALWAYS, NEVER, NO_COORDINATOR
 from schemas.codes import OFFSETS_TOPIC
 

@@ -6,16 +6,16 @@ from collections.abc import Collection
 
 from pydantic import BaseModel
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.messages import (
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.messages import (
     ListedGroup,
     Metadata,
     Refusal,
     Unreachable,
     UnsupportedRequest,
 )
-from pipeline.cluster.positions import ask_positions
-from pipeline.inputs.group_positions import GroupPosition
+from pipeline.bronze.cluster.positions import ask_positions
+from pipeline.bronze.inputs.group_positions import GroupPosition
 from pipeline.model.redpanda import is_redpanda
 from pipeline.settings.patterns import fits, split
 from schemas.codes import OFFSETS_TOPIC

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from dataclasses import dataclass, field
 
-from pipeline.coverage.fetches.fetched_copies import list_notes
-from pipeline.inputs.served_offsets import NO_OFFSET
+from pipeline.bronze.coverage.fetches.fetched_copies import list_notes
+from pipeline.bronze.inputs.served_offsets import NO_OFFSET
 from pipeline.mirror.clusters.asked_groups import AskedGroups
 from pipeline.mirror.clusters.sides import MirrorSide
 from pipeline.mirror.records.logs import MirrorLog, Outcome, UnreadableLog

@@ -12,15 +12,15 @@ from typing import NamedTuple
 
 from pydantic import ValidationError
 
-from pipeline.cluster.fetch import cluster as fetching
-from pipeline.cluster.fetch.audit_input import FOLDER, offer_payloads
-from pipeline.cluster.fetch.folder import CopyFolder
-from pipeline.cluster.fetch.plan import Planner
-from pipeline.cluster.login.tokens import TokenUnavailable
-from pipeline.cluster.messages import Unreachable
-from pipeline.inputs.fetch_rate import count_payload_tasks, count_readers
-from pipeline.inputs.inventory import UNKNOWN_CLUSTER
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.cluster.fetch import cluster as fetching
+from pipeline.bronze.cluster.fetch.audit_input import FOLDER, offer_payloads
+from pipeline.bronze.cluster.fetch.folder import CopyFolder
+from pipeline.bronze.cluster.fetch.plan import Planner
+from pipeline.bronze.cluster.login.tokens import TokenUnavailable
+from pipeline.bronze.cluster.messages import Unreachable
+from pipeline.bronze.inputs.fetch_rate import count_payload_tasks, count_readers
+from pipeline.bronze.inputs.inventory import UNKNOWN_CLUSTER
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.mirror.clusters.asked_groups import (
     AskedGroups,
     ask_groups,
@@ -30,7 +30,7 @@ from pipeline.mirror.clusters.asked_groups import (
 from pipeline.mirror.clusters.sides import MirrorSide
 from pipeline.mirror.clusters.topics import TopicPairs, pair_topics
 from pipeline.mirror.records.live_logs import LiveLog
-from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.errors import AuditError, ForeignData, UsageError
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster, Selection
 from pipeline.storage import store
@@ -130,6 +130,8 @@ class LiveSide:
 
     def _keep_groups(self) -> None:
         file = self._root + _GROUPS_SUFFIX
+        if store.exists(file) and not store.read_bytes(file).startswith(b'{"listed":'):
+            raise ForeignData(file)
         if self._asked_groups:
             store.write_bytes(file, self._asked_groups.model_dump_json().encode())
         elif store.exists(file):
@@ -245,6 +247,16 @@ def _read_kept_groups(file: str) -> AskedGroups | None:
         raise AuditError(
             f"{file} is damaged. Remove it to compare the records without the groups."
         ) from None
+
+
+def remove_scratch(output: str) -> None:
+    """Removes the copies that a run needs only while it lasts."""
+    for role in ("source", "target"):
+        root = _locate_copy(output, SCRATCH, role)
+        CopyFolder(root).remove()
+    scratch = store.join(output, SCRATCH)
+    if not store.list_tree(scratch) and not store.is_link(scratch):
+        store.remove_folder(scratch)
 
 
 def _locate_copy(output: str, folder: str, role: str) -> str:

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from operator import attrgetter
 
-from pipeline.coverage.copied_log import find_planned_start
-from pipeline.coverage.fetches.fetched_copies import find_partition_counts, list_notes
-from pipeline.ingest.tasks import Task, list_tasks
-from pipeline.inputs.inventory import Plan, Replica
+from pipeline.bronze.coverage.copied_log import find_planned_start
+from pipeline.bronze.coverage.fetches.fetched_copies import find_partition_counts, list_notes
+from pipeline.bronze.ingest.tasks import Task, list_tasks
+from pipeline.bronze.inputs.inventory import Plan, Replica
 from pipeline.mirror.clusters.asked_groups import AskedGroups
 from pipeline.mirror.records.live_logs import LiveLog
 from pipeline.mirror.records.logs import MirrorLog

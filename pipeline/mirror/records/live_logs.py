@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from pipeline.cluster.client import Client
-from pipeline.cluster.fetch.audit_input import fetch_payloads
-from pipeline.cluster.fetch.batches import BatchReader, NotFetched
-from pipeline.cluster.fetch.cluster import Source
-from pipeline.cluster.messages import PartitionInfo
+from pipeline.bronze.cluster.client import Client
+from pipeline.bronze.cluster.fetch.audit_input import fetch_payloads
+from pipeline.bronze.cluster.fetch.batches import BatchReader, NotFetched
+from pipeline.bronze.cluster.fetch.cluster import Source
+from pipeline.bronze.cluster.messages import PartitionInfo
 from pipeline.model.errors import AuditError
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.examine import read_from

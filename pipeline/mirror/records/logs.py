@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.ingest.tasks import Task
-from pipeline.inputs.fetch_rate import GUESSED_RECORD_BYTES
+from pipeline.bronze.ingest.tasks import Task
+from pipeline.bronze.inputs.fetch_rate import GUESSED_RECORD_BYTES
 from pipeline.mirror.records.live_logs import LiveLog
 from pipeline.mirror.records.sequences import Hashes, count_equal, find_last, select, spill, split
 from pipeline.model.errors import AuditError

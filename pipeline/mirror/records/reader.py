@@ -12,7 +12,7 @@ import numpy as np
 import pyarrow as pa
 
 from pipeline.applications.records.events import Uncommitted
-from pipeline.ingest.read_file import scan_part
+from pipeline.bronze.ingest.read_file import scan_part
 from pipeline.mirror.records.hashing import RecordHasher, add_timestamps
 from pipeline.mirror.records.logs import HashedLog, MirrorLog, Outcome, UnreadableLog
 from pipeline.mirror.records.sequences import Hashes, map_file, spill

@@ -9,7 +9,7 @@ from pipeline.mirror.report.texts import Grid, format_counts
 from pipeline.mirror.results.resume_files import ADMIN_LOGIN, FOLDER
 from pipeline.mirror.stored_runs import StoredMirrorRun
 from pipeline.model.advice import Step, number_steps
-from pipeline.model.text import format_count
+from pipeline.model.text import format_count, format_value
 from pipeline.report.words import Row, join_some, spell_out
 from pipeline.storage import store
 from schemas.mirror import Placement
@@ -96,17 +96,15 @@ def _describe_file_repeats(group: GroupSummary) -> str:
 
 
 def tabulate_offsets(offsets: Iterable[Row]) -> Grid:
-    def format_offset(offset: int | None) -> str:
-        return "none" if offset is None else str(offset)
 
     rows = [
         [
             f"{row['target_topic']}-{row['partition']}",
-            format_offset(row["source_offset"]),
-            format_offset(row["target_offset"]),
+            format_value(row["source_offset"]),
+            format_value(row["target_offset"]),
             *format_counts(row, ["skipped_count"]),
             _format_repeats(row),
-            format_offset(row["resume_offset"]),
+            format_value(row["resume_offset"]),
             spell_out(row["placement"]),
         ]
         for row in offsets

@@ -1,4 +1,4 @@
-"""Turns the results of the partitions into findings. `pipeline.registry.mirror` declares their classes."""
+"""Turns the results of the partitions into findings. `pipeline.gold.registry.mirror` declares their classes."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from pipeline.gold.finding_lists import sort_by_severity
 from pipeline.gold.findings import complete_finding
+from pipeline.gold.registry import mirror as classes
 from pipeline.mirror.align.matching import CopyState
 from pipeline.mirror.align.ranges import RangesByAssumptions
 from pipeline.mirror.compare.comparison import MirrorComparison, is_source_current
@@ -15,7 +16,6 @@ from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, MAJOR, MINOR, Finding
 from pipeline.model.text import format_count, format_span, format_utc
-from pipeline.registry import mirror as classes
 from pipeline.settings.sections import Mirror
 from schemas.mirror import PairStatus
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import NamedTuple, TypedDict
 
-from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
+from pipeline.bronze.inputs.store_folder import CHANGELOG_SUFFIX
 from pipeline.mirror.align.matching import CopyState
 from pipeline.mirror.compare.comparison import MirrorComparison, is_source_current
 from pipeline.mirror.compare.partitions import PairResult

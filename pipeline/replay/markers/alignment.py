@@ -3,31 +3,33 @@
 Under transaction.version 2 the marker's epoch alone names its transaction (KIP-890). Earlier versions are matched by
 time (`marker_time`). `MarkerAlignment` has the possible results.
 
-Ten passes run in this order. The first two propose matches. The next six take back what has another explanation, and
-need all proposals for that. The last two get only the markers that nothing else explains. In these examples, T and U
-are commits of one producer, T is complete at second 10, and the clocks may differ by one second:
+Thirteen passes run in this order. The first two propose matches, and the next five take back what has another
+explanation. Then the order of the markers overrules their times, and the whole skew is allowed for what is left. The
+next two flag times that are useless, and the last two get only the markers that nothing else explains. In these
+examples, T and U are commits of one producer, T is complete at second 10, and the clocks may differ by one second:
 
     pass                      the marker                                          before   after
     _match_by_epoch           has the epoch of T, which is of version 2           -        T
     _match_by_time            is at 9.9, and no other transaction is near         -        T
     _doubt_early              is one of two for T, where the history begins       T        ambiguous
+    _release_overtaken        ends no records, and follows the marker of U        T        -
     _doubt_repeats            is the second for T, and U at 10.5 has none         T        ambiguous
     _release_later_markers    is the second for T, where the copied history ends  T        -
-    _doubt_times_ahead        is at 70, but the next marker is at 11              -        untimed
     _release_other_outcomes   is an ABORT at 10.1 that ends no records            T        -
+    _match_by_order           is at 15, and T is the only one left for it         -        T, untimed
+    _match_within_skew        is at 10.4, unlike its neighbours, and T has none   -        T
+    _doubt_times_ahead        is at 70, but the next marker is at 11              -        untimed
     _doubt_unshown_clocks     is at 30, T has none, and no marker shows the clock -        untimed
     _match_other_epochs       is at 9.9, with an epoch that no transaction has    -        T
     _match_repeats            is at 25, follows that of T, and ends no records    -        T
 
-`counting` then checks whether the ambiguous markers suffice for their transactions.
+`counting` then checks whether the ambiguous markers suffice for their transactions, and `order` whether the faults
+that the times show are proven.
 
 Tests: `tests/replay/test_alignment.py`.
 """
 
 from __future__ import annotations
-
-from bisect import bisect_right
-from collections import defaultdict
 
 import numpy as np
 
@@ -39,6 +41,7 @@ from pipeline.replay.markers.clock import (
     estimate_clocks,
     find_absorbed,
     find_bounded,
+    is_crowded,
 )
 from pipeline.replay.markers.intervals import (
     NONE,
@@ -85,6 +88,7 @@ class Alignment:
         may_be_shifted: It has no match, and a wrong clock would make it the marker that a transaction lacks.
         low_ms: The marker's clock is ahead of the coordinator's by at least this.
         high_ms: It is ahead by at most this.
+        names_marker: For each transaction, whether its epoch names its marker.
         first_marker: For each transaction, the row of its first marker, or -1.
         marker_count: For each transaction, the number of its markers.
     """
@@ -115,16 +119,20 @@ class Alignment:
         self.high_ms = np.full(count, skew_ms)
         self._is_prepared = expected.prepare_ms != NONE
         self._is_version_2 = expected.transaction_version == 2
+        self.names_marker = self._find_naming_transactions()
         may_be_repeat = (is_evidence | is_expected) & (self.originals >= 0)
         if count and len(expected.producer_id):
             self._match_by_epoch()
             self._match_by_time(is_evidence | is_expected)
             self._proposals = self.matches.copy()
             self._doubt_early(may_precede)
+            self._release_overtaken(may_be_repeat)
             self._doubt_repeats(may_be_repeat)
             self._release_later_markers(~is_evidence & ~may_precede & ~ends_nothing)
-            self._doubt_times_ahead()
             self._release_other_outcomes(is_evidence, ends_nothing)
+            self._match_by_order(is_evidence | is_expected, has_one_clock=has_one_clock)
+            self._match_within_skew()
+            self._doubt_times_ahead()
             if not has_one_clock:
                 self._doubt_unshown_clocks(is_evidence, markers.offset >= history_start_offset)
             self._match_other_epochs(self.find_unexplained(is_evidence))
@@ -137,6 +145,15 @@ class Alignment:
         """Returns the markers that match no transaction, and that no ambiguity, clock or repeat explains."""
         is_explained = self.is_ambiguous | self.is_untimed | self.is_repeat
         return np.flatnonzero(among & (self.matches < 0) & ~is_explained)
+
+    def find_regular(self) -> Mask:
+        """Flags the first marker of each transaction, if it has the epoch and the outcome of the decision."""
+        first_marker, _ = self._count_markers()
+        rows = np.flatnonzero(first_marker >= 0)
+        is_equal = np.equal(self.markers.get_keys(first_marker[rows]), self.expected.get_keys(rows))
+        is_regular = np.zeros(len(self.matches), np.bool_)
+        is_regular[first_marker[rows]] = is_equal.all(axis=0)
+        return is_regular
 
     def find_timely(self) -> Mask:
         """Flags the markers that allow two clocks to agree: they lie within their completed transaction and the skew.
@@ -182,21 +199,25 @@ class Alignment:
         self.matches[marker_rows] = -1
         self.is_ambiguous[marker_rows] = True
 
-    def _match_by_epoch(self) -> None:
-        """Matches transactions of version 2 whose producer id and epoch are unique.
+    def _find_naming_transactions(self) -> Mask:
+        """Flags the transactions of version 2 whose producer id and epoch are unique.
 
         Transactions share an epoch at 32767, and when the feature is taken back to version 0 or 1.
         """
-        rows = np.flatnonzero(self._is_prepared)
-        if not self._is_version_2[rows].any():
-            return
-        producer_ids, epochs, _ = self.expected.get_keys(rows)
-        sessions = number_combinations(producer_ids, epochs)
-        session = sessions.find(self.markers.producer_id, self.markers.producer_epoch)
-        candidates = rows[sessions.first[session]]
-        is_named = (session >= 0) & (sessions.counts[session] == 1) & self._is_version_2[candidates]
-        self.matches[is_named] = candidates[is_named]
-        self.is_named = is_named
+        names_marker: Mask = self._is_prepared & self._is_version_2
+        if names_marker.any():
+            rows = np.flatnonzero(self._is_prepared)
+            sessions = number_combinations(*self.expected.get_keys(rows)[:2])
+            names_marker[rows] &= sessions.counts[sessions.number] == 1
+        return names_marker
+
+    def _match_by_epoch(self) -> None:
+        """Matches the transactions whose epoch names their marker."""
+        if len(rows := np.flatnonzero(self.names_marker)):
+            sessions = number_combinations(*self.expected.get_keys(rows)[:2])
+            session = sessions.find(self.markers.producer_id, self.markers.producer_epoch)
+            self.is_named = session >= 0
+            self.matches[self.is_named] = rows[sessions.first[session[self.is_named]]]
 
     def _match_by_time(self, is_voter: Mask) -> None:
         """Matches each remaining marker to the only transaction whose interval holds it.
@@ -222,51 +243,84 @@ class Alignment:
         self.high_ms[rest] = clock.high_ms
         self.is_ambiguous[rest] = counts > 1
         self.is_untimed[rest] = clock.is_unknown
-        is_other_outcome = (counts == 1) & (self.expected.outcome[holders] != markers.type[rest])
-        is_odd = clock.is_misfit & ((counts == 0) | is_other_outcome)
-        for group, end in zip(groups, np.cumsum(list(map(len, groups))).tolist(), strict=True):
-            part = slice(end - len(group), end)
-            self.matches[group] = holders[part]
-            if len(misfits := group[is_odd[part]]):
-                self._match_by_order(index, misfits)
+        self.matches[rest] = holders
 
-    def _match_by_order(self, index: TimeIndex, misfits: Longs) -> None:
-        """Matches misfits to the free transaction that comes next in their session, forwards and then backwards.
+    def _match_by_order(self, is_checked: Mask, *, has_one_clock: bool) -> None:
+        """Replaces the matches of a producer whose markers and decisions correspond one to one, whatever the times say.
 
-        The clock of one broker may have been set just before the marker, and that of the other just after it.
+        Markers that may be repeats are left out, or they could hide a lost one.
         """
-        matches = self.matches
-        outcome = self.expected.outcome
-        marker_type = self.markers.type
-        matches_by_time = matches[misfits]
-        matches[misfits] = -1
-        in_order = {
-            session: self._sort_by_prepare_offset(index.get_transactions(session))
-            for session in set(index.session[misfits].tolist())
-        }
-        position_of = {
-            row: position for rows in in_order.values() for position, row in enumerate(rows)
-        }
-        matched, matched_rows = self._list_matches()
-        taken = set(matched_rows[outcome[matched_rows] == marker_type[matched]].tolist())
-        involved = np.union1d(matched[np.isin(matched_rows, list(position_of))], misfits).tolist()
-        for step, furthest in ((1, max), (-1, min)):
-            reached: dict[int, int] = {}
-            for marker in involved[::step]:
-                session = int(index.session[marker])
-                position = reached.get(session, -1) + step
-                if matches[marker] < 0 and 0 <= position < len(in_order[session]):
-                    row = in_order[session][position]
-                    if row not in taken and outcome[row] == marker_type[marker]:
-                        matches[marker] = row
-                        taken.add(row)
-                if matches[marker] >= 0:
-                    position = position_of[matches[marker]]
-                    reached[session] = furthest(reached.get(session, position), position)
-        matches[misfits] = np.where(matches[misfits] < 0, matches_by_time, matches[misfits])
+        markers, expected = self.markers, self.expected
+        is_regular = self.find_regular()
+        is_own = is_regular | (is_checked & (self.originals < 0) & (markers.ms != NONE))
+        is_own &= ~self.is_named
+        is_loose = is_own & ~is_regular & ~self.is_ambiguous
+        if not is_loose.any():
+            return
+        is_own &= is_regular | ~self.find_stale_aborts(is_loose)
+        producer_ids = markers.producer_id[is_loose]
+        decided = np.flatnonzero(
+            np.isin(expected.producer_id, producer_ids) & self._is_prepared & ~self.names_marker
+        )
+        decided = decided[np.argsort(expected.prepare_offset[decided], kind="stable")]
+        involved = np.flatnonzero(
+            np.isin(markers.producer_id, expected.producer_id[decided]) & ~self.is_named
+        )
+        for marker_group, row_group in zip(
+            group_row_numbers(markers.producer_id[involved]),
+            group_row_numbers(expected.producer_id[decided]),
+            strict=True,
+        ):
+            of_producer = involved[marker_group]
+            own = of_producer[is_own[of_producer]]
+            rows = self._select_opposite(own, is_regular[own], decided[row_group])
+            is_none_left = np.isin(self.matches[own[is_regular[own]]], rows).all()
+            if not (
+                is_none_left and np.array_equal(markers.get_keys(own), expected.get_keys(rows))
+            ):
+                continue
+            moved = own[self.matches[own] != rows]
+            self.low_ms[moved], self.high_ms[moved] = -self.skew_ms, self.skew_ms
+            self.matches[of_producer] = -1
+            self.is_ambiguous[own] = self.is_untimed[of_producer] = False
+            self.matches[own] = rows
+            is_early = markers.ms[own] < expected.prepare_ms[rows] - self.skew_ms
+            is_late = markers.ms[own] > expected.end_ms[rows] + self.skew_ms
+            if has_one_clock or is_regular[own].sum() >= MIN_VOTERS:
+                is_late &= is_crowded(is_early | is_late)  # A single marker may really be late.
+            self.is_untimed[own] = is_early | is_late
 
-    def _sort_by_prepare_offset(self, rows: Longs) -> list[int]:
-        return list(rows[np.argsort(self.expected.prepare_offset[rows], kind="stable")].tolist())
+    def _select_opposite(self, own: Longs, is_regular: Mask, rows: Longs) -> Longs:
+        """Returns the decisions that stand opposite a producer's markers: all, or those between its matches by time.
+
+        The outermost matches do not count, because a clock may have been stepped just beside them.
+        """
+        if len(own) == len(rows):
+            return rows
+        offsets = self.expected.prepare_offset
+        starts = offsets[rows].searchsorted(offsets[self.matches[own[is_regular]]])
+        starts -= np.flatnonzero(is_regular)
+        margin = min(MIN_VOTERS - 1, (len(starts) - 1) // 2)
+        if not len(starts) or not 0 <= starts[margin] == starts[-1 - margin]:
+            return rows[:0]
+        return rows[starts[margin] : starts[margin] + len(own)]
+
+    def _match_within_skew(self) -> None:
+        """Matches a marker that misses the estimated clock to a transaction within the skew that has no marker.
+
+        The clock may have drifted, or have been stepped. That transaction must follow those of the earlier markers.
+        """
+        rest = self.find_unexplained((self._proposals < 0) & (self.originals < 0))
+        if not len(rest):
+            return
+        counts, row_sums = self.pair(rest, self._list_unmarked()).count_transactions()
+        rows = np.where(counts == 1, row_sums, -1)
+        offsets = take_or_none(self.expected.prepare_offset, rows)
+        is_next = offsets > self._find_reached_offsets()[rest]
+        self.matches[rest[is_next]] = rows[is_next]
+        self.is_ambiguous[rest[counts > 1]] = True
+        widened = rest[is_next | (counts > 1)]
+        self.low_ms[widened], self.high_ms[widened] = -self.skew_ms, self.skew_ms
 
     def _doubt_early(self, may_precede: Mask) -> None:
         """Doubts a transaction's several markers if the first may belong to one before the coordinator's history."""
@@ -275,10 +329,23 @@ class Alignment:
         is_early = (counts > 1) & ~self._is_version_2 & may_precede[first_marker]
         self._doubt(matched[is_early[rows]])
 
+    def _release_overtaken(self, may_be_repeat: Mask) -> None:
+        """Undoes the match of a possible repeat if an earlier marker of its producer has a later transaction."""
+        if (suspects := np.flatnonzero(may_be_repeat & ~self.is_named)).size:
+            offsets = take_or_none(self.expected.prepare_offset, self.matches)
+            self.matches[suspects[(offsets < self._find_reached_offsets())[suspects]]] = -1
+
+    def _find_reached_offsets(self) -> Longs:
+        """Returns for each marker the newest Prepare* that it or an earlier marker of its producer matches."""
+        offsets = take_or_none(self.expected.prepare_offset, self.matches)
+        for group in group_row_numbers(self.markers.producer_id):
+            offsets[group] = np.maximum.accumulate(offsets[group])
+        return offsets
+
     def _doubt_repeats(self, may_be_repeat: Mask) -> None:
         """Doubts a second marker, or one of the other outcome, if it fits a transaction that has none.
 
-        A clock may have been stepped in between, or too few markers show the clock. Beyond the skew, order decides.
+        A clock may have been stepped in between, or too few markers show the clock.
         """
         first_marker, counts = self._count_markers()
         matched, rows = self._list_matches()
@@ -293,32 +360,7 @@ class Alignment:
             self.matches[suspects[is_empty]] = -1
             suspects = suspects[~is_empty]
             fits_other = self.pair(suspects, np.flatnonzero(lacks_marker)).has_transaction()
-            repeats = suspects[~fits_other & (counts[self.matches[suspects]] > 1)]
             self._doubt(suspects[fits_other])
-            self._match_to_next(set(repeats.tolist()), lacks_marker)
-
-    def _match_to_next(self, repeats: set[int], lacks_marker: Mask) -> None:
-        """Moves each repeat to the transaction after its producer's newest matched one, if that has no marker."""
-        markers = self.markers
-        expected = self.expected
-        newest_offset = {markers.producer_id[marker]: NONE for marker in repeats}
-        in_order = defaultdict(list)
-        is_involved = np.isin(expected.producer_id, list(newest_offset))
-        for row in self._sort_by_prepare_offset(np.flatnonzero(is_involved)):
-            in_order[expected.producer_id[row], expected.prepare_epoch[row]].append(row)
-        for marker in np.flatnonzero(np.isin(markers.producer_id, list(newest_offset))).tolist():
-            producer_id = markers.producer_id[marker]
-            if marker in repeats:
-                rows = in_order[producer_id, markers.producer_epoch[marker]]
-                position = bisect_right(
-                    rows, newest_offset[producer_id], key=expected.prepare_offset.item
-                )
-                for row in rows[position : position + 1]:
-                    if lacks_marker[row] and expected.outcome[row] == markers.type[marker]:
-                        self.matches[marker] = row
-            if self.matches[marker] >= 0:
-                offset = expected.prepare_offset[self.matches[marker]]
-                newest_offset[producer_id] = max(newest_offset[producer_id], offset)
 
     def _release_later_markers(self, may_be_later: Mask) -> None:
         """Undoes matches with a producer's last decision in the copy if an earlier marker is, or may be, its own.
@@ -390,7 +432,7 @@ class Alignment:
         is_wanted &= is_by_time & ~is_timely & ~self.is_ambiguous
         if not is_wanted.any():
             return
-        is_wanted &= ~self._find_stale_aborts(is_wanted)
+        is_wanted &= ~self.find_stale_aborts(is_wanted)
         is_wanted &= is_evidence | self._fits_in_order(unmarked, is_timely)
         limit_ms = self.skew_ms + COMMIT_ALLOWANCE_MS
         is_timely &= find_bounded(markers, self.expected, self.matches, is_timely, limit_ms)
@@ -436,7 +478,7 @@ class Alignment:
         keys = markers.get_keys(np.arange(len(offsets)))
         return by_order.find(keys, before, "right") < by_order.find(keys, after, "left")
 
-    def _find_stale_aborts(self, among: Mask) -> Mask:
+    def find_stale_aborts(self, among: Mask) -> Mask:
         """Flags the ABORTs with a lower coordinator epoch than an earlier marker of their producer.
 
         No clock makes such a marker that of a later transaction. An operator's tool writes it if the leader has
@@ -497,9 +539,7 @@ class Alignment:
         That transaction must follow those of the producer's earlier markers. Otherwise a repeat would hide a loss.
         """
         markers, expected = self.markers, self.expected
-        offsets = take_or_none(expected.prepare_offset, self.matches)
-        for group in group_row_numbers(markers.producer_id):
-            offsets[group] = np.maximum.accumulate(offsets[group])
+        offsets = self._find_reached_offsets()
         by_order = GroupedValues(expected.get_keys(unmarked), expected.prepare_offset[unmarked])
         keys = markers.get_keys(rest)
         following = by_order.find(keys, offsets[rest], "right")

@@ -5,10 +5,10 @@ holds for one pair of brokers: one leader epoch of the partition, and one epoch 
 may compare the times of a pair only if the whole range that its markers allow is small. One correct clock says nothing
 about another.
 
-`certainty/decision.py` has the findings that a wrong clock leaves unproven. These rules compare times too:
+`gold/certainty/decision.py` has the findings that a wrong clock leaves unproven. These rules compare times too:
 
-* `marker_audit/missing`, `vanished`, `unexpected` and `torn` need the order of the logs, or a pair that agrees. A fetch
-  shows the order if it saw CompleteCommit before it took the partition's end, and the followers confirm the leader.
+* `marker_audit/missing`, `vanished`, `unexpected` and `torn` need the order of the logs (`order.py`). At the end of a
+  log they also need a pair that agrees, or a fetch that saw CompleteCommit before it took the partition's end.
 * A hang without a listed transaction needs stopped brokers, a fetch, an earlier copy, a later epoch, or such a pair.
 * `past_deadline` and `slow_transaction` measure within one coordinator epoch, so they use one clock.
 * For `write_outside_transaction/swallowed`, the transaction's own marker bounds the difference.
@@ -103,8 +103,9 @@ class ClockBounds:
         times_ms = np.where(markers.ms == NONE, OPEN_END, markers.ms)
         setbacks_ms = times_ms - np.minimum.accumulate(times_ms[::-1])[::-1]
         matched_ms = self._measure_matches()
-        differences_ms = np.where(matched_ms > setbacks_ms, matched_ms, setbacks_ms)
-        differences_ms[(differences_ms <= alignment.skew_ms) | (markers.ms == NONE)] = NONE
+        is_larger = (matched_ms != NONE) & (np.abs(matched_ms) > setbacks_ms)
+        differences_ms = np.where(is_larger, matched_ms, setbacks_ms)
+        differences_ms[(np.abs(differences_ms) <= alignment.skew_ms) | (markers.ms == NONE)] = NONE
         free = expected._replace(
             prepare_ms=np.where(alignment.first_marker < 0, expected.prepare_ms, NONE)
         )

@@ -72,7 +72,7 @@ def _list_producers(partition: PartitionHistory, is_questioned: Mask) -> Iterato
     )
     is_counted = is_questioned | _find_timely_matches(partition)
     is_untimed = partition.alignment.is_untimed | (markers.ms == NONE)
-    do_clocks_agree = not partition.is_off_clock.any()
+    do_clocks_agree = not (partition.is_off_clock.any() or partition.find_clocks_behind().any())
     make_judge = partition.prepare_judges()
     for group in group_row_numbers(markers.producer_id[involved]):
         own = involved[group]

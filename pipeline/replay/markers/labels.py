@@ -69,6 +69,8 @@ class MissingSign(StrEnum):
 
     MARKER_COUNT = "marker_count"
     """The markers of that time are too few for the producer's transactions, or in another order."""
+    ONLY_BY_TIME = "only_by_time"
+    """No marker fits by its time, but by their order alone each transaction can have one."""
     EARLY_RECORDS = "early_records"
     """The producer's first marker in the log ends records that seem to be those of this earlier transaction."""
     COPY_TIME = "copy_time"

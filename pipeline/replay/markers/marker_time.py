@@ -78,10 +78,6 @@ class TimeIndex:
     def _make_keys(self, session: Longs, ms: Longs) -> Longs:
         return np.asarray(session * _SPAN_MS + np.clip(ms - self._origin_ms, 0, _SPAN_MS - 1))
 
-    def get_transactions(self, session: int) -> Longs:
-        """Returns the transactions of a session by time."""
-        return self._rows[self._starts[session] : self._starts[session + 1]]
-
     def vote(self, groups: list[Longs], reach_ms: int) -> list[Vote]:
         """Estimates marker clock minus coordinator clock, up to `reach_ms`, from the voters of each group."""
         samples = [sample_evenly(voters, MAX_VOTERS) for voters in groups]

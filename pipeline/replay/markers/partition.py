@@ -91,11 +91,12 @@ class PartitionHistory:
         tolerances: The configured ones. The skew is larger if markers of version 2 show that the clocks differ by more.
         clocks: Which clocks are shown to agree within that skew.
         clock_ahead_ms: For each marker, `ClockBounds.measure_by_epochs` under the configured skew.
-        history_from_ms: The earliest time of a marker in its complete history.
+        history_from_ms: The time of the first marker in its complete history.
         last_ms: The time of the last such marker.
         whole_from_ms: No marker can have been cut away after this time.
         statuses: For each transaction, the status of its marker; `reasons` explains it.
-        signs: For each transaction, a `MissingSign` or None. `counting` and `early_records` add to these.
+        signs: For each transaction, a `MissingSign` or None. `counting`, `early_records` and `order` add to these.
+        is_refuted: For each marker, whether only its time shows a fault, and the order does not (`order.py`).
         is_doubtful: For each transaction, whether an unmatched marker may be its own.
     """
 
@@ -144,6 +145,7 @@ class PartitionHistory:
         self.statuses = np.full(len(expected.producer_id), np.array(MarkerStatus.PRESENT, object))
         self.reasons = np.full(len(expected.producer_id), None)
         self.signs = np.full(len(expected.producer_id), None)
+        self.is_refuted = np.zeros(len(order), np.bool_)
         if len(self._unmarked):
             self._judge_unmarked()
 
@@ -160,7 +162,7 @@ class PartitionHistory:
         offsets = self.markers.offset[has_time]
         times = self.markers.ms[has_time]
         history_times = times[offsets >= coverage.history_start_offset]
-        self.history_from_ms = int(history_times.min(initial=OPEN_END))
+        self.history_from_ms = int(history_times[0]) if len(history_times) else OPEN_END
         self.whole_from_ms = self.history_from_ms if coverage.history_start_offset else NEVER
         self.last_ms = int(history_times[-1]) if len(history_times) else None
 
@@ -433,11 +435,7 @@ class PartitionHistory:
         expected = self.expected
         is_relevant = txns.first_offset >= self.coverage.history_start_offset
         is_relevant &= np.isin(txns.producer_id, expected.producer_id[self._unmarked])
-        # Open data can only belong to the last transaction of their producer.
-        with_open_data = {
-            self.select_by_producer(producer_id)[-1]
-            for producer_id in txns.producer_id[is_relevant & (txns.is_open > 0)]
-        }
+        with_open_data = set(self.list_owners_of_open_records())
         sessions_with_data = {
             session
             for epochs in (txns.min_epoch, txns.max_epoch)
@@ -461,8 +459,12 @@ class PartitionHistory:
         marked_until_ms = max(
             (decision.prepare_ms for decision in decisions.values()), default=NEVER
         )
-        is_behind = self._find_clocks_behind()
+        is_behind = self.find_clocks_behind()
         undated = self.coverage._replace(copied_ms=NEVER)
+        is_start_timely = self.do_clocks_agree(self.coverage.history_start_offset)
+        is_start_timely &= bool((self.clock_ahead_ms == NONE).all())  # A wrong clock may also jump.
+        # Before such a step, a transaction can seem newer than the first marker although it is older.
+        stepped_coordinators = set(expected.coordinator_partition[is_behind].tolist())
 
         def make_judge(row: int) -> MarkerJudge:
             coordinator_partition = expected.coordinator_partition[row]
@@ -470,6 +472,8 @@ class PartitionHistory:
             coordinator = (coordinator_partition, expected.prepare_leader_epoch[row])
             kept_offset = kept_offsets.get(coordinator_partition, OPEN_END)
             is_in_whole_log = self.whole_from_ms == NEVER and session in sessions_with_data
+            is_start_dated = is_start_timely and self.clocks.do_agree(first_leader, *coordinator)
+            is_start_dated &= coordinator_partition not in stepped_coordinators
             return MarkerJudge(
                 expected=self.get_expected_marker(row),
                 partition=undated if is_behind[row] else self.coverage,
@@ -480,26 +484,35 @@ class PartitionHistory:
                 has_epoch_data=session in sessions_with_data,
                 follows_kept_marker=kept_offset < expected.transaction_offset[row],
                 may_begin_log=session in sessions_from_start,
-                is_start_dated=is_in_whole_log or self.clocks.do_agree(first_leader, *coordinator),
-                is_end_dated=self.clocks.do_agree(last_leader, *coordinator),
+                is_start_dated=is_in_whole_log or is_start_dated,
+                is_end_dated=not is_behind[row] and self.clocks.do_agree(last_leader, *coordinator),
                 newest_marked=decisions.get(coordinator_partition),
                 marked_until_ms=marked_until_ms,
             )
 
         return make_judge
 
-    def _find_clocks_behind(self) -> Mask:
+    def list_owners_of_open_records(self) -> list[int]:
+        """Returns the last transaction of each producer with open records, because only that can own them."""
+        txns = self.txns
+        is_open = (txns.is_open > 0) & (txns.first_offset >= self.coverage.history_start_offset)
+        producers = map(self.select_by_producer, txns.producer_id[is_open])
+        return [int(rows[-1]) for rows in producers if len(rows)]
+
+    def find_clocks_behind(self) -> Mask:
         """Flags the transactions that were decided after their coordinator's clock was set back.
 
         Such a transaction can seem older than the copy of this partition although it came after it.
         """
         expected = self.expected
+        # These times are of one clock, so a difference between two clocks does not widen the skew.
+        skew_ms = self._all_coverage.tolerances.clock_skew_ms
         is_behind = np.zeros(len(expected.producer_id), bool)
         decided = np.flatnonzero(expected.prepare_ms != NONE)
         decided = decided[np.argsort(expected.prepare_offset[decided])]
         for group in group_row_numbers(expected.coordinator_partition[decided]):
             rows = decided[group]
-            is_step = is_set_back(expected.prepare_ms[rows], self.tolerances.clock_skew_ms)
+            is_step = is_set_back(expected.prepare_ms[rows], skew_ms)
             # The records of other transactions can show a step too.
             lives = self.get_coordinator(expected.coordinator_partition[rows[0]]).alive
             epochs = [epoch for epoch, life in lives.items() if life.is_put_back]

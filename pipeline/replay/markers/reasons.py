@@ -41,6 +41,7 @@ class Reason(StrEnum):
     LATER_EPOCH = "later_epoch"
     ABORTED_BY_HAND = "aborted_by_hand"
     SURPLUS_ABORT = "surplus_abort"
+    ONLY_BY_TIME = "only_by_time"
 
 
 SENTENCES = {
@@ -64,4 +65,5 @@ SENTENCES = {
     Reason.LATER_EPOCH: "its marker belongs to a transaction of a later producer epoch",
     Reason.ABORTED_BY_HAND: "the coordinator did not send this ABORT, and committed the transaction afterwards",
     Reason.SURPLUS_ABORT: "the coordinator has no decision for this ABORT, and the next marker is a COMMIT",
+    Reason.ONLY_BY_TIME: "only its time suggests a fault, and that a wrong clock would explain that time",
 }

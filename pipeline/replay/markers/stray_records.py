@@ -55,7 +55,7 @@ def suspect_ended_records(txn: TxnEvidence, marker: ClosingMarker) -> Accusation
     if marker.ms is None:
         return Accusations()
     has_no_decision = marker.alignment in (MarkerAlignment.MANUAL_ABORT, MarkerAlignment.UNEXPECTED)
-    if has_no_decision and txn.owner is not None:
+    if has_no_decision and marker.transaction is None and txn.owner is not None:
         earliest_ms, latest_ms = marker.coordinator_time
         may_be_inside = any(
             expected.is_ongoing(added_by_ms=latest_ms, undecided_at_ms=earliest_ms - 1)

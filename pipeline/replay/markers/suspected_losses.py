@@ -16,13 +16,13 @@ Tests: `tests/replay/test_suspected_losses.py`.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import NamedTuple
 
 import numpy as np
 
+from pipeline.model.grouping import group_values
 from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.markers.intervals import NONE, OPEN_END
 from pipeline.replay.markers.labels import MarkerStatus, MissingSign
@@ -123,9 +123,7 @@ def _reverse(events: Sequence[_Event]) -> list[_Event]:
 
 def _count_used(markers: Sequence[_Event], decisions: Sequence[_Event]) -> list[int]:
     """Gives each marker the first decision that is left and fits. Returns how many are used up after each marker."""
-    positions = defaultdict(list)
-    for position, decision in enumerate(decisions):
-        positions[decision.key].append(position)
+    positions = group_values((decision.key, at) for at, decision in enumerate(decisions))
     ended_ms = list(accumulate((decision.latest_ms for decision in decisions), max))
     used = 0
     counts = []

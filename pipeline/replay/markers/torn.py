@@ -268,7 +268,11 @@ def _find_skipped(
             is_later = match >= 0 and offsets[match] > offsets[lost]
         transactions = map(partition.get_expected_marker, rows[position : position + 2])
         reason = _judge_skipped(partition, marker, *transactions) if is_later else None
-        if reason is Reason.SKIPPED and partition.statuses[lost] == MarkerStatus.MISSING:
+        is_proven = partition.statuses[lost] == MarkerStatus.MISSING and partition.signs[lost] in (
+            None,
+            MissingSign.COPY_TIME,
+        )
+        if reason is Reason.SKIPPED and is_proven:
             yield ForeignMarker(marker, lost, MarkerAlignment.TORN, reason)
         elif reason:
             yield ForeignMarker(marker, match, alignments[marker], Reason.MAY_BE_SKIPPED)

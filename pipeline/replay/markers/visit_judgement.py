@@ -1,4 +1,4 @@
-"""Decides whether open records hang by what a running cluster said about them (`cluster/visit/cluster.py`).
+"""Decides whether open records hang by what a running cluster said about them (`bronze/cluster/visit/cluster.py`).
 
 `judge_visited` judges by that visit alone, as `blocked` does. The first row that fits gives the result.
 

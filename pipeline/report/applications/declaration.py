@@ -20,50 +20,46 @@ _INSTRUCTION = (
 
 
 class Draft(NamedTuple):
-    """The arguments of `draft_declaration`. Writing YAML is slow, so it waits until the lines are shown."""
+    """What a declaration is made from. Writing YAML is slow, so it waits until the lines are shown.
+
+    `can_be_counted` says that transactions link its input to its output, so that it needs no id.
+    """
 
     group_id: str | None
     inputs: Collection[str]
     outputs: Collection[str]
-    steady_ratio: int | None
-    can_be_counted: bool
+    steady_ratio: int | None = None
+    can_be_counted: bool = False
 
+    def format_lines(self) -> list[str]:
+        """Returns lines of YAML. The ratio is always a placeholder, because the logs do not show what was intended.
 
-def draft_declaration(
-    group_id: str | None,
-    inputs: Collection[str],
-    outputs: Collection[str],
-    steady_ratio: int | None = None,
-    *,
-    can_be_counted: bool = False,
-) -> list[str]:
-    """Returns lines of YAML. The ratio is always a placeholder, because the logs do not show what was intended.
-
-    A topic that the group both writes and reads is a step inside the application, so it is left out.
-    `can_be_counted` says that transactions link its input to its output, so that it needs no id.
-    """
-    loops = set(inputs) & set(outputs)
-    entry: dict[str, str | list[str]] = {"group": group_id or PLACEHOLDERS["group"]}
-    if sources := sorted(set(inputs) - loops):
-        entry["inputs"] = sources if sources[1:] else sources[0]
-    targets = sorted(set(outputs) - loops) or [PLACEHOLDERS["outputs"]]
-    entry["outputs"] = targets if targets[1:] else targets[0]
-    lines = yaml.safe_dump([entry], sort_keys=False).splitlines()
-    hint = "in all these outputs together" if targets[1:] else "such as 1"
-    if steady_ratio and not loops:
-        hint = f"the logs show {steady_ratio}" + (" in all these outputs" if targets[1:] else "")
-    draft = [
-        "applications:",
-        *(f"  {line}" for line in lines),
-        f"    outputs_per_input: {PLACEHOLDERS['outputs_per_input']}  # {hint}",
-        f"    by: {PLACEHOLDERS['by']}  # unique for each event: value.id, header.event-id, ...",
-        "    # Use key as the id only if no two events have the same key.",
-    ]
-    if can_be_counted and not loops:
-        draft.append(
-            "    # Without an id on both sides, delete by and inputs to compare only counts."
-        )
-    return draft
+        A topic that the group both writes and reads is a step inside the application, so it is left out.
+        """
+        loops = set(self.inputs) & set(self.outputs)
+        entry: dict[str, str | list[str]] = {"group": self.group_id or PLACEHOLDERS["group"]}
+        if sources := sorted(set(self.inputs) - loops):
+            entry["inputs"] = sources if sources[1:] else sources[0]
+        targets = sorted(set(self.outputs) - loops) or [PLACEHOLDERS["outputs"]]
+        entry["outputs"] = targets if targets[1:] else targets[0]
+        lines = yaml.safe_dump([entry], sort_keys=False).splitlines()
+        hint = "in all these outputs together" if targets[1:] else "such as 1"
+        if self.steady_ratio and not loops:
+            hint = f"the logs show {self.steady_ratio}" + (
+                " in all these outputs" if targets[1:] else ""
+            )
+        draft = [
+            "applications:",
+            *(f"  {line}" for line in lines),
+            f"    outputs_per_input: {PLACEHOLDERS['outputs_per_input']}  # {hint}",
+            f"    by: {PLACEHOLDERS['by']}  # unique for each event: value.id, header.event-id, ...",
+            "    # Use key as the id only if no two events have the same key.",
+        ]
+        if self.can_be_counted and not loops:
+            draft.append(
+                "    # Without an id on both sides, delete by and inputs to compare only counts."
+            )
+        return draft
 
 
 def print_declaration(target: Console, lines: Sequence[str]) -> None:

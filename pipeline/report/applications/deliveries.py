@@ -21,8 +21,8 @@ from pipeline.report import charts
 from pipeline.report.applications.delivery_gaps import list_gaps
 from pipeline.report.words import Row, join_some
 from pipeline.settings.patterns import fits
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.stored import read_completed_runs, read_runs_ahead
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.stored import read_completed_runs, read_runs_ahead
 from schemas.delivery import DELIVERY, InputCount, OutputCount
 from schemas.gold import CURRENT
 
@@ -34,7 +34,6 @@ _NOT_COMPARED = {
     InputCount.EXCLUDED: "excluded by where or tombstones",
     InputCount.REPLACED: "replaced",
     InputCount.DEAD_LETTER: "in dead letters",
-    InputCount.UNCHECKED: "undecidable",
 }
 MAX_RUNS = 90
 MAX_LISTED_RUNS = 7
@@ -49,6 +48,10 @@ class DeliveryCount(NamedTuple):
         topics: The inputs and outputs.
         not_compared: The records that this run covers and has not compared.
         unmatched_count: The outputs without an input record in the copy.
+        send_count: For producers, the sends that their sources have.
+        unlisted_count: The records in their topics that belong to none of these.
+        unacknowledged: Of the sends, how many that got no acknowledgement are readable, and how many are not.
+        output_count: The rows or records that the run has read of the output, if it has counted them.
     """
 
     run_id: str
@@ -59,6 +62,14 @@ class DeliveryCount(NamedTuple):
     topics: frozenset[str] = frozenset()
     not_compared: Mapping[InputCount, int] = MappingProxyType({})
     unmatched_count: int = 0
+    send_count: int | None = None
+    unlisted_count: int = 0
+    unacknowledged: tuple[int, int] = (0, 0)
+    output_count: int | None = None
+
+    @property
+    def is_all_compared(self) -> bool:
+        return self.is_complete and not self.counts.get("unchecked")
 
     def format_cell(self, outcome: str) -> str:
         if outcome not in self.counts:
@@ -83,8 +94,13 @@ class DeliveryCount(NamedTuple):
         ]
         if others:
             text += f"; not compared: {', '.join(others)}"
+        if any(self.unacknowledged):
+            readable, absent = self.unacknowledged
+            text += f"; not acknowledged: {readable:,} readable, {absent:,} absent"
         if (count := self.unmatched_count - self.counts.get("unexpected", 0)) > 0:
             text += f"; {format_count(count, 'output')} without input in the copy"
+        if self.unlisted_count:
+            text += f"; {format_count(self.unlisted_count, 'record')} without a listed send"
         return text if self.is_complete else f"only partly checked: {text}"
 
 
@@ -131,6 +147,8 @@ class Delivery(NamedTuple):
         """Says how to read the numbers."""
         if not any(run.counts for run in self.runs):
             return "No record was compared."
+        if self.latest.send_count is not None:
+            return self._explain_sends()
         text = "Pending records are unread, too recent, or held back by a transaction. A later audit checks them."
         if self.runs[1:]:
             text += " The arrived records of a run include those of earlier runs."
@@ -153,9 +171,26 @@ class Delivery(NamedTuple):
             text += " A run with + or ? did not check everything."
         return text
 
+    def _explain_sends(self) -> str:
+        text = (
+            "Pending sends are less than max_delay older than the copy, are in an open transaction, or wait for a "
+            "relay. They may be lost too. To check them, audit a later copy, or lower max_delay."
+        )
+        if self.latest.counts.get("repeated"):
+            text += " A repeated send counts once here, but its finding counts each extra copy."
+        if self.latest.unacknowledged[0]:
+            text += (
+                " Sending a readable one again would repeat it, even if it was not acknowledged."
+            )
+        if "unchecked" in self._list_outcomes():
+            text += " Unchecked sends may have been removed by retention or compaction, or could not be compared."
+        return text
+
     def draw(self) -> list[Markup]:
         """Faults get a chart of their own, because they would not show beside millions of records."""
-        runs = [run for run in self.runs if run.is_complete and run.copied_ms]
+        # Of several runs on one copy, the newest counts.
+        by_time = {run.copied_ms: run for run in self.runs if run.is_complete and run.copied_ms}
+        runs = list(by_time.values())
         runs.sort(key=lambda run: run.copied_ms or 0)
         outcomes = [name for name in self._list_outcomes() if name not in ("dropped", "unchecked")]
         drawn = []
@@ -262,19 +297,19 @@ def _read_pipelines(tables: RunTables) -> dict[tuple[str, str], list[Row]]:
 
 def _list_topics(row: Row) -> list[str]:
     outputs = [] if row["is_table"] else row["output"].split(", ")
-    return [row["topic"], *outputs]
+    return outputs if row["is_producer"] else [row["topic"], *outputs]
 
 
 def _sum_partitions(run_id: str, rows: Sequence[Row]) -> DeliveryCount:
-    def list_values(column: str) -> list[int]:
-        return [row[column] for row in rows if row[column] is not None]
+    of_producers = [row for row in rows if row["is_producer"]]
 
+    def list_values(column: str, own: Sequence[Row] = rows) -> list[int]:
+        return [row[column] for row in own if row[column] is not None]
+
+    send_counts = list_values("readable_count", of_producers)
+    unlisted_count = sum(list_values(OutputCount.UNMATCHED.column, of_producers))
+    output_counts = [count for name in OutputCount for count in list_values(name.column)]
     not_compared = {name: sum(list_values(name.column)) for name in _NOT_COMPARED}
-    # Most of these are among the unchecked offsets, which are shown already.
-    not_compared[InputCount.UNCHECKED] = sum(
-        max((row[InputCount.UNCHECKED.column] or 0) - (row["unchecked_count"] or 0), 0)
-        for row in rows
-    )
     return DeliveryCount(
         run_id=run_id,
         copied_ms=max(list_values("copied_ms"), default=None),
@@ -283,5 +318,12 @@ def _sum_partitions(run_id: str, rows: Sequence[Row]) -> DeliveryCount:
         table_version=max(list_values("table_version"), default=None),
         topics=frozenset(topic for row in rows for topic in _list_topics(row)),
         not_compared=not_compared,
-        unmatched_count=sum(list_values(OutputCount.UNMATCHED.column)),
+        unmatched_count=sum(list_values(OutputCount.UNMATCHED.column)) - unlisted_count,
+        unlisted_count=unlisted_count,
+        send_count=sum(send_counts) if send_counts else None,
+        unacknowledged=(
+            sum(list_values(InputCount.UNACKNOWLEDGED.column, of_producers)),
+            sum(list_values(InputCount.DROPPED.column, of_producers)),
+        ),
+        output_count=sum(output_counts) if output_counts else None,
     )

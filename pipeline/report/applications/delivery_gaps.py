@@ -36,6 +36,8 @@ def list_gaps(rows: Sequence[Delivery]) -> Iterator[str]:
     if is_uncompared(rows):
         remedy = "" if any(row.obstacle for row in rows) else f" {HOW_TO_COMPARE}"
         yield f"None of its due records could be compared with {output}.{remedy}"
+    elif has_not_begun and rows[0].is_producer and rows[0].readable_count is not None:
+        yield f"Nothing was compared with {output} yet, because its source has no acknowledged send that is due."
     elif has_not_begun and (count := add_up("input_pending_count")):
         records = format_count(count, "record")
         yield f"Nothing was compared with {output} yet. It has {records} left to read, or read within max_delay."

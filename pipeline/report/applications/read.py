@@ -10,13 +10,16 @@ from typing import Literal, NamedTuple
 from pipeline.applications.classes import FORMER_INPUT, WITHOUT_PLUS_ONE
 from pipeline.applications.consumers.classes import NO_COMMIT
 from pipeline.applications.detectors import application_offsets
-from pipeline.coverage.doubts import read_doubts
+from pipeline.applications.spark_jobs.job_positions import JobPosition
+from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.detect import lso_pinned
 from pipeline.gold.affected_ranges import list_possible_losses
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.advice import are_plain
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
+from pipeline.model.query import build_row
 from pipeline.model.summary import (
     GroupGaps,
     PartialSummary,
@@ -25,18 +28,19 @@ from pipeline.model.summary import (
     read_detector_states,
 )
 from pipeline.model.text import format_count, sanitise
-from pipeline.registry.detectors import get_detector
 from pipeline.report import run_text
 from pipeline.report.applications import stores
 from pipeline.report.applications.declaration import Draft
 from pipeline.report.applications.deliveries import Delivery, read_deliveries, warn_of_wrong_reads
-from pipeline.report.applications.surplus import describe_surplus
+from pipeline.report.applications.producers import list_sources
+from pipeline.report.applications.surplus import describe_surplus, divide_by_role
 from pipeline.report.applications.view import ApplicationView, Flow, Precision
 from pipeline.report.examples import sort_findings
 from pipeline.report.unmet_rules import Concern, UnmetRules
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition, shorten
+from pipeline.settings.applications import name_stored_application
 from pipeline.settings.patterns import fits
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import (
     GROUP_TOPIC,
@@ -122,19 +126,21 @@ def read_applications(
         names &= {sanitise(group_id)}
     elif patterns := (summary.get("shown") or summary.get("selection", {})).get("group"):
         names = {name for name in names if fits(name, patterns)}
-    views = [
-        context.build_job_view(name)
-        if name in context.checkpoints
-        else context.build_view(
+
+    def build_view(name: str) -> ApplicationView:
+        if name in context.checkpoints:
+            return context.build_job_view(name)
+        if name in context.producers and name not in topics:
+            return context.build_producer_view(name)
+        return context.build_view(
             name,
             topics.get(name, []),
             changelogs.get(name, []),
             local_stores.get(name, []),
             periods=periods.get(name, []),
         )
-        for name in names
-    ]
-    views.sort(key=lambda view: view.rank)
+
+    views = sorted(map(build_view, names), key=lambda view: view.rank)
     return Applications(views, context.limits)
 
 
@@ -153,7 +159,7 @@ def list_table_writers(summary: PartialSummary, table: str) -> list[str]:
     """Returns the applications that are declared to write a table."""
     entries = map(dict, summary.get("declared_applications", ()))
     writers = {
-        str(entry.get("checkpoint") or entry["group"])
+        name_stored_application(entry)
         for entry in entries
         if _list_spellings(table) & _list_table_names(entry.get("outputs"))
     }
@@ -180,14 +186,20 @@ class _Context:
         self._ratios = summary.get("steady_ratios", {})
         self._declared = group_rows(
             map(dict, summary.get("declared_applications", [])),
-            lambda entry: sanitise(entry.get("checkpoint") or entry["group"]),
+            lambda entry: sanitise(name_stored_application(entry)),
         )
         self.declared_groups = set(self._declared)
         self.checkpoints = set(map(sanitise, list_checkpoints(summary)))
+        self.producers = {
+            name for name, entries in self._declared.items() if entries[0].get("producer")
+        }
         self._positions = _read_job_positions(tables) if self.checkpoints else {}
         self._deliveries = read_deliveries(tables) if self._declared else {}
         self._job_limits = list(
             _list_shown_limits(tables, summary, [SPARK_JOB, DELIVERY]) if self.checkpoints else ()
+        )
+        self._producer_limits = list(
+            _list_shown_limits(tables, summary, [DELIVERY]) if self.producers else ()
         )
         self._end_ms = _read_copy_ends(tables)
         self._is_recent = "night" in summary and bool(tables.ledger_history.list_expired())
@@ -247,12 +259,14 @@ class _Context:
         copy = max(copies, key=lambda copy: (self._end_ms.get(copy, 0), copy), default=None)
         topics = sorted(_select_copy(topics, copy), key=_rank_topic)
         changelogs = _select_copy(changelogs, copy)
-        inputs, outputs = _divide_by_role(topics)
+        inputs, outputs = divide_by_role(topics)
         deliveries = self._deliveries.get(name, [])
         output_flows = _add_declared_outputs(list(map(_build_flow, outputs)), deliveries)
         findings = self._findings.get(name, [])
         inputs = _hide_partial_lags(inputs, findings)
         input_flows = list(map(_build_flow, inputs)) or _list_compared_inputs(deliveries)
+        if name in self.producers:
+            input_flows += list_sources(self._declared[name], deliveries)
         topic_names = _list_topics([*input_flows, *output_flows])
         topic_findings = self._list_topic_findings(topic_names)
         has_transactions = any(row["transaction_count"] for row in topics)
@@ -279,7 +293,7 @@ class _Context:
                 *(warn_of_wrong_reads(topic_findings, topic_names) if topic_findings else ()),
                 *self.limits,
                 *self._list_own_doubts(name),
-                *(_describe_gaps(self._gaps[name]) if name in self._gaps else ()),
+                *(_describe_gaps(self._gaps[name], deliveries) if name in self._gaps else ()),
                 *(() if deliveries else _list_unchecked_counts(topics)),
                 *self._list_doubts([*topic_names, *INTERNAL_TOPICS]),
                 *(_list_unchecked_findings(findings) if findings else ()),
@@ -312,12 +326,38 @@ class _Context:
         """A Spark job does not depend on `__consumer_offsets`."""
         by_topic = group_rows(self._positions.get(name, []), lambda row: row["topic"])
         deliveries = self._deliveries.get(name, [])
-        findings = self._findings.get(name, [])
         inputs = [_build_job_flow(by_topic[topic], deliveries) for topic in sorted(by_topic)]
-        outputs = _add_declared_outputs([], deliveries)
-        topics = _list_topics([*inputs, *outputs])
         has_outputs = any(entry.get("outputs") for entry in self._declared[name])
         has_rough_counts = any(flow.record_count and not flow.is_certain for flow in inputs)
+        unchecked = [*self._job_limits, *self._list_own_doubts(name)]
+        if not has_outputs:
+            unchecked.append(_NO_JOB_OUTPUT)
+        return self._build_view_without_group(name, inputs, unchecked)._replace(
+            possible_losses=self._possible_losses[name],
+            notes=[_JOB_COUNTS] if has_rough_counts else [],
+            caveat=self._choose_caveat(name) if deliveries else "",
+            blockers=self._list_blockers(name, set(by_topic)),
+            is_spark_job=True,
+            may_repeat=any(
+                _may_repeat(build_row(JobPosition, row), is_compared=bool(deliveries))
+                for row in self._positions.get(name, [])
+            ),
+        )
+
+    def build_producer_view(self, name: str) -> ApplicationView:
+        sources = list_sources(self._declared[name], self._deliveries.get(name, []))
+        unchecked = [*self._producer_limits, *self._list_own_doubts(name)]
+        return self._build_view_without_group(name, sources, unchecked)._replace(is_producer=True)
+
+    def _build_view_without_group(
+        self, name: str, inputs: list[Flow], unchecked: list[str]
+    ) -> ApplicationView:
+        """Returns what a Spark job and a producer have in common. Only their declarations show their outputs."""
+        deliveries = self._deliveries.get(name, [])
+        findings = self._findings.get(name, [])
+        outputs = _add_declared_outputs([], deliveries)
+        topics = _list_topics([*inputs, *outputs])
+        topic_findings = self._list_topic_findings(topics)
         rules = self._unmet_rules.select_for_writer([name])
         return ApplicationView(
             group_id=name,
@@ -328,22 +368,17 @@ class _Context:
             first_ms=None,
             last_ms=None,
             findings=findings,
-            possible_losses=self._possible_losses[name],
-            topic_findings=self._list_topic_findings(topics),
+            topic_findings=topic_findings,
             unchecked=[
-                *warn_of_wrong_reads(self._list_topic_findings(topics), topics),
-                *self._job_limits,
-                *self._list_own_doubts(name),
-                *([] if has_outputs else [_NO_JOB_OUTPUT]),
+                *warn_of_wrong_reads(topic_findings, topics),
+                *unchecked,
                 *self._list_doubts(topics),
                 *_list_unchecked_findings(findings),
                 *_list_unchecked_rules(rules),
             ],
-            notes=[_JOB_COUNTS] if has_rough_counts else [],
-            caveat=self._choose_caveat(name) if deliveries else "",
+            notes=[],
+            caveat="",
             stores=[],
-            blockers=self._list_blockers(name, set(by_topic)),
-            is_spark_job=True,
             deliveries=deliveries,
             failed_rules=[rule for rule in rules if rule.is_failure],
         )
@@ -429,15 +464,6 @@ def _select_copy(rows: list[Row], copy: int | None) -> list[Row]:
     return [row for row in rows if row["copy"] == copy]
 
 
-def _divide_by_role(topics: list[Row]) -> tuple[list[Row], list[Row]]:
-    """Returns the inputs, and the outputs other than Kafka's own topics."""
-    inputs = [row for row in topics if row["role"] == "input"]
-    outputs = [
-        row for row in topics if row["role"] == "output" and row["topic"] not in INTERNAL_TOPICS
-    ]
-    return inputs, outputs
-
-
 def _hide_partial_lags(inputs: list[Row], findings: Sequence[Finding]) -> list[Row]:
     """If a partition has no commit, the lag of the other partitions would pass for that of the whole topic."""
     if not findings:
@@ -500,13 +526,15 @@ def _list_shown_limits(
         yield f"Only some findings are shown ({selection})."
 
 
-def _describe_gaps(gaps: GroupGaps) -> Iterator[str]:
+def _describe_gaps(gaps: GroupGaps, deliveries: Sequence[Delivery]) -> Iterator[str]:
+    """The counts of transactions are not needed if the records themselves were compared."""
     if count := gaps["commits"]:
         yield (
             f"For {format_count(count, 'commit')}, it is not known which member owned the partition, because the "
             "assignments were compacted or not copied. So the audit would not notice a commit by a former owner."
         )
-    if count := gaps["transactions"]:
+    is_compared = deliveries and all(delivery.latest.is_all_compared for delivery in deliveries)
+    if (count := gaps["transactions"]) and not is_compared:
         yield (
             f"The input and output of {format_count(count, 'transaction')} could not be compared. "
             "The table silver.transaction_ledger says why."
@@ -529,6 +557,13 @@ def _build_flow(row: Row) -> Flow:
         initial_count=row["initial_count"] if is_input else 0,
         lag_count=row["lag_count"],
     )
+
+
+def _may_repeat(position: JobPosition, *, is_compared: bool) -> bool:
+    """A comparison finds the repeats that a job has written, but not those that are still ahead of it."""
+    if is_compared:
+        return bool(position.reached_offset) or position.has_lost_offset
+    return any(step.is_rewind for step in position.steps or ())
 
 
 def _build_job_flow(partitions: Sequence[Row], deliveries: Sequence[Delivery]) -> Flow:
@@ -573,13 +608,13 @@ def _add_declared_outputs(flows: list[Flow], deliveries: Sequence[Delivery]) -> 
     declared = []
     for delivery in deliveries:
         names = [delivery.output] if delivery.is_table else delivery.output.split(", ")
-        is_exact = delivery.latest.is_complete and not delivery.latest.counts.get("unchecked")
+        count, is_exact = _count_output(delivery)
         declared += [
             Flow(
                 topic=name,
                 is_input=False,
                 partition_count=0,
-                record_count=None if names[1:] else delivery.latest.counts.get("arrived"),
+                record_count=None if names[1:] else count,
                 precision=Precision.EXACT if is_exact else Precision.AT_LEAST,
                 is_table=delivery.is_table,
                 is_only_declared=True,
@@ -588,6 +623,15 @@ def _add_declared_outputs(flows: list[Flow], deliveries: Sequence[Delivery]) -> 
             if delivery.is_table or name not in written
         ]
     return flows + declared
+
+
+def _count_output(delivery: Delivery) -> tuple[int | None, bool]:
+    """Returns the size of an output, and whether it is exact. Each run reads a whole table, but not a whole topic."""
+    totals = delivery.latest
+    if delivery.is_table and totals.output_count is not None:
+        return totals.output_count, totals.is_complete
+    has_surplus = any(map(totals.counts.get, ("repeated", "aborted", "unexpected")))
+    return totals.counts.get("arrived"), totals.is_all_compared and not has_surplus
 
 
 def _list_topics(flows: Sequence[Flow]) -> list[str]:

@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from pipeline.model.text import format_count
+from pipeline.report.words import Row
 from schemas.codes import INTERNAL_TOPICS
 
 
-def count_surplus(topics: Sequence[Mapping[str, Any]], ratio: int | None) -> int:
+def divide_by_role(topics: Sequence[Row]) -> tuple[list[Row], list[Row]]:
+    """Returns the inputs, and the outputs other than Kafka's own topics."""
+    inputs = [row for row in topics if row["role"] == "input"]
+    outputs = [
+        row for row in topics if row["role"] == "output" and row["topic"] not in INTERNAL_TOPICS
+    ]
+    return inputs, outputs
+
+
+def count_surplus(topics: Sequence[Row], ratio: int | None) -> int:
     """Returns the output that no input explains, or 0 if the counts cannot show any.
 
     Args:
         topics: The rows of `silver.group_topic` for one group in one copy.
         ratio: The output that each input record usually gives.
     """
-    inputs = [row for row in topics if row["role"] == "input"]
-    outputs = [
-        row for row in topics if row["role"] == "output" and row["topic"] not in INTERNAL_TOPICS
-    ]
+    inputs, outputs = divide_by_role(topics)
     # Output can run ahead of the offsets, so the records that are left count too.
     counts = [
         row[name] for row in inputs for name in ("record_count", "initial_count", "lag_count")
@@ -30,7 +36,7 @@ def count_surplus(topics: Sequence[Mapping[str, Any]], ratio: int | None) -> int
     return max(written - ratio * int(sum(counts)), 0)
 
 
-def describe_surplus(topics: Sequence[Mapping[str, Any]], ratio: int | None) -> str:
+def describe_surplus(topics: Sequence[Row], ratio: int | None) -> str:
     """Takes the same as `count_surplus`. The text is empty if there is none."""
     if not ratio or not (surplus := count_surplus(topics, ratio)):
         return ""

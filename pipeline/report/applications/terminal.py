@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable, Sequence
 
 from rich.console import Console
 
+from pipeline.gold.registry.detectors import get_class
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.text import sanitise
-from pipeline.registry.detectors import get_class
 from pipeline.report.applications.declaration import print_declaration
 from pipeline.report.applications.deliveries import Delivery
 from pipeline.report.applications.picture import Box, list_boxes
-from pipeline.report.applications.view import STATE_TEXTS, ApplicationView
+from pipeline.report.applications.view import ApplicationView
 from pipeline.report.examples import format_reference
 from pipeline.report.finding_text import print_list_entry, print_names, print_suppression_of_skips
 from pipeline.report.range_text import list_first_ranges
@@ -33,7 +33,7 @@ def print_view(
     describe_growth: DescribeGrowth = lambda _: (),
 ) -> None:
     """Prints the picture, the findings, the stores and what was not checked. `ask` makes a command for `show`."""
-    heading = f"Application {view.group_id}: {STATE_TEXTS[view.state]}"
+    heading = f"Application {view.group_id}: {view.state_text}"
     print_line(target, heading, f"bold {COLOURS.get(view.state, '')}")
     _print_picture(target, view)
     if period := view.describe_period():

@@ -11,7 +11,7 @@ from pipeline.gold.finding_lists import sort_by_severity
 from pipeline.model.advice import are_plain
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.text import format_count, plural
-from pipeline.report.applications.declaration import Draft, draft_declaration
+from pipeline.report.applications.declaration import Draft
 from pipeline.report.applications.deliveries import Delivery
 from pipeline.report.applications.history import Remark as Remark
 from pipeline.report.applications.history import tell_history
@@ -20,6 +20,8 @@ from pipeline.report.suspicions import is_suspicion
 from pipeline.report.unmet_rules import Concern
 from pipeline.report.words import Row, format_period, join_some, spell_out
 from schemas.gold import CERTAINTIES, CURRENT, SEVERITIES
+
+MAY_REPEAT = "Its offset went back or was lost, so it may process records twice."
 
 
 class State(StrEnum):
@@ -57,7 +59,9 @@ class Flow(NamedTuple):
         initial_count: Records before those first commits, which the group may have consumed. None is unknown.
         lag_count: Readable records that an input has left. None is unknown, or an output.
         is_table: `topic` is the path or name of a table.
-        is_only_declared: No commit shows this topic. An input counts its due records, an output those that arrived.
+        is_only_declared: No commit shows this topic. An input counts its due records, an output topic those that
+            arrived, and a table its rows, without those of other topics.
+        is_sends: It is the table or file in which a producer lists its sends.
     """
 
     topic: str
@@ -69,6 +73,7 @@ class Flow(NamedTuple):
     lag_count: int | None = None
     is_table: bool = False
     is_only_declared: bool = False
+    is_sends: bool = False
 
     @property
     def is_certain(self) -> bool:
@@ -82,9 +87,11 @@ class Flow(NamedTuple):
         return format_total([self])
 
     def format_details(self) -> str:
+        if self.is_sends:
+            return "its own list of sends"
         if self.is_only_declared:
             counted = (
-                "" if self.is_input or self.record_count is None else ", matched with the input"
+                "" if self.is_input or self.record_count is None else ", compared with the input"
             )
             return ("table" if self.is_table else "topic") + counted
         partitions = format_count(self.partition_count, "partition")
@@ -98,14 +105,15 @@ class Flow(NamedTuple):
 def format_total(flows: Sequence[Flow]) -> str:
     """Sums the records of some topics. Only a number that is exact stands alone."""
     lowest = sum(flow.record_count or 0 for flow in flows)
+    unit = "row" if flows and all(flow.is_table for flow in flows) else "record"
     if all(flow.is_certain for flow in flows):
         initial = sum(flow.initial_count or 0 for flow in flows)
-        return (f"{lowest:,} to " if initial else "") + format_count(lowest + initial, "record")
+        return (f"{lowest:,} to " if initial else "") + format_count(lowest + initial, unit)
     if not lowest:
         return "count unknown"
     is_rough = any(flow.precision is Precision.ABOUT for flow in flows)
     precision = Precision.ABOUT if is_rough else Precision.AT_LEAST
-    return f"{precision.value}{format_count(lowest, 'record')}"
+    return f"{precision.value}{format_count(lowest, unit)}"
 
 
 class Store(NamedTuple):
@@ -136,6 +144,8 @@ class ApplicationView(NamedTuple):
         blockers: Those of `topic_findings` that keep it from reading on, if it uses read_committed.
         draft: What `declaration` is made from. It is None if its outputs are declared.
         is_spark_job: It has no group, and `group_id` is the place of its checkpoint.
+        is_producer: It is a declared producer, and no group has its name.
+        may_repeat: It is a Spark job whose offset went back, and no comparison shows what it has written since.
         possible_losses: Those of `findings` that are only info, but list lost records.
         transaction_findings: Current findings above `info` about its transactions that name no group, such as timeouts.
         is_topic_scope: The run had `--scope topics`, so nobody expects its commits.
@@ -160,6 +170,8 @@ class ApplicationView(NamedTuple):
     blockers: Sequence[Finding] = ()
     draft: Draft | None = None
     is_spark_job: bool = False
+    is_producer: bool = False
+    may_repeat: bool = False
     deliveries: Sequence[Delivery] = ()
     possible_losses: Sequence[Finding] = ()
     transaction_findings: Sequence[Finding] = ()
@@ -175,7 +187,7 @@ class ApplicationView(NamedTuple):
     @property
     def declaration(self) -> list[str]:
         """The lines of the setting that would declare it, with placeholders, unless its outputs are declared."""
-        return draft_declaration(**self.draft._asdict()) if self.draft else []
+        return self.draft.format_lines() if self.draft else []
 
     @property
     def has_plain_name(self) -> bool:
@@ -205,6 +217,14 @@ class ApplicationView(NamedTuple):
         if self.has_suspicion or self.failed_rules:
             return State.UNPROVEN
         return State.UNCHECKED if self.unchecked or self.possible_losses else State.NO_FINDING
+
+    @property
+    def state_text(self) -> str:
+        """An accepted loss is still a loss, so it must not read as none."""
+        is_accepted = any(row.status == "suppressed" for row in self.findings)
+        if is_accepted and self.state is State.NO_FINDING:
+            return "only accepted findings"
+        return STATE_TEXTS[self.state]
 
     @property
     def rank(self) -> tuple[int, int, bool, bool, bool, bool, str]:
@@ -253,6 +273,8 @@ class ApplicationView(NamedTuple):
             return "Its results may be wrong. The logs do not show whether they are, so check some against its input."
         if self.possible_losses:
             return "It may have lost records. The logs do not show whether it did, or whether that was intended."
+        if self.may_repeat:
+            return MAY_REPEAT
         if not all(delivery.latest.is_complete for delivery in self.deliveries):
             return "The audit could not tell whether all its records have arrived."
         if self.transaction_findings:
@@ -273,6 +295,8 @@ class ApplicationView(NamedTuple):
         """Says in a few words how it commits its offsets."""
         if self.is_spark_job:
             return "Spark job with a checkpoint"
+        if self.is_producer:
+            return "producer"
         if self.is_topic_scope:
             return "commits not in the scope"
         if self.has_transactions:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from statistics import fmean
 from typing import NamedTuple
@@ -10,8 +9,9 @@ from typing import NamedTuple
 from markupsafe import Markup
 
 from pipeline.model.finding import PROVEN
+from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
-from pipeline.report.applications.view import STATE_TEXTS, ApplicationView, Flow, State
+from pipeline.report.applications.view import ApplicationView, Flow, State
 from pipeline.report.figures.svg import ALERT, INK, SOFT, Canvas, clip_name
 from pipeline.report.problems import Problem
 from schemas.gold import Effect
@@ -84,7 +84,7 @@ def build_graph(views: Sequence[ApplicationView], faulty: Mapping[tuple[str, str
     graph: Graph = {}
     for view in views:
         level = _LEVELS.get(view.state, "")
-        application = Node("application", view.group_id, STATE_TEXTS[view.state], level)
+        application = Node("application", view.group_id, view.state_text, level)
         graph[application] = {}
         edges = [(node, application) for node in _list_nodes(view, view.inputs, faulty)]
         edges += [(application, node) for node in _list_nodes(view, view.outputs, faulty)]
@@ -119,9 +119,7 @@ def lay_out(graph: Graph) -> Iterator[list[list[Node]]]:
             # Applications alternate with topics, so the distances of two neighbours always differ by one.
             depths = _walk(graph, min(depths, key=depths.__getitem__), upstream_step=1)
         placed.update(depths)
-        by_depth = defaultdict(list)
-        for node, depth in depths.items():
-            by_depth[depth].append(node)
+        by_depth = group_rows(depths, depths.__getitem__)
         columns: list[list[Node]] = []
         for _, nodes in sorted(by_depth.items()):
             rows = {node: row for row, node in enumerate(columns[-1] if columns else ())}

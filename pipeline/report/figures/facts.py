@@ -8,7 +8,7 @@ from markupsafe import Markup
 
 from pipeline.gold.figures import read_figures
 from pipeline.model.query import build_row
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import silver
 
 NO_FIGURES = "This run has no stored numbers for this. To compute them, run the command report where Spark can start."

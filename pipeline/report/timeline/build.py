@@ -19,7 +19,7 @@ from pipeline.report.timeline.elections import Elections
 from pipeline.report.timeline.events import Event
 from pipeline.report.timeline.subjects import NEIGHBOURS, Subject, TimelineRows
 from pipeline.report.words import Row, name_partition
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.codes import OFFSETS_TOPIC
 
 CONTEXT = 12

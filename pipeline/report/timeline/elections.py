@@ -9,7 +9,7 @@ from pipeline.replay.cluster_history import CLEAN, ELIGIBLE, LAST_LEADER, UNCLEA
 from pipeline.report.timeline.events import Event
 from pipeline.report.timeline.subjects import Subject
 from pipeline.report.words import Row, name_partition
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import cluster
 from schemas.codes import TXN_TOPIC
 

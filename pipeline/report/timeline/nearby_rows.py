@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 
 from pipeline.model.query import Span
 from pipeline.report.words import Row
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.table import Table
 
 Key = tuple[Any, ...]

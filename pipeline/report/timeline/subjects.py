@@ -22,13 +22,13 @@ from pipeline.applications.detectors import (
     consumer_history,
     declared_application,
 )
+from pipeline.gold.registry.detectors import get_detector, get_offset_topic
 from pipeline.model.finding import Coordinates, Evidence, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Span
-from pipeline.registry.detectors import get_detector, get_offset_topic
 from pipeline.report.timeline.nearby_rows import Axis, RowWindow, read_nearby
 from pipeline.report.words import Row
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, METADATA_TOPIC, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
 from schemas.table import Table

@@ -11,19 +11,19 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from pipeline.applications.streams.changelog_settings import TopicHistory
-from pipeline.coverage.fetches.fetched_copies import list_notes
-from pipeline.coverage.fetches.fetched_state import build_fetched_states
-from pipeline.coverage.fetches.topic_scope import find_positions
-from pipeline.coverage.nights.night import Night
-from pipeline.coverage.replicas.replica_facts import has_stood_still
-from pipeline.inputs.group_positions import GroupPosition
+from pipeline.bronze.coverage.fetches.fetched_copies import list_notes
+from pipeline.bronze.coverage.fetches.fetched_state import build_fetched_states
+from pipeline.bronze.coverage.fetches.topic_scope import find_positions
+from pipeline.bronze.coverage.nights.night import Night
+from pipeline.bronze.coverage.replicas.replica_facts import has_stood_still
+from pipeline.bronze.inputs.group_positions import GroupPosition
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Span
 from pipeline.model.summary import AcceptedGap
 from pipeline.replay.application import has_repartition_name
 from pipeline.settings.patterns import fits
 from pipeline.silver.facts import Facts
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze
 from schemas.applications import GROUP_TOPIC, TRANSACTION_INPUT, InputReason
 from schemas.codes import OFFSETS_TOPIC

@@ -6,11 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
-from pipeline.coverage.fetches.fetched_copies import summarise_fetch
-from pipeline.coverage.files.clean_stops import group_into_logs
-from pipeline.coverage.files.segments import Segment
-from pipeline.coverage.nights.log_outlines import (
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt
+from pipeline.bronze.coverage.fetches.fetched_copies import summarise_fetch
+from pipeline.bronze.coverage.files.clean_stops import group_into_logs
+from pipeline.bronze.coverage.files.segments import Segment
+from pipeline.bronze.coverage.nights.log_outlines import (
     LogKey,
     LogOutline,
     OutlinedReplica,
@@ -18,10 +18,9 @@ from pipeline.coverage.nights.log_outlines import (
     choose_newest,
     outline_log,
 )
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.ingest.bronze import read_details
-from pipeline.ingest.segment_stats import merge_scans
-from pipeline.inputs.inventory import Plan
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.ingest.bronze import read_details
+from pipeline.bronze.ingest.segment_stats import merge_scans
 from pipeline.model.errors import StorageError
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import build_row
@@ -30,10 +29,10 @@ from pipeline.replay.leader_epochs import find_divergence
 from pipeline.silver.facts import Facts
 from pipeline.silver.lost_records import StoredPart
 from pipeline.silver.truncations import TRUNCATIONS, Divergence
-from pipeline.tables import stored
-from pipeline.tables.history import has_progress, read_progress
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.scan import are_sound
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.history import has_progress, read_progress
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.scan import are_sound
 from schemas import bronze, nights, silver
 from schemas.table import Table
 from schemas.truncations import LOG_OUTLINE
@@ -120,7 +119,7 @@ def _is_sound(table: Table, output: str, run_id: str) -> bool:
 
 def list_unseen_truncations(facts: Facts, earlier_runs: Sequence[RunRow]) -> Iterator[Doubt]:
     """Yields a doubt for each truncation that only the fetch has noticed, in the first run that reads this fetch."""
-    noted = [log for log in facts.replicas if _is_noted_as_truncated(facts.plan, log)]
+    noted = [log for log in facts.replicas if _is_noted_as_truncated(facts, log)]
     if not noted:
         return
     coverages = (parse_summary(run["summary"])["coverage"] for run in earlier_runs)
@@ -136,10 +135,9 @@ def list_unseen_truncations(facts: Facts, earlier_runs: Sequence[RunRow]) -> Ite
             yield make_doubt(DoubtKind.MAY_BE_TRUNCATED, message, log.topic, log.partition)
 
 
-def _is_noted_as_truncated(plan: Plan, log: ReplicaFacts) -> bool:
+def _is_noted_as_truncated(facts: Facts, log: ReplicaFacts) -> bool:
     """A follower that lags, and a new topic without an id, look truncated to the fetch too."""
-    notes = plan.log_dir_by_path[log.log_dir].fetch
-    fetched = notes and notes.get_log(log.topic, log.partition)
+    fetched = facts.get_fetched_log(log)
     if not fetched or log.topic_id is None:
         return False
     return fetched.change == "truncated" and fetched.leader == log.broker_id

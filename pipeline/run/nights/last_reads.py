@@ -9,13 +9,13 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.summary import UnreadTopic, parse_summary
 from pipeline.silver.facts import EarlierEnd, EarlierEnds
 from pipeline.storage import data_files
-from pipeline.tables import stored
-from pipeline.tables.history import TopicPartition, has_progress, read_progress
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.history import TopicPartition, has_progress, read_progress
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import nights, silver
 from schemas.table import Table
 
@@ -36,6 +36,14 @@ class LastRead(NamedTuple):
 def _is_readable(table: Table, output: str, run_id: str) -> bool:
     """A file may be gone or damaged although the log of its Delta table lists it."""
     return data_files.are_readable(stored.list_files(table, output, run_id))
+
+
+def read_replayed_rows(output: str, run_id: str, **only: Collection[Any]) -> list[dict[str, Any]]:
+    """Returns a run's replayed rows of `silver.replica`. There are none if a file is gone or damaged."""
+    if not _is_readable(silver.REPLICA, output, run_id):
+        return []
+    tables = RunTables(output, run_id).allow_lost()
+    return list(tables.read(silver.REPLICA, only={**only, "is_replayed": [True]}).to_pylist())
 
 
 def find_last_reads(output: str, earlier_runs: Runs) -> dict[TopicPartition, LastRead]:
@@ -64,12 +72,10 @@ def read_earlier_ends(output: str, earlier_runs: Runs) -> EarlierEnds:
     run = earlier_runs[-1]
     summary = parse_summary(run["summary"])
     started_ms = summary["timing"].get("now_ms") if "timing" in summary else None
-    if started_ms is None or not _is_readable(silver.REPLICA, output, run["run_id"]):
+    if started_ms is None or not (rows := read_replayed_rows(output, run["run_id"])):
         return {}
     elapsed_ms = round(summary["timing"]["elapsed_s"] * 1000)
     seen_by_ms = max(started_ms, run["as_of_ms"] or 0) + elapsed_ms
-    tables = RunTables(output, run["run_id"]).allow_lost()
-    rows = tables.read(silver.REPLICA, only={"is_replayed": [True]}).to_pylist()
     return {
         (row["topic"], row["topic_id"], row["partition"]): EarlierEnd(
             row["log_end_offset"], seen_by_ms
@@ -115,12 +121,9 @@ def find_gaps(
                 replicas[key] = replica
     order = {run["run_id"]: number for number, run in enumerate(earlier_runs)}
     ranges = defaultdict(list)
-    only: dict[str, Collection[Any]] = {"topic": {key[0] for key in gaps}, "is_replayed": [True]}
+    topics = {topic for topic, _ in gaps}
     for run_id in order if gaps else ():
-        if not _is_readable(silver.REPLICA, output, run_id):
-            continue
-        pieces = RunTables(output, run_id).allow_lost().read(silver.REPLICA, only=only)
-        for row in pieces.to_pylist():
+        for row in read_replayed_rows(output, run_id, topic=topics):
             key = row["topic"], row["partition"]
             if key in gaps and _is_same_topic(row["topic_id"], replicas[key].topic_id):
                 # An older run got further if the last night had a stale copy. A truncation needs a new leader epoch.

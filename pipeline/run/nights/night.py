@@ -6,15 +6,19 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
-from pipeline.coverage.files.clean_stops import group_into_logs
-from pipeline.coverage.files.segments import Segment
-from pipeline.coverage.nights.continuation import Past, find_misfits, find_unread_holes
-from pipeline.coverage.nights.night import FullRead, Night, NightLog
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts, describe_replicas, find_log_start
-from pipeline.ingest.bronze import Ingested
-from pipeline.ingest.entry import Row
-from pipeline.ingest.resume import Resume, find_changed_segments, read_scans
-from pipeline.inputs.inventory import Plan, Replica
+from pipeline.bronze.coverage.files.clean_stops import group_into_logs
+from pipeline.bronze.coverage.files.segments import Segment
+from pipeline.bronze.coverage.nights.continuation import Past, find_misfits, find_unread_holes
+from pipeline.bronze.coverage.nights.night import FullRead, Night, NightLog
+from pipeline.bronze.coverage.replicas.replica_facts import (
+    ReplicaFacts,
+    describe_replicas,
+    find_log_start,
+)
+from pipeline.bronze.ingest.bronze import Ingested
+from pipeline.bronze.ingest.entry import Row
+from pipeline.bronze.ingest.resume import Resume, find_changed_segments, read_scans
+from pipeline.bronze.inputs.inventory import Plan, Replica
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Span
 from pipeline.model.replica_ids import drop_sign
@@ -29,8 +33,8 @@ from pipeline.run.nights.previous_night import (
     open_night,
 )
 from pipeline.settings.config import Config
-from pipeline.tables.history import Progress, TopicPartition, read_progress
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.history import Progress, TopicPartition, read_progress
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import silver
 from schemas.applications import GROUP_TOPIC, TRANSACTION_INPUT, TRANSACTION_OUTPUT
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -80,7 +84,9 @@ class NightReader:
     def read(self, ingest: Callable[[Mapping[int, Resume]], Ingested]) -> Ingested:
         """Ingests what is new. If that shows that some partitions do not fit their state, it ingests once more."""
         while True:
-            self._follow_coordinators()
+            # The states of all partitions rest on those of the coordinators.
+            if any(topic == TXN_TOPIC for topic, _ in self._reasons):
+                self._restart()
             ingested = ingest(self._list_resumes())
             self.replicas = describe_replicas(self._plan, ingested.segments, ingested.unreadable)
             self._logs = group_into_logs(ingested.segments)
@@ -265,11 +271,6 @@ class NightReader:
                     (scan["last_offset"] + 1 for scan in scans), default=0
                 )
         return ends
-
-    def _follow_coordinators(self) -> None:
-        """The states of all partitions rest on those of the coordinators."""
-        if any(topic == TXN_TOPIC for topic, _ in self._reasons):
-            self._restart()
 
     def _restart(self) -> None:
         self._reasons = (

@@ -5,22 +5,28 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 import schemas
-from pipeline.coverage.doubts import DoubtKind, read_doubts
-from pipeline.coverage.nights.night import FullRead
+from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
+from pipeline.bronze.coverage.nights.night import FullRead
+from pipeline.bronze.inputs.inventory import LOG, Plan
+from pipeline.bronze.inputs.store_folder import CHANGELOG_SUFFIX
 from pipeline.detect.common.detector import Lifetime
-from pipeline.inputs.inventory import LOG, Plan
-from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
+from pipeline.gold.registry.detectors import BY_CODE
 from pipeline.model.errors import StorageError
 from pipeline.model.summary import NightFacts, parse_summary
 from pipeline.model.version import VERSION
-from pipeline.registry.detectors import BY_CODE
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.storage import data_files, parquet
-from pipeline.tables import stored
-from pipeline.tables.history import History, TopicPartition, count_rows, has_progress, is_intact
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.scan import are_sound
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.history import (
+    History,
+    TopicPartition,
+    count_rows,
+    has_progress,
+    is_intact,
+)
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.scan import are_sound
 from schemas import bronze, gold, nights
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 from schemas.table import ByLog

@@ -22,15 +22,16 @@ from typing import Any, NamedTuple
 
 from pydantic import TypeAdapter
 
-from pipeline.ingest.redaction import redact_later_policy
+from pipeline.bronze.ingest.redaction import redact_later_policy
 from pipeline.model.errors import OutputChanged, UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.version import VERSION
+from pipeline.run.run_folders import STEPS
 from pipeline.run.steps import step_settings
 from pipeline.run.steps.run_state import RunState, decode_state, encode_state, list_fields
 from pipeline.settings.config import Config
 from pipeline.storage import commits, store, unfinished
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import bronze, silver
 from schemas.table import Table
 
@@ -39,7 +40,7 @@ FORMAT = 1
 TABLES = {"ingest": bronze.TABLES, "replay": silver.TABLES}
 """The tables that each step writes."""
 _STATE = "state.json.gz"
-_NEWEST = "_newest"
+NEWEST = "_newest"
 """This file names the run whose ingest began last. No run id begins with an underscore."""
 
 
@@ -102,7 +103,7 @@ def forget_ingest(output: str, run_id: str) -> None:
     """Notes that an ingest begins, so that no step continues from what the run had before."""
     forget_replay(output, run_id)
     store.remove(store.join(output, FOLDER, run_id, "ingest.json"))
-    store.write_bytes(store.join(output, FOLDER, _NEWEST), run_id.encode())
+    store.write_bytes(store.join(output, FOLDER, NEWEST), run_id.encode())
 
 
 def forget_replay(output: str, run_id: str) -> None:
@@ -169,13 +170,7 @@ def find_ingest(output: str, run_id: str) -> StoredIngest | None:
 
 def has_steps(output: str) -> bool:
     """Whether an ingest has begun in an output."""
-    return store.exists(store.join(output, FOLDER, _NEWEST))
-
-
-def list_runs(output: str) -> list[str]:
-    """Returns the runs that have a folder in `steps`."""
-    entries = store.list_folder(store.join(output, FOLDER))
-    return [entry.name for entry in entries if entry.is_folder]
+    return store.exists(store.join(output, FOLDER, NEWEST))
 
 
 def find_ingested_run(own: Config) -> str:
@@ -245,7 +240,7 @@ def _read_newest(output: str) -> str:
             f"{output} has no run that ingest has started. Give the same --output as you gave to ingest, or "
             "run ingest first."
         )
-    return store.read_bytes(store.join(output, FOLDER, _NEWEST)).decode(errors="replace").strip()
+    return store.read_bytes(store.join(output, FOLDER, NEWEST)).decode(errors="replace").strip()
 
 
 def _locate_record(step: str, output: str, run_id: str) -> str:
@@ -278,7 +273,7 @@ def _explain_absence(step: str, output: str, run_id: str) -> str:
     if step == "replay":
         command = unfinished.format_step_command(step, output, run_id)
         return f"run {run_id} has no finished replay since its last ingest. Run replay first: {command}"
-    runs = list_runs(output)
+    runs = sorted(STEPS.list_runs(output))
     if run_id in runs or (has_steps(output) and _read_newest(output) == run_id):
         return f"the ingest of run {run_id} did not finish. Repeat ingest."
     if store.exists(store.join(output, "runs", run_id, "summary.json")):

@@ -14,7 +14,7 @@ from pipeline.run.steps.step import AuditStep
 from pipeline.run.verdict.selection import check_topics
 from pipeline.settings.sections import Selection
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 
 
 def extract_state(run: ActiveRun) -> RunState:

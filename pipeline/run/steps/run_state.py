@@ -18,10 +18,10 @@ from typing import Any, NamedTuple, get_args, get_type_hints
 import numpy as np
 from pydantic import BaseModel, TypeAdapter
 
-from pipeline.coverage.nights.night import Night
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.ingest.bronze import Ingested
-from pipeline.inputs.inventory import LogDir, Plan
+from pipeline.bronze.coverage.nights.night import Night
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.ingest.bronze import Ingested
+from pipeline.bronze.inputs.inventory import LogDir, Plan
 from pipeline.model.credentials import has_credentials
 from pipeline.model.query import Select
 from pipeline.replay.coordinator_activity import CoordinatorActivity

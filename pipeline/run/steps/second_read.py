@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
-from pipeline.coverage.doubts import Doubt, DoubtKind
-from pipeline.ingest.shares import divide_tasks
-from pipeline.ingest.tasks import list_tasks
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
+from pipeline.bronze.ingest.shares import divide_tasks
+from pipeline.bronze.ingest.tasks import list_tasks
 from pipeline.report.words import join_some
 from pipeline.run.steps.handover import Origin
 from pipeline.run.steps.run_state import hide_private_parts

@@ -11,19 +11,20 @@ from pyspark.sql import SparkSession
 
 import schemas
 from pipeline.applications.records.formats import load_decoder
-from pipeline.ingest.redaction import find_comparable_runs
+from pipeline.bronze.ingest.redaction import find_comparable_runs
 from pipeline.model.errors import InputReadError
 from pipeline.model.query import Cuts, Select
 from pipeline.model.summary import Timing
+from pipeline.run.foreign_data import refuse_foreign_data
 from pipeline.run.steps.handover import Origin
 from pipeline.settings.config import Config
 from pipeline.spark.executors import use_for_tasks
 from pipeline.storage import commits
-from pipeline.tables import stored
-from pipeline.tables.job_names import name_jobs, name_stage
-from pipeline.tables.kept_rows import release_rows
-from pipeline.tables.queries import RunQueries
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.job_names import name_jobs, name_stage
+from pipeline.storage.tables.kept_rows import release_rows
+from pipeline.storage.tables.queries import RunQueries
+from pipeline.storage.tables.run_tables import RunTables
 
 
 class ReportProgress(Protocol):
@@ -57,6 +58,7 @@ class AuditStep:
         self._stage_starts_s: dict[str, float] = {}
         self.cuts: Cuts = {}
         stored.read_logs_ahead(schemas.TABLES, config.output)
+        refuse_foreign_data(config.output)
         self.history = stored.read_completed_runs(config.output)
 
     def begin_stage(self, name: str, size_bytes: int = 0) -> None:

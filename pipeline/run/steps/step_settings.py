@@ -90,7 +90,7 @@ def list_withheld(config: Config) -> list[str]:
     could then lead to another server. Of SQL, only a hash is stored.
     """
     locations = [entry.checkpoint for entry in config.applications if entry.checkpoint]
-    locations += [table.location for entry in config.applications for table in entry.tables]
+    locations += [place for entry in config.applications for place in entry.locations]
     locations += [entry.where for entry in config.applications if entry.where]
     has_topics = any(entry.scope.topic for entry in config.suppressions)
     is_withheld = {

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from rich.console import Console
 
-from pipeline.coverage.doubts import DoubtKind, read_doubts
+from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
 from pipeline.model.text import format_count
 from pipeline.report import run_text
 from pipeline.report.doubt_text import summarise_doubts

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from pipeline.bronze.ingest import redaction
 from pipeline.gate.policy import suppress
-from pipeline.ingest import redaction
 from pipeline.model.errors import OutputChanged, UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pipeline.model.finding import INFO, Finding
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 
 _COLUMNS = ("finding_id", "severity", "certainty", "extent", "record_count")

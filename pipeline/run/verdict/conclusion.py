@@ -15,7 +15,7 @@ from typing import Any, cast
 
 from pipeline.answers.overview import build_overview
 from pipeline.applications.records.suite import find_dropped_rules
-from pipeline.coverage.doubts import (
+from pipeline.bronze.coverage.doubts import (
     Doubt,
     list_messages,
     list_uncounted,
@@ -25,13 +25,14 @@ from pipeline.coverage.doubts import (
     select_for_groups,
     store_doubts,
 )
+from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
 from pipeline.gate.result import decide
 from pipeline.gate.unproven import drop_excused, list_unproven_doubts
 from pipeline.gold import finding_lists
 from pipeline.gold.cut_lists import list_note_doubts
-from pipeline.inputs.plan import UNKNOWN_CLUSTER
+from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.summary import (
@@ -42,11 +43,11 @@ from pipeline.model.summary import (
     SuppressionUsage,
     count_findings,
     find_copy_time_ms,
+    get_audit_time_ms,
     get_scope,
     read_detector_states,
 )
 from pipeline.model.verdict import Verdict
-from pipeline.registry.detectors import get_detector
 from pipeline.report.applications.read import Applications, read_applications
 from pipeline.report.causes import find_consequences, find_effects
 from pipeline.report.examples import format_reference
@@ -54,6 +55,8 @@ from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from pipeline.report.page import render_page_files
+from pipeline.report.problem_entries import list_problem_entries
+from pipeline.report.problems import find_problems
 from pipeline.report.suspicions import is_suspicion
 from pipeline.report.uncompared import (
     find_uncompared_pipelines,
@@ -70,8 +73,8 @@ from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.settings.sections import Gate
 from pipeline.storage import store
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold, silver
 from schemas.applications import GROUP_TOPIC
 from schemas.groups import GROUP_INCIDENT
@@ -99,7 +102,7 @@ class AuditResult:
 def explain_unproved(
     findings: list[Finding], lost: Mapping[str, str], config: Config
 ) -> list[Doubt]:
-    """Returns the `lost_proofs` of those earlier findings that would fail the run and are not suppressed."""
+    """Returns the `lost_proofs` of those earlier findings that would prevent a pass and are not suppressed."""
     unseen = [
         replace(finding, status="open") for finding in findings if finding.status == "not_seen"
     ]
@@ -107,7 +110,8 @@ def explain_unproved(
     return [
         make_lost_proof_doubt(finding, lost[finding.finding_id])
         for finding in judged
-        if finding.finding_id in lost and is_failing(finding, config.gate)
+        if finding.finding_id in lost
+        and (is_failing(finding, config.gate) or list_unproven_doubts([finding], config.gate))
     ]
 
 
@@ -181,6 +185,9 @@ def conclude(
         summary["group_topics"] = group_topics
     if uncompared := find_uncompared_pipelines(tables):
         summary["uncompared_pipelines"] = uncompared
+    problems = find_problems(summary, shown)
+    summary["problem_count"] = len(problems)
+    summary["problems"] = list_problem_entries(tables, summary, problems)
     add_overview(tables, summary, findings, config, facts.get("selection", {}))
     directory = store.join(config.output, "runs", facts["run_id"])
     if config.gate.data_docs or "data_docs" in facts:  # Pages of an earlier verdict must not stay.
@@ -275,31 +282,19 @@ def write_files(
     """Writes all files of the run except `summary.json`. The page shows the trend over `earlier_runs`."""
     files = {
         "findings.jsonl": format_finding_lines(result.findings, result.run_id),
-        **_render_files(tables, result, config, result.findings, earlier_runs),
+        **render_files(tables, result, config, result.findings, earlier_runs),
     }
     store.write_files(result.output_dir, files)
 
 
-def render(
-    tables: RunTables,
-    result: AuditResult,
-    config: Config,
-    judged: list[Finding],
-    earlier_runs: Sequence[Row] = (),
-) -> None:
-    """Writes the reports. `junit.xml` is a verdict, so it holds the judged findings whichever are shown."""
-    store.write_files(
-        result.output_dir, _render_files(tables, result, config, judged, earlier_runs)
-    )
-
-
-def _render_files(
+def render_files(
     tables: RunTables,
     result: AuditResult,
     config: Config,
     judged: list[Finding],
     earlier_runs: Sequence[Row],
 ) -> dict[str, Iterable[str]]:
+    """Returns the reports. `junit.xml` is a verdict, so it holds the judged findings whichever are shown."""
     failing = [finding for finding in judged if is_failing(finding, config.gate)]
     applications = read_applications(tables, result.summary, result.findings)
     texts = {
@@ -351,4 +346,5 @@ def build_run_row(result: AuditResult, sequence: int) -> tuple[object, ...]:
         True,
         json.dumps(summary, sort_keys=True),
         get_scope(summary),
+        get_audit_time_ms(summary),
     )

@@ -6,16 +6,16 @@ import sys
 from collections.abc import Sequence
 
 from pipeline.applications.detectors import declared_application
-from pipeline.coverage.doubts import Doubt, store_doubts
-from pipeline.coverage.nights.night import Night
-from pipeline.coverage.nights.night_report import list_night_doubts, summarise_full_reads
-from pipeline.coverage.report import add_lost_brokers, summarise_coverage
+from pipeline.bronze.coverage.doubts import store_doubts
+from pipeline.bronze.coverage.nights.night import Night
+from pipeline.bronze.coverage.nights.night_report import list_night_doubts, summarise_full_reads
+from pipeline.bronze.coverage.report import add_lost_brokers, summarise_coverage
+from pipeline.gold.registry import extents
+from pipeline.gold.registry.limits import count_limits
 from pipeline.model.credentials import sanitise_command_line
 from pipeline.model.finding import Finding
-from pipeline.model.summary import AcceptedGap, NightFacts, RunFacts
+from pipeline.model.summary import NightFacts, RunFacts
 from pipeline.model.version import VERSION
-from pipeline.registry import extents
-from pipeline.registry.limits import count_limits
 from pipeline.replay.known_defects import list_broker_defects
 from pipeline.run.nights.accepted_gaps import list_accepted_gaps
 from pipeline.run.nights.last_reads import find_last_reads, summarise_unread
@@ -24,7 +24,7 @@ from pipeline.run.steps.second_read import list_lost_logs
 from pipeline.run.topic_scope import list_hidden_owners
 from pipeline.silver.producers.sequence_events import count_irregular_txns
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.history import count_rows
+from pipeline.storage.tables.history import count_rows
 
 
 def describe_run(
@@ -37,22 +37,19 @@ def describe_run(
     facts = run.to_facts()
     topics = run.config.selection.topics
     night = _describe_night(run, run.night) if run.night else None
-    accepted = night["accepted_gaps"] if night else []
-    doubts = store_doubts(
-        [
-            *list_lost_logs(run, origin),
-            *extents.list_doubts(facts, findings),
-            *_list_night_doubts(run, accepted),
-        ]
-    )
+    doubts = [*list_lost_logs(run, origin), *extents.list_doubts(facts, findings)]
+    if run.night and night:
+        irregular = count_irregular_txns(facts)
+        doubts += list_night_doubts(run.night, run.replicas, irregular, night["accepted_gaps"])
+    stored_doubts = store_doubts(doubts)
     states = extents.describe_detectors(facts, unmet_needs)
     described: RunFacts = {
         "run_id": run.run_id,
         "version": VERSION,
         "cluster_id": run.plan.cluster_id,
         "audit_scope": run.config.scope,
-        "doubts": doubts["doubts"],
-        "could_not_judge": doubts["could_not_judge"],
+        "doubts": stored_doubts["doubts"],
+        "could_not_judge": stored_doubts["could_not_judge"],
         "detectors": {code: state.text for code, state in states.items()},
         "detector_extents": {code: state.extent.value for code, state in states.items()},
         "unmet_needs": {code: reason for code, reason in unmet_needs.items() if reason},
@@ -88,14 +85,6 @@ def describe_run(
     if origin.redaction is not None:
         described["redaction"] = origin.redaction
     return described
-
-
-def _list_night_doubts(run: ActiveRun, accepted: list[AcceptedGap]) -> list[Doubt]:
-    if run.night is None:
-        return []
-    return list(
-        list_night_doubts(run.night, run.replicas, count_irregular_txns(run.to_facts()), accepted)
-    )
 
 
 def _describe_night(run: ActiveRun, night: Night) -> NightFacts:

@@ -19,11 +19,12 @@ from pipeline.model.finding import Finding
 from pipeline.model.summary import MainJudgement, Summary
 from pipeline.report.causes import find_consequences
 from pipeline.settings.sections import Selection
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 
 _JUDGED_KEYS = (
     "selection", "verdict", "exit_code", "gate", "counts", "doubts", "could_not_judge", "expectations",
+    "problem_count", "problems",
 )  # fmt: skip
 
 
@@ -81,7 +82,7 @@ def set_aside(
         return None
     values: dict[str, Any] = {"selection": {}, **main}
     return MainJudgement(
-        summary={key: values[key] for key in _JUDGED_KEYS},
+        summary={key: values[key] for key in _JUDGED_KEYS if key in values},
         statuses=_find_statuses_to_keep(summary, findings, new_findings),
     )
 

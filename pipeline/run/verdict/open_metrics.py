@@ -16,7 +16,7 @@ from pipeline.model.text import sanitise
 from pipeline.model.verdict import AuditScope, Verdict
 from pipeline.report.applications.read import Applications, read_applications
 from pipeline.report.applications.view import ApplicationView, State
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import CURRENT, SEVERITIES
 

@@ -14,17 +14,17 @@ from pathlib import Path
 from typing import NamedTuple
 
 import schemas
-from pipeline.coverage.doubts import (
+from pipeline.bronze.coverage.doubts import (
     UNFINISHED_AUDIT,
     read_doubts,
     select_input_doubts,
     store_doubts,
 )
+from pipeline.bronze.ingest import redaction
 from pipeline.gate.policy import suppress
 from pipeline.gold import finding_lists
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.figures import read_figures, store_figures
-from pipeline.ingest import redaction
 from pipeline.model.credentials import sanitise_command_line
 from pipeline.model.earlier_formats import add_gate_facts, are_findings_intact
 from pipeline.model.errors import LostTable, OutputChanged, UsageError
@@ -45,8 +45,8 @@ from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import commits, store, unfinished
 from pipeline.storage.latest_run import read_latest
-from pipeline.tables import stored
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import stored
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, gold
 
 _VARYING_KEYS = ("timing", "judged_by", "has_unfinished_audit", "lost_tables")
@@ -138,13 +138,12 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     shown = select_findings(run.findings, config.selection, declarations)
     conclusion.add_overview(run.tables, summary, run.findings, config, summary.get("selection", {}))
     result = AuditResult(run.run_id, verdict, summary["exit_code"], summary, shown, directory)
-    judged_with = read_gate(run.summary)
+    config = config.model_copy(update={"gate": read_gate(run.summary)})
     judged = select_findings(run.findings, judged_selection, declarations)
     _add_missing_figures(config.output, run, spark_options)
     earlier_runs = _read_earlier_runs(config.output, run)
-    conclusion.render(
-        run.tables, result, config.model_copy(update={"gate": judged_with}), judged, earlier_runs
-    )
+    files = conclusion.render_files(run.tables, result, config, judged, earlier_runs)
+    store.write_files(directory, files)
     return result
 
 
@@ -214,7 +213,7 @@ def _compute_figures(
 ) -> None:
     from pipeline.gold.figure_queries import compute_figures  # These import PySpark.
     from pipeline.spark import session
-    from pipeline.tables.queries import RunQueries
+    from pipeline.storage.tables.queries import RunQueries
 
     size_bytes = run.summary["coverage"]["bytes"]
     spark = session.build(options=spark_options, log=log, input_bytes=size_bytes, with_delta=False)
@@ -248,6 +247,10 @@ def _can_be_shown(finding: Finding) -> bool:
 
 
 def _describe_changed_findings(output: str, run_id: str) -> OutputChanged:
+    if run_id in unfinished.list_runs(output):
+        return OutputChanged(
+            f"{output}: a later audit has begun to replace run {run_id}, and has not finished. Audit again"
+        )
     return OutputChanged(
         f"{output}: rows of run {run_id} in gold/finding were deleted or changed after its audit: restore "
         "the table, or audit again. To accept a finding, suppress it"

@@ -12,9 +12,9 @@ from typing import Any
 
 import pyarrow as pa
 
-from pipeline.coverage.fetches.fetched_copies import list_notes
+from pipeline.bronze.coverage.fetches.fetched_copies import list_notes
+from pipeline.bronze.inputs.inventory import Plan
 from pipeline.gold.finding_lists import is_selected
-from pipeline.inputs.inventory import Plan
 from pipeline.model.errors import UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.query import Span
@@ -24,7 +24,7 @@ from pipeline.report.words import format_utc
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import find_misspelt, find_unmatched, fits, split, suggest
 from pipeline.settings.sections import Gate, Selection
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 from schemas.positions import GROUP_POSITION

@@ -10,7 +10,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.coverage.nights.night import MAX_AGE_MS, Night, NightLog
+from pipeline.bronze.coverage.nights.night import MAX_AGE_MS, Night, NightLog
 from pipeline.replay.log_coverage import NEVER, CoordinatorLog
 from pipeline.silver.coordinators.coordinator_rows import CoordinatorReplay
 from pipeline.silver.saved_state import save_batches, set_column, split_state

@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from pipeline.coverage.nights.night import MAX_AGE_MS, Night
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.nights.night import MAX_AGE_MS, Night
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.replay.group_history import GroupHistory
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.offsets import CommitOutcome

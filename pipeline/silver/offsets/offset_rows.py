@@ -20,7 +20,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pydantic import TypeAdapter
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.keys import PartitionKey
 from pipeline.replay.columns import Mask
 from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay, Saved

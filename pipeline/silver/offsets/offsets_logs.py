@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.inputs.inventory import EXPORT
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.inputs.inventory import EXPORT
 from pipeline.replay.ownership import OffsetsLog
 from pipeline.silver.facts import Facts
 from pipeline.silver.ledger_logs import describe_logs

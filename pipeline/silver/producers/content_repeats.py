@@ -2,7 +2,7 @@
 
 This takes a second pass over the log files. Only keyed hashes leave the reader, and they are stored in no table.
 
-1. `divide_files` gives each task a share of the files, which travels as in the ingest (`ingest/shares.py`).
+1. `divide_files` gives each task a share of the files, which travels as in the ingest (`bronze/ingest/shares.py`).
 2. `hash_files` hashes the committed records of a share. Like a replay, the task reads the rows of its replicas itself.
 3. Spark sorts the hashes, and `compare_hashes` pairs the equal ones by the rule in `replay/producer/repeats.py`.
 
@@ -20,8 +20,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.ingest.shares import count_cores, unpack_shares
-from pipeline.ingest.tasks import Task, balance_tasks
+from pipeline.bronze.ingest.shares import count_cores, unpack_shares
+from pipeline.bronze.ingest.tasks import Task, balance_tasks
 from pipeline.replay.columns import UNSET
 from pipeline.replay.producer import repeats
 from pipeline.replay.producer.repeats import WrittenRecord
@@ -29,7 +29,7 @@ from pipeline.silver.record_reader import batch_rows, list_record_tasks, read_ch
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_longs
-from pipeline.tables.scan import Scan, read_sources
+from pipeline.storage.tables.scan import Scan, read_sources
 from pipeline.wire.arrays import Array, Chunk
 from pipeline.wire.batch import CONTROL_COMMIT
 from pipeline.wire.content import hash_contents

@@ -14,13 +14,13 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.coverage.nights.night import NightLog
+from pipeline.bronze.coverage.nights.night import NightLog
 from pipeline.model.query import Span
 from pipeline.silver.producers import listed_transactions
 from pipeline.silver.producers.partitions import REPLICAS, Partitions
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.parquet import RUN
-from pipeline.tables.spark_reader import make_local_frame, map_scans
+from pipeline.storage.tables.spark_reader import make_local_frame, map_scans
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 

@@ -41,7 +41,7 @@ import numpy as np
 import pyarrow as pa
 from pydantic import TypeAdapter
 
-from pipeline.coverage.nights.night import MAX_AGE_MS, FullRead, Night, NightLog
+from pipeline.bronze.coverage.nights.night import MAX_AGE_MS, FullRead, Night, NightLog
 from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.log_coverage import ALWAYS, NEVER, Coverage
 from pipeline.replay.markers.intervals import NONE
@@ -214,7 +214,7 @@ class NightlyPartitionReplay(PartitionReplay):
         if judged.partition is None:
             return judged
         if "missing" in restored:
-            verdicts.restore_missing(self._expected, judged.partition, restored["missing"])
+            verdicts.restore_missing_markers(self._expected, judged.partition, restored["missing"])
         if "verdicts" in restored:
             columns = verdicts.restore_verdicts(txns, judged.txn_columns, restored["verdicts"])
             return judged._replace(txn_columns=columns)
@@ -250,7 +250,8 @@ class NightlyPartitionReplay(PartitionReplay):
     def _save_verdicts(self, txns: Columns, judged: Judged, of_txns: KeptRows) -> None:
         if (partition := judged.partition) is None:
             return
-        self._saved.append(SavedRows("missing", verdicts.list_missing(self._expected, partition)))
+        missing = verdicts.list_missing_markers(self._expected, partition)
+        self._saved.append(SavedRows("missing", missing))
         is_settled = of_txns.is_provisional & find_old_markers(partition, self._night)
         if is_settled.any():
             rows = verdicts.list_verdicts(txns, judged.txn_columns, is_settled)

@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from pipeline.model.grouping import group_values
 from pipeline.model.query import Query
 from pipeline.replay.columns import LOW, Longs
 from pipeline.replay.log_coverage import ProducerState
@@ -66,9 +67,8 @@ def read_producer_states(facts: Facts) -> dict[Key, ProducerState]:
         if is_usable and file.name not in unreadable:
             newest[file.replica_id] = max(file.base_offset, newest.get(file.replica_id, 0))
     wanted = ((key, offset, logs[key].history_start_offset) for key, offset in newest.items())
-    entries = defaultdict(list)
-    for row in facts.select(_OPEN_BELOW_HISTORY, snapshots=wanted):
-        entries[row.replica_id].append(row.entry)
+    rows = facts.select(_OPEN_BELOW_HISTORY, snapshots=wanted)
+    entries = group_values((row.replica_id, row.entry) for row in rows)
     snapshots = defaultdict(list)
     for replica_id, offset in newest.items():
         log = logs[replica_id]

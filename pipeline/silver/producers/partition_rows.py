@@ -42,7 +42,9 @@ from pipeline.replay.markers.intervals import (
     to_optional,
 )
 from pipeline.replay.markers.labels import MarkerAlignment
+from pipeline.replay.markers.order import refute_by_order
 from pipeline.replay.markers.partition import Key, PartitionHistory, TxnColumns
+from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.torn import AFTER_LOST_MARKER, find_foreign_markers
 from pipeline.replay.markers.txn_evidence import ClosingMarker, OwnerState, TxnEvidence
 from pipeline.replay.markers.txn_judgement import Judgement
@@ -51,6 +53,12 @@ from pipeline.replay.markers.visit_judgement import find_listed_start, judge_wit
 from pipeline.silver.array_rows import Columns, count_rows, take_or_null
 
 _NO_ID = np.array(None)
+_FAULTS = (
+    MarkerAlignment.TORN,
+    MarkerAlignment.UNEXPECTED,
+    MarkerAlignment.WRONG_OUTCOME,
+    MarkerAlignment.WRONG_EPOCH,
+)
 
 
 class Judged(NamedTuple):
@@ -146,6 +154,7 @@ def _align(
     )
     count_markers(partition)
     find_early_records(partition)
+    refute_by_order(partition)
     return partition
 
 
@@ -202,6 +211,12 @@ class _TxnJudge:
         for foreign in self._foreign_markers:
             self._alignments[foreign.marker] = foreign.alignment
             self._matches[foreign.marker] = foreign.transaction
+        # An epoch that names the transaction needs no time. Other faults need the order (`order.py`).
+        is_named = np.append(partition.alignment.names_marker, False)[self._matches]
+        refuted = np.flatnonzero(partition.is_refuted & ~is_named)
+        by_hand = refuted[self._alignments[refuted] == MarkerAlignment.MANUAL_ABORT]
+        self._alignments[by_hand] = MarkerAlignment.OTHER_CLOCK
+        self._unproven_markers = refuted[is_one_of(self._alignments[refuted], _FAULTS)]
 
     def judge(self, transactional_ids: NDArray[np.object_]) -> tuple[Columns, Longs]:
         """Returns the computed columns of `silver.partition_txn`, and `Judged.matches`."""
@@ -228,6 +243,8 @@ class _TxnJudge:
         for foreign in self._foreign_markers:
             txn = int(partition.txn_of_marker[foreign.marker])
             judgements[txn] = judgements.get(txn, Judgement()).with_reason(foreign.reason)
+        for txn in partition.txn_of_marker[self._unproven_markers].tolist():
+            judgements[txn] = Judgement().with_reason(Reason.ONLY_BY_TIME)
         columns: Columns = {}
         for name, values in zip(Judgement._fields, zip(*judgements.values())):
             columns[name] = np.full(len(txns.producer_id), None)
@@ -316,6 +333,7 @@ class _TxnJudge:
         late_ms = markers.ms[first_markers] - expected.end_ms[rows]
         is_by_hand = is_repair & (late_ms > partition.tolerances.patience_ms)
         is_by_hand &= partition.clocks.is_bounded[first_markers]
+        is_by_hand &= ~self._raises_epoch(first_markers)
         self._alignments[first_markers[is_by_hand & ~is_crowded(is_late)]] = (
             MarkerAlignment.MANUAL_ABORT
         )
@@ -372,9 +390,17 @@ class _TxnJudge:
             MarkerAlignment.TORN,
             MarkerAlignment.UNEXPECTED,
             MarkerAlignment.EARLY_COMPLETION,
-        )
+        ) or (label == MarkerAlignment.MANUAL_ABORT and self._raises_epoch(marker))
         return (
             MarkerAlignment.IN_FLIGHT if is_fault and not partition.is_provable[marker] else label
+        )
+
+    def _raises_epoch(self, markers: Longs | int) -> Mask:
+        """Whether markers have a later epoch than their records. An operator's tool never raises it."""
+        txns = self._partition.txns
+        txn = self._partition.txn_of_marker[markers]
+        return np.asarray(
+            (txns.first_offset[txn] != NONE) & (txns.marker_epoch[txn] > txns.max_epoch[txn])
         )
 
     def describe_txn(self, txn: int, marker: int) -> TxnEvidence:

@@ -14,7 +14,7 @@ from pyspark.sql import functions as F
 from pipeline.silver.facts import Facts
 from pipeline.silver.producers import sequence_windows
 from pipeline.silver.totals import PARTITION_TOTALS
-from pipeline.tables.queries import chain_views, join_views
+from pipeline.storage.tables.queries import chain_views, join_views
 from schemas.codes import OFFSETS_TOPIC
 
 OVERLAPS = "segment_id bigint, keep_from bigint"

@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.coverage.nights.night import MAX_AGE_MS, Night, NightLog
+from pipeline.bronze.coverage.nights.night import MAX_AGE_MS, Night, NightLog
 from pipeline.replay.columns import Longs, Mask, group_row_numbers, is_one_of
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.replay.markers.alignment import ABORT

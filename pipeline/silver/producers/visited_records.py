@@ -6,7 +6,7 @@ question: were their records committed? It treats each hang as a small copy, mad
 
 The next step is `judge_visited` in `replay/markers/visit_judgement.py`, which `jobs/blocked.py` calls with the result.
 
-Tests: `tests/cluster/visit/test_visit_evidence.py`.
+Tests: `tests/bronze/cluster/visit/test_visit_evidence.py`.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 import pyarrow as pa
 
-from pipeline.cluster.visit.hang_logs import HangHistory, HangLogs, LogPart
-from pipeline.coverage.fetches.visits import build_snapshot_entry
+from pipeline.bronze.cluster.visit.hang_logs import HangHistory, HangLogs, LogPart
+from pipeline.bronze.coverage.fetches.visits import build_snapshot_entry
 from pipeline.replay.coordinator.state_machine import IdOwner, IdReplay
 from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord

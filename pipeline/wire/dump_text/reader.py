@@ -17,29 +17,12 @@ from pipeline.wire.dump_text import lines
 from pipeline.wire.dump_text.files import SIDECARS, detect_topic
 from pipeline.wire.dump_text.lines import read_line
 from pipeline.wire.dump_text.section import (
-    EDITED,
-    ELIDED,
-    NO_LOG,
-    NOT_UNDERSTOOD,
-    OTHER_TOOL,
     NotRead,
     Section,
 )
 from pipeline.wire.dump_text.section_reader import SectionReader
 from pipeline.wire.dump_text.window import TextWindow
 from pipeline.wire.errors import WireError
-
-__all__ = [
-    "EDITED",
-    "ELIDED",
-    "NOT_UNDERSTOOD",
-    "NO_LOG",
-    "OTHER_TOOL",
-    "Section",
-    "is_dump",
-    "parse",
-    "parse_pieces",
-]
 
 MAX_FOREIGN_LINES = 1_000_000
 """The most lines in a row that are not part of a dump."""
@@ -59,14 +42,6 @@ def is_dump(head: bytes) -> bool:
     return any(
         read_line(raw).kind in dump_kinds for raw in head.decode("utf-8", "replace").split("\n")
     )
-
-
-def parse(text: bytes, start: int = 0, line: int = 1) -> Iterator[Section]:
-    """Yields the whole sections of a small UTF-8 text.
-
-    `start` and `line` are the byte position and the line number at which the text begins in its file.
-    """
-    return parse_pieces(TextWindow([text], start, line), sys.maxsize)
 
 
 def parse_pieces(

@@ -4,7 +4,7 @@ Value version 0 has classic strings and arrays. Version 1 (transaction.version 1
 
 Source: `TransactionLogKey.json`, `TransactionLogValue.json`, `TransactionLog`.
 
-In an audit, `pipeline/ingest/record_rows.py` makes `bronze.txn_state` of these records.
+In an audit, `pipeline/bronze/ingest/record_rows.py` makes `bronze.txn_state` of these records.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import delivery, gold
 from tests.lab.connectors.guide import (
     CUSTOMERS,

@@ -8,7 +8,7 @@ capitals are of a second source table. A row is the word that wrote it, and ` / 
 import json
 import re
 
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from tests.support.builders import Rec
 
 _WORD = re.compile(r"([a-zA-Z]*)([*~!]?)(\d*)(?:=(\w+))?")

@@ -2,7 +2,7 @@
 
 import json
 
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from tests.support.builders import Rec
 
 OFFSETS = {"partition": "partition", "offset": "offset"}

@@ -3,8 +3,8 @@
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas import gold
 from schemas.delivery import DELIVERY, InputCount, OutputCount
 from tests.applications.simulated import Producer

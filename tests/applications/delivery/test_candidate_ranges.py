@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_transaction_audit import runs
 from pipeline.applications.declared.candidates import UNRELIABLE, select_covered
 from pipeline.gold.affected_ranges import label_ranges
 from pipeline.gold.proofs.renewal import add_extent
 from pipeline.model.affected_range import AffectedRange, RangeKind
 from pipeline.model.finding import Finding
+from pipeline.repair.stored_run import HOLDS_CANDIDATES, keep_readable
 from pipeline.report.range_text import format_range
 from schemas.gold import Effect
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
@@ -97,6 +97,6 @@ def test_a_partition_is_added_only_if_a_run_knew_that_it_did_not_exist(
 )
 def test_the_api_does_not_call_readable_candidates_incomplete(kind, is_readable, is_complete):
     doubtful = span(1, 4, 4)._replace(is_exact=False, is_readable=is_readable, kind=kind)
-    with pytest.warns(UserWarning, match="repair.md") as caught:
-        runs._keep_readable(replace(make_finding(code="delivery"), ranges=(doubtful,)))
-    assert (runs._HOLDS_CANDIDATES in str(caught[0].message)) == is_complete
+    _, warning = keep_readable(replace(make_finding(code="delivery"), ranges=(doubtful,)))
+    assert "repair.md" in warning
+    assert (HOLDS_CANDIDATES in warning) == is_complete

@@ -8,7 +8,7 @@ import pytest
 
 from jobs import show
 from pipeline.applications.declared.delivery_advice import DO_NOT_REPAIR_YET, KEEP_DELETED
-from pipeline.coverage.doubts import DoubtKind
+from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.report.applications.delivery_gaps import UPDATES_NOT_CHECKED
 from schemas.delivery import DeliveryObstacle
 from schemas.gold import CURRENT
@@ -185,12 +185,11 @@ def test_a_loss_in_a_table_names_no_defect_of_a_producer(shop):
     ]
 
 
-def test_an_unproven_stall_is_a_doubt_only_with_max_pause(shop):
+def test_an_unproven_stall_is_a_doubt_with_and_without_max_pause(shop):
     assert shop.list_faults("failed") == shop.list_faults("paused") == {"timestamp_is_arrival": ""}
     doubts = shop.night.result.summary["doubts"]
-    assert [row["group_id"] for row in doubts if row["kind"] == DoubtKind.UNPROVEN_STALL] == [
-        "connect-failed"
-    ]
+    stalled = {row["group_id"] for row in doubts if row["kind"] == DoubtKind.UNPROVEN_STALL}
+    assert stalled == {"connect-failed", "connect-paused"}
 
 
 @pytest.mark.full

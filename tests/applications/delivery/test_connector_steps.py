@@ -7,13 +7,13 @@ import pytest
 from pipeline import audit
 from pipeline.run.steps import handover
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.delivery import DELIVERY
 from tests.applications.delivery.simulated_connectors import BY_KEY, LSN, OFFSETS, Sink
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS
 from tests.applications.simulated import Broker
+from tests.run.stages.test_audit_redacted import read_everything
 from tests.spark.audits import run_audit
-from tests.stages.test_audit_redacted import read_everything
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
 

@@ -18,7 +18,7 @@ TIMES = {
 }
 COMMITS = """(
     SELECT 'g' AS group_id, 't' AS topic, 0 AS partition, true AS is_transactional, string(NULL) AS count_reason,
-        append_ms AS marker_ms, append_ms AS record_offset, *
+        append_ms AS marker_ms, append_ms AS record_offset, bigint(NULL) AS previous_append_ms, 'owned' AS ownership, *
     FROM VALUES (40, NULL, 40, 'committed'), (50, 40, 70, 'committed'), (52, 70, 80, 'aborted'),
         (58, 70, 90, 'committed') AS commits(append_ms, first_offset, committed_offset, outcome))"""
 WANTED = "(SELECT 'g' AS group_id, 't' AS topic, 0 AS partition, 0 AS start)"
@@ -40,9 +40,8 @@ WANTED = "(SELECT 'g' AS group_id, 't' AS topic, 0 AS partition, 0 AS start)"
 )
 def test_the_commits_show_what_is_due(spark, changes, view, column, expected):
     moments = choose_moments(**TIMES | changes)
-    rows = run_steps(
-        spark, _COMMITS, view, moments._asdict(), transaction_input=COMMITS, wanted=WANTED
-    )
+    values = moments._asdict() | {"whole_since_ms": NEVER}
+    rows = run_steps(spark, _COMMITS, view, values, transaction_input=COMMITS, wanted=WANTED)
     assert sorted(row[column] for row in rows) == expected
 
 

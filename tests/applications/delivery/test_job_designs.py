@@ -8,7 +8,7 @@ from pipeline import audit
 from pipeline.model.errors import ConfigError
 from pipeline.report.run_text import list_partly_checked
 from pipeline.settings.config import load
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.delivery import DeliveryObstacle
 from schemas.gold import CURRENT
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night

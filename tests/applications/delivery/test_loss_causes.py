@@ -19,8 +19,10 @@ from pipeline.applications.declared.aborted_losses import (
 from pipeline.applications.declared.delivery_advice import FIND_REWIND_CAUSE, advise
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.delivery import AbortedOutput, Delivery
+from pipeline.report.applications.read import read_applications
+from pipeline.report.applications.view import MAY_REPEAT
 from pipeline.settings.config import Config
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.gold import Effect
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
 from tests.applications.simulated import Broker, Producer
@@ -161,6 +163,15 @@ class TestTwoNights:
         assert (answer.facts[0].label, answer.facts[0].kind) == (Word.WARNING, kind)
         filters = [step.command for step in answer.steps if step.kind == "filter_repeats"]
         assert [condition in command for command in filters] == [True] * bool(condition)
+
+    @pytest.mark.parametrize(
+        ("name", "may_repeat"), [("rewound", True), ("forgets", True), ("blocked", False)]
+    )
+    def test_the_result_does_not_deny_a_rewind(self, nights, root, name, may_repeat):
+        result = nights[0].result
+        tables = RunTables(str(root / "output"), f"night-{nights[0].copied_ms}")
+        (view,) = read_applications(tables, result.summary, (), group_id=str(root / name)).views
+        assert (MAY_REPEAT in view.describe_state()) == may_repeat
 
     def test_a_job_that_has_only_gone_back_has_a_doubt_and_no_finding(self, nights):
         doubted = {Path(row["group_id"] or "").name for row in nights[0].result.summary["doubts"]}

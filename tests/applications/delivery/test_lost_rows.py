@@ -12,8 +12,8 @@ from pipeline.applications.records import matching
 from pipeline.model.errors import AuditError
 from pipeline.model.query import Query
 from pipeline.silver.record_reader import list_record_tasks
-from pipeline.tables import kept_rows, queries
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables import kept_rows, queries
+from pipeline.storage.tables.run_tables import RunTables
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
 from tests.applications.simulated import Broker
 

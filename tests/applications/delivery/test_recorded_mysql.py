@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.tables.run_tables import RunTables
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.run_tables import RunTables
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.delivery import DELIVERY, DELIVERY_RANGE, MissingCause
 from tests.lab.connectors import guide
 from tests.spark.audits import run_audit

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from schemas.delivery import DELIVERY
 from tests.applications.delivery.simulated_connectors import BY_KEY, BY_VALUE, LSN, OFFSETS, Sink

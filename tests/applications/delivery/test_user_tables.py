@@ -17,7 +17,7 @@ from pipeline.model.errors import UsageError
 from pipeline.settings.applications import EventId, TableOutput
 from pipeline.settings.locations import Location
 from pipeline.spark.tuning import override_settings
-from pipeline.tables.queries import register_view
+from pipeline.storage.tables.queries import register_view
 
 pytestmark = pytest.mark.slow
 
@@ -192,6 +192,33 @@ def test_the_hint_for_a_csv_file_works(spark, tmp_path):
     assert options in str(error.value)
     table = open_table(spark, declare_query(f"{query} {options}"))
     assert read_offsets([table], ORDERS).extents == {("orders", 0): (7, 7, 1)}
+
+
+@pytest.mark.parametrize(
+    ("content", "cause", "options"),
+    [
+        (b"partition;offset\n0;7\n", "partition;offset", "sep=';'"),
+        (
+            b"note, partition, offset\na, 0, 7\n",
+            " partition",
+            "ignoreLeadingWhiteSpace=true, ignoreTrailingWhiteSpace=true",
+        ),
+        (b"Orders export\npartition,offset\n0,7\n", "Orders export", ""),
+        ("partition,offset\n0,7\n".encode("utf-16"), "UTF-16", ""),
+    ],
+)
+def test_a_csv_file_without_a_column_shows_the_cause(spark, tmp_path, content, cause, options):
+    (tmp_path / "rows.csv").write_bytes(content)
+    query = f"SELECT * FROM csv.`{tmp_path}/rows.csv` WITH (header=true, inferSchema=true"
+    with pytest.raises(WrongTable) as error:
+        open_table(spark, declare_query(f"{query})"))
+    assert all(name in str(error.value) for name in ("rows.csv", cause, options))
+    with pytest.raises(WrongTable) as error:
+        open_table(spark, declare_query(f"{query})").redact(str))
+    assert not any(name in str(error.value) for name in ("rows.csv", "Orders", "note"))
+    if options:
+        table = open_table(spark, declare_query(f"{query}, {options})"))
+        assert read_offsets([table], ORDERS).extents == {("orders", 0): (7, 7, 1)}
 
 
 @pytest.mark.parametrize(

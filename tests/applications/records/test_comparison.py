@@ -17,7 +17,7 @@ from pipeline.applications.records.fates import (
 from pipeline.applications.records.identity import hash_columns
 from pipeline.applications.records.offsets import reduce_to_blocks
 from pipeline.applications.records.request import RESENT, LogWindow, Request
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.applications.records.test_record_gate import assert_answer, run_audit
 from tests.support import builders
@@ -243,7 +243,8 @@ def test_the_fates_of_records(audited, number):
     rows = [
         row
         for row in audited[1]
-        if row.request == number and row.fate not in (ComparisonSign.DELIVERED, *TALLIES)
+        if row.request == number
+        and row.fate not in (ComparisonSign.DELIVERED, ComparisonSign.AHEAD, *TALLIES)
     ]
     assert ", ".join(sorted(map(describe, rows))) == PIPELINES[number][3]
 

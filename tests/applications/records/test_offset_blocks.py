@@ -15,7 +15,7 @@ from pipeline.applications.records.offsets import (
     reduce_to_blocks,
 )
 from pipeline.applications.records.request import LogWindow, Request
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 
 pytestmark = pytest.mark.slow
 

@@ -105,7 +105,7 @@ def test_records_are_located_as_they_were_written(written):
 
 @pytest.mark.parametrize(("limit", "kept"), [(100, [2, 3, 3, 4]), (3, [-1, -1, 2, 3, 3, 4, 5])])
 def test_the_sieve_drops_only_ids_that_it_saw_whole(monkeypatch, limit, kept):
-    monkeypatch.setattr(sieve, "_MAX_HELD_EVENTS", limit)
+    monkeypatch.setattr(sieve, "MAX_HELD_EVENTS", limit)
     rows = [(-1, 2), (3, 5), (2, 2), (-1, 3), (5, 5), (3, 5), (4, 5, "not JSON")]
     names = ("hash_high", "weight", "remark")
     events = (pa.RecordBatch.from_pylist([dict(zip(names, row))], EVENT) for row in rows)

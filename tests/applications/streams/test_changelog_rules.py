@@ -19,8 +19,8 @@ from pipeline.applications.streams.changelog_settings import (
     decide_kind,
     list_inherited,
 )
-from pipeline.inputs.fetch_notes import FetchNotes
-from pipeline.inputs.store_folder import StoreFolder
+from pipeline.bronze.inputs.fetch_notes import FetchNotes
+from pipeline.bronze.inputs.store_folder import StoreFolder
 from pipeline.replay.cluster_history import ClusterHistory, Setting, Topic
 from pipeline.settings.config import Config
 from schemas.codes import OFFSETS_TOPIC

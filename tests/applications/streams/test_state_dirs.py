@@ -10,8 +10,8 @@ import pytest
 import kafka_transaction_audit as kta
 from jobs import run as audit_job
 from kafka_transaction_audit.runs import build_config
-from pipeline.inputs import rocksdb
-from pipeline.inputs.state_dirs import read_state_dirs
+from pipeline.bronze.inputs import rocksdb
+from pipeline.bronze.inputs.state_dirs import read_state_dirs
 from pipeline.model.errors import UsageError
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings.config import Config

@@ -17,14 +17,14 @@ from pipeline.applications.detectors import streams_state
 from pipeline.applications.streams import changelog_clues, changelogs, state_stores
 from pipeline.applications.streams.store_contents import ContentReader
 from pipeline.applications.streams.store_findings import DELETE_TASK, RESTORE_LOST_ENTRIES
+from pipeline.bronze.inputs.rocksdb import TIMESTAMPED
+from pipeline.bronze.inputs.state_dirs import read_state_dirs
 from pipeline.gold.findings import run_detector
-from pipeline.inputs.rocksdb import TIMESTAMPED
-from pipeline.inputs.state_dirs import read_state_dirs
 from pipeline.model.assumptions import Assumption
 from pipeline.replay.cluster_history import Setting, Topic
+from pipeline.run.stages import streams as stage
 from pipeline.run.steps import handover
 from pipeline.settings.config import Config
-from pipeline.stages import streams as stage
 from pipeline.wire.sidecars.checkpoints import read_offset_checkpoint
 from schemas import silver, streams
 from schemas.streams import NOT_CHECKED

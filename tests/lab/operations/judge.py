@@ -26,7 +26,7 @@ from pipeline.model.finding import CRITICAL, MAJOR, Finding
 from pipeline.model.limits import Limit
 from pipeline.report.problems import find_problems
 from pipeline.run.verdict import rejudge
-from pipeline.tables.run_tables import RunTables
+from pipeline.storage.tables.run_tables import RunTables
 from schemas.gold import CURRENT, Effect
 from tests.lab.operations.clients import RELAYS, TOPICS
 from tests.lab.operations.damages import DAMAGED_TOPICS

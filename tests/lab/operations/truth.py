@@ -13,7 +13,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
-from pipeline.inputs.stripped import scan_file
+from pipeline.bronze.inputs.stripped import scan_file
 from pipeline.storage.files import open_input
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.batch import Batch, Record

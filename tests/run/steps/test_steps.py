@@ -17,25 +17,26 @@ from deltalake import DeltaTable
 
 from jobs import cli, lock
 from pipeline import audit
-from pipeline.cluster.fetch import audit_input as fetch_input
-from pipeline.inputs.inventory import Plan, SourceFile
-from pipeline.inputs.plan import build_plan
+from pipeline.bronze.cluster.fetch import audit_input as fetch_input
+from pipeline.bronze.inputs.inventory import Plan, SourceFile
+from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import AuditError
 from pipeline.model.installation import DEFAULT_SAMPLE
 from pipeline.run.expiry import expire_runs
+from pipeline.run.run_folders import STEPS
 from pipeline.run.steps import handover, run_state
 from pipeline.run.steps.second_read import KEEP_INPUT
 from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.storage import unfinished
 from pipeline.storage.places import RemotePlace
-from pipeline.tables import stored
+from pipeline.storage.tables import stored
 from schemas import bronze, gold, silver
 from tests.e2e.processes import run_module
 from tests.fetch.served import Log, Served
 from tests.reliability.stored import RUN, assert_same_run
+from tests.run.stages.test_audit_redacted import KEY, read_everything, read_ids
 from tests.spark.audits import kill_at, run_audit
-from tests.stages.test_audit_redacted import KEY, read_everything, read_ids
 from tests.storage import released
 from tests.storage.servers import make_bucket, use_server
 from tests.support import builders, s3_server
@@ -282,13 +283,13 @@ def test_a_step_takes_the_lock(replayed, capsys):
 
 def test_what_is_stored_expires_with_its_run(replayed):
     os.utime(replayed / "runs" / RUN / "summary.json", (1, 1))
-    row = ("later", 1, "cluster", "passed", 0, 0, True, "{}", None)
+    row = ("later", 1, "cluster", "passed", 0, 0, True, "{}", None, None)
     stored.replace_rows([row], gold.RUN, str(replayed), "later")
     shutil.copytree(replayed / "runs" / RUN, replayed / "runs" / "later", copy_function=shutil.copy)
     expire_runs(str(replayed), 2)
-    assert handover.list_runs(str(replayed)) == [RUN]
+    assert STEPS.list_runs(str(replayed)) == {RUN}
     expire_runs(str(replayed), 1)
-    assert handover.list_runs(str(replayed)) == []
+    assert STEPS.list_runs(str(replayed)) == set()
 
 
 def test_the_state_keeps_any_path_but_no_credentials(outputs, tmp_path):

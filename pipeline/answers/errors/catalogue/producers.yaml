@@ -151,6 +151,67 @@ errors:
         by itself. librdkafka retries after skipped sequence numbers, and otherwise reports a fatal error.
       - If every later send fails too, close the producer and create a new one. Upgrade a client that does not recover
         by itself.
+      - $check_sends
+
+  - names: [Implicit acknowledgement, IMPLICITACK]
+    messages:
+      - 'implicitly acked by subsequent batch success'
+    is_retried: true
+    happened: librdkafka reported records as delivered, without an offset, because a later batch of the same partition
+      succeeded. No broker has acknowledged them.
+    written: unknown
+    data: They are in the log if the broker checked the sequence number of the later batch. But a broker accepts any
+      sequence number from a producer that the partition does not know. So if a producer's first batch was refused,
+      its records can be lost without any error.
+    log: The detector `sequence_gap` reports a first batch that does not begin at sequence 0.
+    steps:
+      - Give the producer's log to show --from. With debug=eos,msg, it has the lines NEWPID and MSGSET, which name the
+        producer id and the sequence numbers of the failed batch.
+      - To prevent this, set max.in.flight.requests.per.connection=1.
+      - $check_sends
+
+  - names: [Negative sequence number]
+    messages:
+      - 'invalid sequence number -\d+ in record batch'
+    replaces: [InvalidRecordException]
+    happened: The broker refused a batch, because it has a producer id and a negative sequence number.
+    written: 'no'
+    data: The refused batch is not in the log. The broker also refuses each later batch with a negative number.
+    log: They show the producer's last stored batch. A refused batch leaves no trace.
+    causes:
+      - name: sequence_overflow
+        text: The client's sequence number has overflowed after 2,147,483,647 records for one partition. It must wrap
+          around to 0, which old releases of some clients, such as franz-go, do not do.
+        remedy: Upgrade the client.
+        shown_by: 'invalid sequence number -2\d{9} '
+      - name: no_sequence
+        text: The client or a proxy set the producer id, but no sequence number.
+    steps:
+      - Close the producer and create a new one, which begins at sequence 0.
+      - $check_sends
+
+  - names: [InvalidRecordException, INVALID_RECORD]
+    codes: [87]
+    messages:
+      - 'record has failed the validation on broker'
+      - 'broker failed to validate record'
+    happened: The broker refused a batch, because the batch or one of its records failed its checks.
+    written: 'no'
+    data: No record of the refused batch is in the log, not even the valid ones. They are lost if the application
+      ignores the result of the send.
+    log: They show nothing of the refused batch.
+    causes:
+      - name: no_key
+        text: A record for a compacted topic has no key.
+        shown_by: 'cannot accept message without key'
+      - name: sequence_overflow
+        text: The client's sequence number has overflowed, and is negative.
+        remedy: Create a new producer, and upgrade the client.
+      - name: other_check
+        text: The client built the batch wrongly, or a check of your provider refused it, such as that of a schema.
+    steps:
+      - Read the broker's log at that time, which names the check that failed.
+      - $check_sends
 
   - names: [Batch cannot be rebuilt for a retry]
     messages:
@@ -543,6 +604,11 @@ errors:
         text: Another producer initialised the same transactional id.
         remedy: Give each job and each sink its own transactional id prefix. Before you change a prefix, stop the job
           with a savepoint.
+        is_traced: true
+      - name: empty_transaction
+        text: The checkpoint had no records, so the transaction was empty, and the coordinator refused its commit
+          (FLINK-31363). Nothing is lost.
+        unless: 'fenced|invalidpidmapping|invalidproducerepoch'
         is_traced: true
     steps:
       - Flink can reuse an id, so ask for the epoch that the error names. The command show --from does that for you.

@@ -108,11 +108,45 @@ errors:
       - name: wrong_start
         text: The option startingOffsets names an offset that the log has not reached.
         remedy: Correct the option, and use a new checkpointLocation, because the checkpoint keeps the wrong offset.
+          Also change a txnAppId that you have set.
       - name: stable_end
         text: The job was changed to kafka.isolation.level=read_committed while a transaction was open. It had
           already read beyond the first offset of that transaction, which then was the last stable offset.
     steps:
       - $after_lower_end
+
+  - names: ['Spark: batch query starts after its end', RESOLVED_START_OFFSET_GREATER_THAN_END_OFFSET,
+      UNRESOLVED_START_OFFSET_GREATER_THAN_END_OFFSET]
+    messages:
+      - 'resolved start offset \d+ is greater than the resolved end offset'
+      - 'specified start (offset|timestamp) \d+ is greater than the end (offset|timestamp)'
+    happened: A batch query (spark.read) failed, because its start in a partition lies after its end. Such a query
+      has no checkpoint. Its start and its end come from its options, and failOnDataLoss does not prevent this error.
+    written: not_a_write
+    data: The query has read nothing from this partition. If its start is the end of an earlier query, and the log
+      was replaced or truncated since, new records reuse offsets that your job counts as read.
+    log: They show the start and the end of the log, and the open transactions.
+    causes:
+      - name: wrong_bounds
+        text: The options name a start after the end, or after the end of the log. That can also happen if one
+          is a timestamp, and the other an offset.
+        remedy: Correct the options, such as startingOffsets and endingOffsets.
+      - name: removed
+        text: The query starts at earliest, and retention has removed all records up to the end that you gave.
+        unless: &only_options 'unresolved_start|specified start'
+      - name: log_replaced
+        text: The topic was created again, its log was truncated, or the query now reads another cluster.
+        remedy: Do not wait for the log to reach the old start, because the query would then skip the records below
+          it. Find out which records your output lacks, and start at the first of them.
+        unless: *only_options
+      - name: stable_end
+        text: With kafka.isolation.level=read_committed, latest is the last stable offset, and an open transaction
+          holds that below the start.
+        remedy: Keep the start, and run the query again after the transaction has ended. The command blocked shows
+          whether it hangs.
+        unless: *only_options
+    steps:
+      - Compare both offsets of the message with the options of the query, and with the start and the end of the log.
 
   - names: ['Spark: partitions have changed', PARTITIONS_DELETED, KAFKA_START_OFFSET_DOES_NOT_MATCH_ASSIGNED]
     messages:
@@ -121,7 +155,6 @@ errors:
       - 'have been lost during running query'
       - 'offsets don''t match what are assigned'
       - 'you must specify all topicpartitions'
-      - 'should provide the same topic partitions'
       - 'previously tracked partitions .{0,600}been revoked'
     replaces: ['Spark: offsets are not available']
     happened: The partitions that the job sees differ from those in its checkpoint or options.
@@ -142,6 +175,26 @@ errors:
       - If the job should still read them, stop it, and correct its subscription or its group id.
       - $remove_partial_batch
       - Start the job again.
+
+  - names: ['Spark: planned batch has other partitions',
+      MISMATCHED_TOPIC_PARTITIONS_BETWEEN_END_OFFSET_AND_PREFETCHED]
+    messages:
+      - 'should provide the same topic partitions'
+    replaces: ['Spark: offsets are not available', 'Spark: partitions have changed']
+    happened: With Trigger.AvailableNow, Spark refused a batch whose partitions differ from those that the job sees
+      now. Some releases, such as 3.5.5 and 4.0.1, also refuse an unfinished batch of an earlier start.
+    written: not_a_write
+    data: Nothing is lost yet, but the batch may have written its output in an earlier start. If you remove it from
+      the checkpoint, a larger batch gets its id. A sink that knows that id, such as Delta, then ignores new records.
+    log: *job_log
+    causes:
+      - name: topics_changed
+        text: After the batch was planned, a topic got more partitions, or the subscription covered other topics.
+    steps:
+      - Keep the checkpoint with all its files, and do not set failOnDataLoss=false.
+      - Run the job once with Trigger.Once instead of Trigger.AvailableNow. It then only finishes the planned batch.
+        If it fails with another error, give that error to the command explain.
+      - Set Trigger.AvailableNow again, and start the job. It reads a new partition from its start.
 
   - names: ['Spark: checkpoint is shared', CONCURRENT_STREAM_LOG_UPDATE, ConcurrentTransactionException]
     messages:
@@ -175,8 +228,9 @@ errors:
     log: *job_log
     steps:
       - Keep a copy of the checkpoint. Restore its files or the earlier query if you can.
-      - Otherwise, find the last batch that the sink has. That is the last committed batch, or the one after it. A
-        new query would write that one twice, even to a Delta table.
+      - Otherwise, find the last batch of which the sink has all records. That is the last committed batch, or the one
+        after it. If the sink has only a part of that one, or if you cannot tell, take the committed batch. The new
+        query then repeats some records, even in a Delta table, but it loses none.
       - Set startingOffsets to the offsets in that batch's file in the folder offsets/, and add -2 (earliest) for
         each partition that the file lacks. Use a new checkpointLocation, and change a txnAppId that you have set.
 

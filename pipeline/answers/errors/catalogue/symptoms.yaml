@@ -18,6 +18,8 @@ vocabulary:
   reader: '(\w*consumers?|readers?|listeners?|groups?|sinks?|connectors?|streams?|streaming|partitions?|offsets?)'
   aborted: '(abort\w*|roll\w* ?back\w*)'
   table: '(tables?|delta|lake\w*|iceberg|hudi|rows?|foreachbatch)'
+  send: '(sends?|sent|produce[dr]?|publish\w*|commit ?transaction|delivery (reports?|callbacks?)|callbacks?|outbox|acks?|acked|acknowledg\w+)'
+  success: '(succe\w+|returned|completed?|ok|acked|acknowledged|delivered|no (errors?|exceptions?)|marked( as)? \w+)'
   stuck: '(stuck|stall\w*|hang\w*|hung|block(s|ed|ing)?|frozen|freez\w+)'
   compacted: '(consumer offsets (topics?|partitions?|logs?|\d+)|^consumer offsets|offsets topic|transaction state|changelogs?|compacted (topics?|partitions?|logs?))'
   large: '(big\w*|large\w*|huge|grow\w*|grew|fill\w*|\d*[gt]i?b)'
@@ -178,6 +180,9 @@ symptoms:
       - name: retry
         text: The producer retried a batch, and idempotence was off or the broker had lost the producer's state.
         remedy: Set enable.idempotence=true, if the client supports it.
+      - name: new_epoch
+        text: After a timeout, an idempotent producer of librdkafka raised its epoch and sent stored records again.
+        remedy: Audit the running cluster, which reports them as duplicate_batch/new_epoch.
       - name: output_outside_transaction
         text: The application writes its output outside the transaction that commits its offsets. After a crash, that
           output stays, and the input is processed again.
@@ -251,7 +256,8 @@ symptoms:
         text: A new leader did not have it.
       - name: never_written
         text: The send failed, and the producer did not check the result or exited without a flush.
-      - name: wrong_sequences
+      - &wrong_sequences
+        name: wrong_sequences
         text: The client gave two batches the same sequence numbers, as some do with concurrent sends. The broker
           acknowledged both, but stored only the first.
         remedy: Look for a later OutOfOrderSequenceException of this producer.
@@ -261,6 +267,37 @@ symptoms:
       - *show_record
       - text: 'If you do not know its offset, ask for the producer. The answer lists its aborted transactions:'
         command: show TRANSACTIONAL_ID
+
+  - name: acknowledged send is missing
+    phrases:
+      - '($send$near $success|$success$near $send|acked|acknowledged) .*($no|missing|absent)( \w+){0,2} (in|on|to|from|reach\w*) (the )?(topic|kafka|log|partition|broker)'
+      - '(acked|acknowledged) (sends?|$record)( \w+)? $lost'
+      - '$lost (acked|acknowledged) (sends?|$record)'
+    words: acknowledg acked outbox callback succe
+    replaces: [missing records, rows missing in a table]
+    meaning: A producer counts a record as sent, but the topic does not hold it. Kafka's logs alone often cannot show
+      that, because other records take the same offsets.
+    causes:
+      - name: not_checked
+        text: The application did not check the result of the send or of the commit. For example, a relay marked a row
+          as sent before the broker had answered.
+      - name: aborted
+        text: The record was part of a transaction that was aborted, for example at its timeout.
+      - name: truncated
+        text: The leader acknowledged the send, but the next leader did not have the record.
+        remedy: Set acks=all, min.insync.replicas=2 and unclean.leader.election.enable=false.
+      - *wrong_sequences
+      - name: implicit_acknowledgement
+        text: The first batch of a producer was refused, and librdkafka reported it as delivered when the second one
+          succeeded. Such a report has no offset.
+      - name: removed
+        text: Retention or compaction has removed the record since.
+    steps:
+      - text: 'Declare the producer in the setting applications, with its outbox table or a file of its acknowledgements,
+          as `explain docs/guides/producers.md` shows. The audit then compares the sends with the topic:'
+        command: --bootstrap-server <host:port> --conf SETTINGS
+      - text: 'If you have the log of the producer, let the command read it:'
+        command: show --from APPLICATION_LOG
 
   - name: growing lag
     phrases:

@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from pipeline.applications.delivery.due.logs import PipelineLogs
 from pipeline.applications.delivery.due.progress import Reached
-from pipeline.coverage.fetches.topic_scope import find_positions
+from pipeline.bronze.coverage.fetches.topic_scope import find_positions
 from pipeline.model.keys import Partition
 from pipeline.silver.run import ActiveRun
 from pipeline.storage import data_files
-from pipeline.tables.stored import read_runs_ahead
+from pipeline.storage.tables.stored import read_runs_ahead
 from schemas.positions import GROUP_POSITION
 
 

@@ -10,9 +10,13 @@ from pipeline.applications.delivery.due.logs import Log, PipelineLogs
 from pipeline.applications.delivery.earlier import EarlierRun
 from pipeline.applications.delivery.obstacles import NotComparable
 from pipeline.applications.records.extent import SEVERAL_COPIES
-from pipeline.coverage.fetches.fetched_copies import list_notes
-from pipeline.coverage.fetches.topic_scope import explain_unknown_position, find_positions
-from pipeline.inputs.spark_checkpoint import SparkCheckpoint, UnreadableCheckpoint, read_checkpoint
+from pipeline.bronze.coverage.fetches.fetched_copies import list_notes
+from pipeline.bronze.coverage.fetches.topic_scope import explain_unknown_position, find_positions
+from pipeline.bronze.inputs.spark_checkpoint import (
+    SparkCheckpoint,
+    UnreadableCheckpoint,
+    read_checkpoint,
+)
 from pipeline.model.keys import Partition
 from pipeline.model.text import suggest_nearest
 from pipeline.replay.application import has_repartition_name
@@ -70,13 +74,13 @@ class DeclaredLogs:
         keys = self._list_inputs()
         self.inputs = [log for key in keys if (log := logs.get(key))]
         self.absent = [key for key in keys if not logs.get(key)]
-        self.outputs = self._list_outputs(entry.output_topics)
-        self.letter_logs = self._list_outputs(entry.dead_letters)
+        self.outputs = list_outputs(logs, entry.output_topics)
+        self.letter_logs = list_outputs(logs, entry.dead_letters)
         if not self.inputs:
-            raise self._describe_absence(self.absent[0])
+            raise _describe_absence(logs, self.absent[0])
         if entry.reads_input:
-            self._require_payloads([*self.inputs, *self.outputs])
-        self._require_payloads(self.letter_logs)
+            require_payloads([*self.inputs, *self.outputs])
+        require_payloads(self.letter_logs)
 
     def read_graph(self) -> TopicGraph:
         """`_list_inputs` refuses several copies."""
@@ -90,8 +94,7 @@ class DeclaredLogs:
 
     def _list_inputs(self) -> list[Partition]:
         """Returns the partitions of the declared inputs, or else of all that the pipeline does not write itself."""
-        if len({log.copy for log in self._run.replicas}) > 1:
-            raise NotComparable(DeliveryObstacle.NOT_COPIED, SEVERAL_COPIES)
+        require_one_copy(self.logs)
         keys = self._list_consumed()
         consumed = {key.topic for key in keys}
         wanted = set(self.entry.inputs) or {
@@ -130,7 +133,7 @@ class DeclaredLogs:
     def _list_consumed(self) -> list[Partition]:
         if self.checkpoint is None:
             topics = sorted(self._list_topics_of(self.entry.name))
-            return [key for topic in topics for key in self.logs.list_partitions(topic)]
+            return [key for topic in topics for key in self.logs.partitions.list_partitions(topic)]
         keys = [Partition(topic, number) for topic, number in sorted(self.checkpoint.position)]
         if self._config.redact and {key.topic for key in keys}.difference(self.logs.topics):
             text = "it reads a topic that the copy lacks, or whose name is redacted"
@@ -142,7 +145,7 @@ class DeclaredLogs:
         unlisted = {
             key
             for topic in {key.topic for key in listed}
-            for key in self.logs.list_partitions(topic)
+            for key in self.logs.partitions.list_partitions(topic)
             if (log := self.logs.get(key)) and log.end
         }.difference(listed)
         if not unlisted:
@@ -162,35 +165,43 @@ class DeclaredLogs:
         is_repartition = has_repartition_name(self.entry.name, topic)
         return is_repartition or topic in (*self.entry.output_topics, *self.entry.dead_letters)
 
-    def _list_outputs(self, topics: Sequence[str]) -> list[Log]:
-        """A record can go to any partition, so the copy must have them all."""
-        outputs = []
-        for topic in dict.fromkeys(topics):
-            for key in self.logs.list_partitions(topic):
-                log = self.logs.get(key)
-                if log is None:
-                    raise self._describe_absence(key)
-                outputs.append(log)
-        return outputs
 
-    def _describe_absence(self, key: Partition) -> NotComparable:
-        patterns = self._config.selection.topics
-        if patterns is not None and not fits(key.topic, patterns):
-            return NotComparable(DeliveryObstacle.NOT_COPIED, f"--topics left out {key.topic}")
-        failures = (row for notes in list_notes(self._run.plan) for row in notes.failures)
-        if any((row.topic, row.partition) == (key.topic, None) for row in failures):
-            name = f"{key.topic}, which could not be fetched"
-        elif key.topic in self.logs.topics:
-            name = f"{key.topic}-{key.partition}"
-        else:
-            name = key.topic + suggest_nearest(key.topic, self.logs.topics)
-        return NotComparable(DeliveryObstacle.NOT_COPIED, f"the copy has no log of {name}")
+def require_one_copy(logs: PipelineLogs) -> None:
+    if len({log.copy for log in logs.facts.replicas}) > 1:
+        raise NotComparable(DeliveryObstacle.NOT_COPIED, SEVERAL_COPIES)
 
-    def _require_payloads(self, logs: Sequence[Log]) -> None:
-        for log in logs:
-            if log.end > log.start and not log.has_payloads:
-                raise NotComparable(
-                    DeliveryObstacle.NOT_COPIED,
-                    f"its declaration needs the payloads of {log.topic}. Audit its .log files, a copy made by "
-                    "fetch --payloads, or the cluster itself",
-                )
+
+def list_outputs(logs: PipelineLogs, topics: Sequence[str]) -> list[Log]:
+    """A record can go to any partition, so the copy must have them all. Raises `NotComparable`."""
+    outputs = []
+    for topic in dict.fromkeys(topics):
+        for key in logs.partitions.list_partitions(topic):
+            log = logs.get(key)
+            if log is None:
+                raise _describe_absence(logs, key)
+            outputs.append(log)
+    return outputs
+
+
+def _describe_absence(logs: PipelineLogs, key: Partition) -> NotComparable:
+    patterns = logs.facts.config.selection.topics
+    if patterns is not None and not fits(key.topic, patterns):
+        return NotComparable(DeliveryObstacle.NOT_COPIED, f"--topics left out {key.topic}")
+    failures = (row for notes in list_notes(logs.facts.plan) for row in notes.failures)
+    if any((row.topic, row.partition) == (key.topic, None) for row in failures):
+        name = f"{key.topic}, which could not be fetched"
+    elif key.topic in logs.topics:
+        name = f"{key.topic}-{key.partition}"
+    else:
+        name = f"the topic {key.topic}" + suggest_nearest(key.topic, logs.topics)
+    return NotComparable(DeliveryObstacle.NOT_COPIED, f"the copy has no log of {name}")
+
+
+def require_payloads(logs: Sequence[Log]) -> None:
+    for log in logs:
+        if log.end > log.start and not log.has_payloads:
+            raise NotComparable(
+                DeliveryObstacle.NOT_COPIED,
+                f"its declaration needs the payloads of {log.topic}. Audit its .log files, a copy made by "
+                "fetch --payloads, or the cluster itself",
+            )

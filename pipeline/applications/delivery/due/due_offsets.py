@@ -137,8 +137,19 @@ class PipelineWindows:
     def first_partition_counts(self) -> dict[str, int | None]:
         """By input topic, see `silver.delivery`."""
         topics = {key.topic for key in self.timeline.progress}
-        counts = {topic: self.logs.count_partitions(topic) for topic in topics}
+        counts = {topic: self.logs.partitions.count_partitions(topic) for topic in topics}
         return {**counts, **self.earlier.first_partition_counts}
+
+    @property
+    def is_copy_outdated(self) -> bool:
+        """Whether its Spark job has read input that the copy lacks, more than `max_delay` after the copy."""
+        batches = self.checkpoint.committed if self.checkpoint else ()
+        late_ms = self.logs.copied_ms + self._config.clock_skew_ms + self.entry.max_delay
+        return any(
+            batch.planned_ms > late_ms and batch.end_offsets.get(log.key, 0) > log.end
+            for batch in batches[-1:]
+            for log in self.inputs
+        )
 
     @property
     def has_topic_column(self) -> bool:
@@ -196,6 +207,7 @@ class PipelineWindows:
         earlier = self.earlier.inputs.get(log.key)
         starts = (
             progress.started_by if progress else None,
+            progress.moved_from if progress else None,
             earlier.start_offset if earlier else None,
             self._get_first_in_table(log),
             log.readable_start if self.entry.starts == "earliest" else None,
@@ -227,13 +239,22 @@ class PipelineWindows:
         written_ms = tables.find_written_ms(self.tables) or ALWAYS
         return written_ms + self._config.clock_skew_ms < min(log.reached_ms, self.logs.copied_ms)
 
-    def describe_output(self, request: Request, number: int, due_offset: int) -> OutputState:
-        """Notes where the next night continues. The overlap has to hold the outputs of the pending input."""
+    def describe_output(
+        self, request: Request, number: int, due_offset: int, first_ahead: int | None
+    ) -> OutputState:
+        """Notes where the next night continues.
+
+        That night must see each output of the pending input again, or it would take a second copy for the first.
+        `first_ahead` is the first such output. The overlap also holds the output of input that is newer than the copy.
+        """
         log = self.outputs[number]
         read = request.outputs[number].read
         pending = sum(window.read.stop - window.due.stop for window in request.inputs)
         share = pending / max(sum(len(window.read) for window in request.inputs), 1)
         overlap = MIN_OVERLAP + round(_OVERLAP_FACTOR * share * len(read))
+        resume_offset = due_offset - overlap
+        if first_ahead is not None:
+            resume_offset = min(resume_offset, first_ahead)
         return OutputState(
             group_id=self.entry.name,
             output=self.entry.output_name,
@@ -242,7 +263,7 @@ class PipelineWindows:
             topic_id=log.topic_id,
             start_offset=log.start,
             cut_ms=self.timeline.find_cut_ms(log),
-            resume_offset=max(read.start, due_offset - overlap),
+            resume_offset=max(read.start, resume_offset),
             due_offset=due_offset,
             end_offset=log.end,
         )

@@ -6,14 +6,16 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from pipeline.applications.records.topic_partitions import TopicPartitions
-from pipeline.coverage.copied_log import find_copy_times
-from pipeline.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.bronze.coverage.copied_log import find_copy_times
+from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.keys import Partition
 from pipeline.model.query import Query, Span
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.silver.facts import Facts
+from pipeline.silver.ledger_logs import describe_logs
 from pipeline.silver.readable_records import Offsets, Readable, count_readable
+from schemas.codes import INTERNAL_TOPICS
 
 _LONGEST_COPY_MS = 86_400_000
 """A timestamp that is further beyond the start of the copy says nothing about its batch."""
@@ -30,6 +32,7 @@ class Log(NamedTuple):
         reached_ms: The copy has everything that was written before this time.
         open_since_ms: When its oldest open transaction began.
         skips_offsets: Its service uses offsets that no consumer gets, so a hole does not show a removal.
+        created_ms: When its topic was created, if the metadata log shows that it may have had a predecessor.
         is_final, is_intact, has_payloads: See `CopiedLog`.
     """
 
@@ -49,6 +52,7 @@ class Log(NamedTuple):
     has_payloads: bool
     may_be_compacted: bool = False
     skips_offsets: bool = False
+    created_ms: int = NEVER
 
     @property
     def key(self) -> Partition:
@@ -149,6 +153,7 @@ class PipelineLogs:
 
     Attributes:
         copied_ms: When the copy began, or else the newest time in it.
+        partitions: Those that each topic is known to have, even if the copy lacks them.
     """
 
     def __init__(self, facts: Facts) -> None:
@@ -160,9 +165,11 @@ class PipelineLogs:
         config = facts.config
         self.copied_ms = min(config.copy_started_ms or newest_ms, config.as_of_ms or ALWAYS)
         self._open = {row.replica_id: row for row in facts.select(_OPEN)}
+        self._ledger_logs = describe_logs(facts)
         logs = map(self._describe, facts.replayed_logs.values())
         self._logs = {log.key: log for log in logs}
-        self._partitions = TopicPartitions(facts)
+        self._replicas = {log.replica_id: log for log in facts.replayed_logs.values()}
+        self.partitions = TopicPartitions(facts)
 
     @property
     def topics(self) -> list[str]:
@@ -171,13 +178,23 @@ class PipelineLogs:
     def get(self, key: Partition) -> Log | None:
         return self._logs.get(key)
 
-    def list_partitions(self, topic: str) -> list[Partition]:
-        """Returns all that the topic is known to have, even if the copy lacks them."""
-        return self._partitions.list_partitions(topic)
+    def may_lack_partitions(self, topic: str) -> bool:
+        """Whether a broker that is not in the copy may hold partitions that `partitions` does not know."""
+        if self.partitions.count_partitions(topic) is not None:
+            return False
+        has_checkpoints = all(log_dir.has_checkpoints for log_dir in self.facts.plan.log_dirs)
+        gaps = set(self.partitions.list_topics_with_gaps()).difference(INTERNAL_TOPICS)
+        return bool(gaps) or not has_checkpoints
 
-    def count_partitions(self, topic: str) -> int | None:
-        """Returns None unless the cluster or its metadata log has told the number."""
-        return self._partitions.count_partitions(topic)
+    def is_whole(self, log: Log) -> bool:
+        """Whether it is intact, and from the leader or a replica in sync."""
+        replica = self._replicas[log.replica_id]
+        return log.is_intact and self.facts.coverage.partitions[replica.key].is_current
+
+    def find_replicated_end(self, log: Log) -> int:
+        """Returns the offset from which a running broker may still replace its records with those of a new leader."""
+        high_watermark = self._replicas[log.replica_id].high_watermark
+        return log.end if log.is_final or high_watermark is None else min(high_watermark, log.end)
 
     def raise_start(self, key: Partition, start: int) -> None:
         """Notes that the broker has removed records below an offset, although the copy has their headers."""
@@ -213,8 +230,7 @@ class PipelineLogs:
 
     def _date_open(self, log: ReplicaFacts, opened: _Mark) -> int:
         """A fetch with `--scope topics` lacks the coordinators' logs, but may show a later start than the markers."""
-        notes = self.facts.plan.log_dir_by_path[log.log_dir].fetch
-        fetched = notes.get_log(log.topic, log.partition) if notes else None
+        fetched = self.facts.get_fetched_log(log)
         if fetched is None or fetched.started_offset is None:
             return opened.time_ms
         if fetched.started_offset <= opened.offset:
@@ -258,4 +274,5 @@ class PipelineLogs:
             may_be_compacted=bool(log.cleaner_offset)
             or copied.complete_from > copied.deleted_below,
             skips_offsets=bool(log.skipped_count),
+            created_ms=self._ledger_logs[log.key].lifetime.other_before_ms,
         )

@@ -7,7 +7,7 @@ from itertools import accumulate, takewhile
 from typing import NamedTuple
 
 from pipeline.applications.delivery.due.logs import PipelineLogs
-from pipeline.inputs.spark_checkpoint import SparkCheckpoint
+from pipeline.bronze.inputs.spark_checkpoint import SparkCheckpoint
 from pipeline.model.keys import Partition
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
@@ -36,6 +36,8 @@ class Progress(NamedTuple):
     Attributes:
         first_offset: The oldest position that is known, at `first_ms`.
         started_by: The pipeline has certainly read from here on.
+        moved_from: The lowest offset from which a consumer's due commit has moved the group forward. In a group with
+            members, a reset by a tool does not count, because it may only have chosen where the pipeline begins.
         uncut_offset: Its first position after `Moments.cut_ms`.
         passed_start_ms: When it had passed all records that the log has lost.
     """
@@ -47,6 +49,7 @@ class Progress(NamedTuple):
     first_offset: int
     first_ms: int | None
     started_by: int | None = None
+    moved_from: int | None = None
     due_offset: int | None = None
     proven_offset: int | None = None
     uncut_offset: int | None = None
@@ -66,9 +69,10 @@ _EFFECTIVE = """
 
 _AGED = """
     SELECT *, time_ms <= :due_ms OR (is_exact AND time_ms <= :exact_ms) AS is_due,
-        time_ms <= :proven_ms OR (is_exact AND time_ms <= :exact_ms) AS is_proven
+        time_ms <= :proven_ms OR (is_exact AND time_ms <= :exact_ms) AS is_proven,
+        first_offset < committed_offset AND coalesce(previous_append_ms, 0) > :whole_since_ms AS has_moved
     FROM {effective}"""
-"""Compares each commit with the `Moments`."""
+"""Compares each commit with the `Moments`, and says whether it has passed input that the present outputs must have."""
 
 _COMMITS = Query(
     Progress,
@@ -78,6 +82,9 @@ _COMMITS = Query(
             min(if(committed_offset = position, time_ms, NULL))) AS position_ms,
         min_by(committed_offset, record_offset) AS first_offset, min(time_ms) AS first_ms,
         min(if(is_exact, least(first_offset, committed_offset), NULL)) AS started_by,
+        if(bool_or(ownership = 'owned'),
+            min(if(is_due AND has_moved AND ownership != 'unowned', first_offset, NULL)),
+            min(if(is_due AND has_moved, first_offset, NULL))) AS moved_from,
         max_by(committed_offset, if(is_due, record_offset, NULL)) AS due_offset,
         max_by(committed_offset, if(is_proven, record_offset, NULL)) AS proven_offset,
         min_by(committed_offset, if(time_ms > :cut_ms, record_offset, NULL)) AS uncut_offset,
@@ -91,11 +98,19 @@ _COMMITS = Query(
 
 
 def read_commits(
-    facts: Facts, group: str, starts: Mapping[Partition, int], moments: Moments
+    facts: Facts,
+    group: str,
+    starts: Mapping[Partition, int],
+    moments: Moments,
+    *,
+    whole_since_ms: int,
 ) -> dict[Partition, Progress]:
-    """Returns the progress of a group in some partitions, which are given with the starts of their logs."""
+    """Returns the progress of a group in some partitions, which are given with the starts of their logs.
+
+    What the group had read before `whole_since_ms` may have had output that is gone, so it shows no start.
+    """
     wanted = [(group, *key, start) for key, start in starts.items()]
-    rows = facts.select(_COMMITS, wanted=wanted, **moments._asdict())
+    rows = facts.select(_COMMITS, wanted=wanted, whole_since_ms=whole_since_ms, **moments._asdict())
     return {Partition(row.topic, row.partition): row for row in rows}
 
 

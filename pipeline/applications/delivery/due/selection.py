@@ -34,8 +34,8 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import ActiveRun
 from pipeline.spark_compat import silence_query_log
-from pipeline.tables.cluster_failures import is_cluster_failure
-from pipeline.tables.kept_rows import keep_records, keep_rows
+from pipeline.storage.tables.cluster_failures import is_cluster_failure
+from pipeline.storage.tables.kept_rows import keep_records, keep_rows
 from schemas.delivery import DeliveryObstacle, OutputCount
 
 _OF_CHANGE = ("version", "kind", "content", "data", "has_source", "source_table", "problem")

@@ -88,13 +88,17 @@ class Timeline:
         starts = {log.key: log.start for log in self._inputs}
         self._moments = self._compute_moments()
         self.progress = self._read_progress(starts, self._allow_for_lag(self._moments))
-        self._trial_ends = self._find_trial_ends() if self.has_asked_positions else {}
+        self._trial_ends = self._find_trial_ends()
         has_cut_trial = self.has_asked_positions and self.is_output_cut and not earlier.run_id
         self._trial_starts = dict(self._written_after_cut) if has_cut_trial else {}
 
     @property
     def has_asked_positions(self) -> bool:
         return self._declared.asked_positions is not None
+
+    @property
+    def has_trials(self) -> bool:
+        return bool(self._trial_ends or self._trial_starts)
 
     @property
     def is_output_cut(self) -> bool:
@@ -125,6 +129,23 @@ class Timeline:
         self._trial_ends[key] = min(self._trial_ends.get(key, 0), end_offset)
 
     def _find_trial_ends(self) -> dict[Partition, int]:
+        if self.has_asked_positions:
+            return self._find_ends_of_old_input()
+        if self._checkpoint and self._checkpoint.has_times_of_copy and self._outputs:
+            # Such files show only when a batch began, and not when it ended.
+            begun = [
+                batch
+                for batch in self._checkpoint.committed
+                if batch.planned_ms <= self._moments.due_ms
+            ]
+            ends = begun[-1].end_offsets if begun else {}
+            return {
+                key: min(ends.get(key, 0), progress.position)
+                for key, progress in self.progress.items()
+            }
+        return {}
+
+    def _find_ends_of_old_input(self) -> dict[Partition, int]:
         young = [
             log
             for log in self._inputs
@@ -144,8 +165,11 @@ class Timeline:
             return 0
         offset = progress.proven_offset if is_proven else progress.due_offset
         time_ms = self._moments.proven_ms if is_proven else self._moments.due_ms
-        if offset is None and earlier and (earlier.position_ms or ALWAYS) <= time_ms:
-            offset = earlier.position
+        if earlier and (earlier.position_ms or ALWAYS) <= time_ms:
+            # Each new copy of a checkpoint can give its last batch a later time.
+            is_same_batch = self._checkpoint and earlier.position == progress.position
+            if offset is None or is_same_batch:
+                offset = earlier.position
         return min(offset or 0, progress.position)
 
     def find_unread_at(self, time_ms: int) -> dict[Partition, int]:
@@ -167,13 +191,7 @@ class Timeline:
         if not log.start:
             return None
         first = self._first_writes.get(log.replica_id)
-        state = self._earlier.outputs.get(log.key)
-        times = [self._logs.copied_ms, first.time_ms if first else None]
-        if state and log.start <= state.end_offset:
-            times.append(
-                state.cut_ms if log.start <= state.start_offset else self._earlier.copied_ms
-            )
-        return min(filter(None, times), default=ALWAYS)
+        return self._earlier.date_cut(log, self._logs.copied_ms, first.time_ms if first else None)
 
     def find_uncut(self, log: Log) -> int:
         """Returns an input offset from which retention and compaction have left all output, or a trial begins."""
@@ -303,6 +321,12 @@ class Timeline:
         reached_ms = max((row.passed_start_ms or 0 for row in rows.values()), default=0)
         return moments._replace(cut_ms=max(moments.cut_ms, reached_ms - 1))
 
+    def _find_whole_since_ms(self) -> int:
+        """Returns a time from which its output topics certainly have all that it wrote."""
+        if self.is_output_cut:
+            return ALWAYS
+        return max((log.created_ms for log in self._outputs), default=NEVER)
+
     def _read_progress(
         self, starts: dict[Partition, int], moments: Moments
     ) -> dict[Partition, Progress]:
@@ -313,7 +337,13 @@ class Timeline:
                 if key in asked
             }
         if self._checkpoint is None:
-            return read_commits(self._logs.facts, self._entry.name, starts, moments)
+            return read_commits(
+                self._logs.facts,
+                self._entry.name,
+                starts,
+                moments,
+                whole_since_ms=self._find_whole_since_ms(),
+            )
         return read_batches(
             self._logs,
             self._checkpoint,

@@ -14,7 +14,7 @@ from pipeline.applications.delivery.lake.tables import OpenedTable, TableOffsets
 from pipeline.applications.records.changes import VERSION, ChangeKind, hash_ids, rank_versions
 from pipeline.applications.records.offsets import measure_partitions, reduce_kept_rows
 from pipeline.spark.unions import unite
-from pipeline.tables.kept_rows import keep_rows
+from pipeline.storage.tables.kept_rows import keep_rows
 
 _PLACE_TYPES = {"topic": "string", "partition": "bigint", "offset": "bigint"}
 

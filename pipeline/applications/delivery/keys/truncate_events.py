@@ -12,7 +12,7 @@ from pyspark.sql import functions as F
 from pipeline.applications.delivery.keys.newest_records import IS_TRUNCATE, mark_passed
 from pipeline.model.keys import Partition
 from pipeline.settings.applications import DeclaredApplication
-from pipeline.tables.kept_rows import keep_rows
+from pipeline.storage.tables.kept_rows import keep_rows
 
 _LOG = ["topic", "partition"]
 _PLACE = [*_LOG, "offset"]

@@ -41,8 +41,8 @@ from pipeline.model.text import format_count
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.kept_rows import keep_rows
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.kept_rows import keep_rows
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, OutputCount
 
 _LOG = ["topic", "partition"]
@@ -196,8 +196,12 @@ def _add_truncates(
     """Adds the events themselves. Each counts as one record, however many keys it deletes."""
     events = _judge_truncates(changes.records, judged.keys, changes.bounds)
     doubt = judged.doubt
-    if changes.totals.has_single_table and not doubt:
-        doubt = _describe_older_rows(truncates.count_older_rows(judged.keys))
+    may_add_doubt = changes.totals.has_single_table and not doubt
+    if may_add_doubt and (count := truncates.count_older_rows(judged.keys)):
+        doubt = (
+            f"its table has {format_count(count, 'row')} from before a TRUNCATE event, without a record in the copy. "
+            "Compare the table with the source database"
+        )
     return judged._replace(
         needs=judged.needs.union(events.select(judged.needs.columns)),
         delivered=judged.delivered.union(events.where("is_applied").select(_PLACE)),
@@ -218,15 +222,6 @@ def _judge_truncates(records: DataFrame, keys: DataFrame, bounds: DataFrame) -> 
         ELSE '{RecordNeed.SUPERSEDED}' END"""
     events = records.where(f"is_committed AND {IS_TRUNCATE}").join(bounds, _LOG)
     return events.join(of_keys, _PLACE, "left").withColumn("need", F.expr(need))
-
-
-def _describe_older_rows(count: int) -> str | None:
-    if not count:
-        return None
-    return (
-        f"its table has {format_count(count, 'row')} from before a TRUNCATE event, without a record in the copy. "
-        "Compare the table with the source database"
-    )
 
 
 def _mark_dead_letters(records: DataFrame, places: DataFrame | None) -> DataFrame:

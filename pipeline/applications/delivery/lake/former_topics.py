@@ -23,11 +23,12 @@ from pipeline.applications.delivery.due.logs import Log, PipelineLogs
 from pipeline.applications.delivery.earlier import EarlierRun
 from pipeline.applications.delivery.lake.table_history import Versions, is_only_appended
 from pipeline.applications.delivery.lake.tables import OpenedTable, open_table
-from pipeline.inputs.spark_checkpoint import SparkCheckpoint
+from pipeline.bronze.inputs.spark_checkpoint import SparkCheckpoint
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition
 from pipeline.settings.applications import OutputsPerInput
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.spark.unions import unite
+from pipeline.storage.tables.spark_reader import make_local_frame
 
 NO_END = 2**62
 _BOUNDS = (
@@ -157,12 +158,9 @@ def leave_out_former_rows(
             former_rows = _add_bounds(_select_places(older, only_topic), own)
             rows = rows.exceptAll(former_rows.where("offset < shared_start").select(rows.columns))
         parts.append(rows)
-    united = parts[0]
-    for part in parts[1:]:
-        united = united.union(part)
     # If a table has no topic column, `read_offsets` must still refuse several inputs.
     first = min(tables, key=lambda table: bool(table.output.topic))
-    return [first._replace(rows=_thin_out_shared(united, formers, limits), version=None)]
+    return [first._replace(rows=_thin_out_shared(unite(parts), formers, limits), version=None)]
 
 
 def _select_places(table: OpenedTable, only_topic: str) -> DataFrame:

@@ -51,8 +51,8 @@ from pipeline.applications.records.fates import (
 from pipeline.applications.records.offsets import list_held_ranges
 from pipeline.model.keys import Partition
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.kept_rows import keep_records
-from pipeline.tables.spark_reader import make_local_frame, to_frame
+from pipeline.storage.tables.kept_rows import keep_records
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas import silver
 from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, MissingCause
 
@@ -207,16 +207,9 @@ class _Explanation:
 
     def _read_earlier_ranges(self) -> DataFrame:
         """`is_present` is false for the ranges of a former topic, and of a partition that this run lacks."""
-        spark = self._run.spark
-        if run_id := self._windows.earlier.run_id:
-            rows = to_frame(spark, self._run.tables.open_other(run_id).scan(DELIVERY_RANGE))
-        else:
-            ddl = ", ".join(f"{column.name} {column.type}" for column in DELIVERY_RANGE.columns)
-            rows = make_local_frame(spark, [], ddl)
         present = self._list_generations().withColumn("is_present", F.lit(True))
         return (
-            rows.where(F.col("group_id") == self._entry.name)
-            .where(F.col("output") == self._entry.output_name)
+            self._windows.earlier.read(self._run, self._entry, DELIVERY_RANGE)
             .fillna({"topic_generation": 0})
             .join(present, ["topic", "partition", "topic_generation"], "left")
             .fillna({"is_present": False})

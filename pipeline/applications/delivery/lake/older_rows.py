@@ -33,7 +33,7 @@ from pipeline.applications.records.fates import (
 )
 from pipeline.model.delivery import Delivery
 from pipeline.silver.run import ActiveRun
-from pipeline.tables.kept_rows import keep_rows
+from pipeline.storage.tables.kept_rows import keep_rows
 
 
 class OlderRows(NamedTuple):

@@ -17,6 +17,12 @@ from pyspark.errors import AnalysisException, ParseException, PySparkException
 from pyspark.sql import Column, DataFrame, Row, SparkSession
 from pyspark.sql import functions as F
 
+from pipeline.applications.records.column_names import (
+    MAX_LISTED_COLUMNS,
+    SEPARATORS,
+    describe_columns,
+    find_columns,
+)
 from pipeline.applications.records.identity import hash_columns
 from pipeline.applications.records.offsets import measure_partitions, reduce_to_blocks
 from pipeline.model.address import explain_missing_connector
@@ -27,22 +33,25 @@ from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise
 from pipeline.settings.applications import EventId, TableOutput
 from pipeline.settings.locations import Location
-from pipeline.settings.values import quote_name, split_schema_name
+from pipeline.settings.values import quote_name, quote_parts
 from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
-from pipeline.tables.cluster_failures import is_cluster_failure
-from pipeline.tables.kept_rows import keep_rows
-from pipeline.tables.queries import register_view
+from pipeline.storage.tables.cluster_failures import is_cluster_failure
+from pipeline.storage.tables.kept_rows import keep_rows
+from pipeline.storage.tables.queries import register_view
 from schemas.delivery import DeliveryObstacle
 
 _MAX_PARTITION = 100_000
 """A higher number is not that of a partition. The driver gets a row for each partition."""
-_MAX_LISTED_COLUMNS = 20
+_CSV_QUERY = re.compile(r"(?i)\s*SELECT\s+\*\s+FROM\s+csv\.`[^`?]*?(?P<name>[^`/?@]+)/?[`?]")
+"""The columns of such a query are the first row of a file. Those of another query may quote its SQL."""
 _CSV_HINT = (
     "Spark has numbered the columns, as it does for CSV. If the files have a header, write "
     "WITH (header=true, inferSchema=true) after their path. If your Spark ignores or refuses that, create a table "
     "with these options, and name it"
 )
+_BLANKS = " \t\r\n\xa0"
+"""Kafka allows none of them in the name of a topic, but a CSV file or a column of fixed width can add them."""
 _HASHES = "hash_high bigint, hash_low bigint, remark string"
 
 
@@ -56,21 +65,21 @@ class WrongTable(ConfigError):
         self.obstacle = obstacle
 
 
-class _ColumnType(NamedTuple):
+class ColumnType(NamedTuple):
     """`pattern` matches the names of the types in Spark SQL."""
 
     description: str
     pattern: str
 
 
-_TEXT = _ColumnType("a string", r"string.*|(var)?char.*")
-_WHOLE = _ColumnType("a whole number", r"(tiny|small|big)?int|decimal\(\d+,0\)")
-_ID = _ColumnType(
+TEXT = ColumnType("a string", r"string.*|(var)?char.*")
+WHOLE = ColumnType("a whole number", r"(tiny|small|big)?int|decimal\(\d+,0\)")
+ID = ColumnType(
     "a string, a number, a date or bytes, in the same form as in the record",
-    rf"{_TEXT.pattern}|{_WHOLE.pattern}|decimal.*|double|binary|boolean|date",
+    rf"{TEXT.pattern}|{WHOLE.pattern}|decimal.*|double|binary|boolean|date",
 )
-_VERSION = _ColumnType(
-    "a whole number or a time", rf"{_TEXT.pattern}|{_WHOLE.pattern}|date|timestamp.*"
+_VERSION = ColumnType(
+    "a whole number or a time", rf"{TEXT.pattern}|{WHOLE.pattern}|date|timestamp.*"
 )
 
 
@@ -93,7 +102,9 @@ class OpenedTable(NamedTuple):
     written_ms: int | None
 
 
-class _Source(NamedTuple):
+class TableSource(NamedTuple):
+    """All columns of a table. `OpenedTable` explains the other attributes."""
+
     rows: DataFrame
     sql_name: str | None = None
     version: int | None = None
@@ -143,23 +154,10 @@ def open_table(
 ) -> OpenedTable:
     """Pins a version of a Delta table, by default the newest, and checks the columns. Raises `WrongTable`."""
     table = output.location
-    if table.target is None:
-        raise WrongTable(
-            table, "is not stored in the output. Give your settings to this step with --conf"
-        )
     with explain_failure(table):
-        if output.query:
-            source = _open_query(spark, table)
-        elif "/" in table.target:
-            source = _open_path(spark, table, version)
-        else:
-            source = _open_name(spark, table, version)
+        source = open_source(spark, table, is_query=output.query is not None, version=version)
         rows = source.rows
-        if rows.isStreaming:
-            raise WrongTable(
-                table, "is a stream. Read it with spark.read instead of spark.readStream"
-            )
-        select = partial(_select_column, table, rows)
+        select = partial(select_column, table, rows)
         if by:
             # A job that parses the value often keeps it as a struct of that name.
             pairs = zip(by.output.split(","), by.input.split(","), strict=True)
@@ -167,10 +165,10 @@ def open_table(
                 part if part.endswith(f".{name}") and _find_column(rows, part) else name
                 for name, part in pairs
             ]
-            columns = [select("by", name, _ID).alias(f"id{at}") for at, name in enumerate(names)]
+            columns = [select("by", name, ID).alias(f"id{at}") for at, name in enumerate(names)]
         else:
-            columns = [select("key", output.key, _ID).alias("key")] if output.key else []
-        types = {"topic": _TEXT, "partition": _WHOLE, "offset": _WHOLE}
+            columns = [select("key", output.key, ID).alias("key")] if output.key else []
+        types = {"topic": TEXT, "partition": WHOLE, "offset": WHOLE}
         columns += [
             select(setting, name, allowed_types).alias(setting)
             for setting, allowed_types in types.items()
@@ -192,7 +190,26 @@ def open_table(
     )
 
 
-def _open_query(spark: SparkSession, query: Location) -> _Source:
+def open_source(
+    spark: SparkSession, table: Location, *, is_query: bool, version: int | None = None
+) -> TableSource:
+    """Returns all columns of a table or a query. Call it inside `explain_failure`."""
+    if table.target is None:
+        raise WrongTable(
+            table, "is not stored in the output. Give your settings to this step with --conf"
+        )
+    if is_query:
+        source = _open_query(spark, table)
+    elif "/" in table.target:
+        source = _open_path(spark, table, version)
+    else:
+        source = _open_name(spark, table, version)
+    if source.rows.isStreaming:
+        raise WrongTable(table, "is a stream. Read it with spark.read instead of spark.readStream")
+    return source
+
+
+def _open_query(spark: SparkSession, query: Location) -> TableSource:
     try:
         # Spark runs a command as soon as it gets one. A subquery cannot be a command.
         rows = spark.sql(f"SELECT * FROM (\n{query.target}\n)")
@@ -202,10 +219,10 @@ def _open_query(spark: SparkSession, query: Location) -> _Source:
         ) from None
     with register_view(rows) as name:
         spark.catalog.refreshTable(name)
-    return _Source(rows)
+    return TableSource(rows)
 
 
-def _open_path(spark: SparkSession, table: Location, version: int | None) -> _Source:
+def _open_path(spark: SparkSession, table: Location, version: int | None) -> TableSource:
     name = f"delta.{quote_name(str(table.target))}"
     try:
         source = _pin_version(spark, name, version)
@@ -237,9 +254,9 @@ def _is_partition_folder(spark: SparkSession, name: str) -> bool:
     return partition_columns is None or column in partition_columns
 
 
-def _open_name(spark: SparkSession, table: Location, version: int | None) -> _Source:
+def _open_name(spark: SparkSession, table: Location, version: int | None) -> TableSource:
     try:
-        name = _quote_parts(str(table.target))
+        name = quote_parts(str(table.target))
         is_in_catalog = spark.catalog.tableExists(name)
     except ValueError:
         is_in_catalog = False
@@ -260,40 +277,38 @@ def _open_name(spark: SparkSession, table: Location, version: int | None) -> _So
             raise
     # A session remembers the files of a table. The rows of newer files would seem lost.
     spark.catalog.refreshTable(name)
-    return _Source(spark.table(name))
+    return TableSource(spark.table(name))
 
 
-def _pin_version(spark: SparkSession, name: str, version: int | None) -> _Source:
+def _pin_version(spark: SparkSession, name: str, version: int | None) -> TableSource:
     history = spark.sql(f"DESCRIBE HISTORY {name} LIMIT 1")
     ((newest, written_ms),) = history.select("version", F.unix_millis("timestamp")).collect()
     pinned = newest if version is None else version
     rows = spark.sql(f"SELECT * FROM {name} VERSION AS OF {pinned:d}")
-    return _Source(rows, name, pinned, written_ms)
-
-
-def _quote_parts(name: str) -> str:
-    return ".".join(map(quote_name, split_schema_name(name)))
+    return TableSource(rows, name, pinned, written_ms)
 
 
 def _find_column(rows: DataFrame, name: str) -> tuple[Column, str] | None:
     """Returns a column and its type. A dot is part of its name, or else leads into a struct or map."""
-    for quote in (quote_name, _quote_parts):
+    for quote in (quote_name, quote_parts):
         with suppress(AnalysisException, ValueError):
             column = F.col(quote(name))
             return column, rows.select(column).schema[0].dataType.simpleString()
     return None
 
 
-def _select_column(
-    table: Location, rows: DataFrame, setting: str, name: str, wanted: _ColumnType
+def select_column(
+    table: Location, rows: DataFrame, setting: str, name: str, wanted: ColumnType
 ) -> Column:
     match = _find_column(rows, name)
     if match is None:
         problem = f"has no column {name}, which the setting {setting} names"
-        if table.name == table.target and len(rows.columns) <= _MAX_LISTED_COLUMNS:
+        if table.name == table.target and len(rows.columns) <= MAX_LISTED_COLUMNS:
             problem += f". Its columns are: {', '.join(rows.columns)}"
         if "_c0" in rows.columns:
             problem += f". {_CSV_HINT}"
+        elif csv_file := _CSV_QUERY.match(table.target or ""):
+            problem += _explain_csv(table, csv_file["name"], rows.columns, name)
         raise WrongTable(table, problem)
     column, actual = match
     if not re.fullmatch(wanted.pattern, actual):
@@ -302,7 +317,24 @@ def _select_column(
             f"has the type {actual.partition('<')[0]} in its column {name}, but the setting {setting} needs "
             f"{wanted.description}. Name another column, or write a query that converts it",
         )
-    return column
+    return F.btrim(column, F.lit(_BLANKS)) if setting == "topic" else column
+
+
+def _explain_csv(table: Location, file_name: str, found: Sequence[str], wanted: str) -> str:
+    """Spark takes the first line for the header, and expects UTF-8 and commas without spaces."""
+    source = "" if table.is_private else f". It reads the file {file_name}"
+    separator = next((sign for sign in SEPARATORS if sign in found[0]), None) if found else None
+    if any("\0" in column for column in found):
+        return f"{source}. The file seems to be in UTF-16. Save it as UTF-8"
+    listing = "" if table.is_private else f"{source}. {describe_columns(found)}"
+    if find_columns(wanted, found):
+        options = "ignoreLeadingWhiteSpace=true, ignoreTrailingWhiteSpace=true"
+        return f"{listing}. The names have spaces around them, so add {options} to WITH (...)"
+    if separator:
+        return (
+            f"{listing}. If {separator!r} separates the values, add sep={separator!r} to WITH (...)"
+        )
+    return f"{listing}. If a title is above the header, remove it"
 
 
 @contextmanager

@@ -4,12 +4,15 @@ No count is the remainder of the others. So the gate can hold their sum against 
 
     covered_offset      first read      first due       end of the log
     |   unchecked       |   early       |   what the comparison says   |
+
+Before the first due offset, the records that earlier runs have compared are neither unchecked nor early.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame
@@ -17,6 +20,7 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.judgement import PipelineJudgement
+from pipeline.applications.delivery.results.compared_ranges import list_outside, select_inside
 from pipeline.applications.records.events import Zone, is_in_tombstone
 from pipeline.applications.records.fates import (
     ComparisonSign,
@@ -27,15 +31,17 @@ from pipeline.applications.records.fates import (
 from pipeline.applications.records.header_counts import HeaderCount, LogSpan, count_by_headers
 from pipeline.applications.records.offsets import unite_requests
 from pipeline.applications.records.request import LogWindow, RecordNeed
+from pipeline.model.delivery import ComparedRange
 from pipeline.model.keys import Partition
 from pipeline.silver.run import ActiveRun
 from pipeline.spark.unions import unite
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.delivery import InputCount
 
 _DEAD_LETTER = "dead_letter"
 _BOUNDS = (
-    "request int, topic string, partition int, read_start bigint, due_start bigint, due_end bigint"
+    "request int, topic string, partition int, read_start bigint, due_start bigint, due_end bigint, "
+    "earlier array<struct<start_offset:bigint,end_offset:bigint>>"
 )
 _COUNT_OF_NEED: dict[str, InputCount] = {
     RecordNeed.EXCLUDED: InputCount.EXCLUDED,
@@ -45,11 +51,16 @@ _COUNT_OF_NEED: dict[str, InputCount] = {
 
 
 class InputTally(NamedTuple):
-    """One input partition. `silver.delivery` explains the attributes."""
+    """One input partition. `silver.delivery` explains the first attributes.
+
+    Attributes:
+        is_due_compared: No due record is among the unchecked ones.
+    """
 
     covered_offset: int
     readable_count: int | None
     counts: Counter[InputCount]
+    is_due_compared: bool
 
 
 class _NeedCount(NamedTuple):
@@ -64,9 +75,10 @@ class _NeedCount(NamedTuple):
 class _Spans(NamedTuple):
     """`early` is empty if the steps before the comparison have counted those records."""
 
-    unread: LogSpan
-    early: LogSpan
-    rest: LogSpan
+    earlier: list[LogSpan]
+    unread: list[LogSpan]
+    early: list[LogSpan]
+    rest: list[LogSpan]
 
 
 class InputCounter:
@@ -77,7 +89,7 @@ class InputCounter:
             span
             for own in judgements
             for log, window in zip(own.windows.inputs, own.request.inputs, strict=True)
-            for span in _divide_log(own, log, window)
+            for span in chain(*_divide_log(own, log, window))
         }
         self._headers = count_by_headers(run, spans)
         self._needs: dict[tuple[PipelineJudgement, Partition], list[_NeedCount]] = defaultdict(list)
@@ -86,20 +98,31 @@ class InputCounter:
 
     def count(self, judgement: PipelineJudgement, log: Log, window: LogWindow) -> InputTally:
         spans = _divide_log(judgement, log, window)
-        unread, early, rest = headers = [self._headers.get(span, HeaderCount()) for span in spans]
+        earlier, unread, early, rest = headers = list(map(self._add_up, spans))
         counts = _count_compared(judgement, log.key)
-        counts[InputCount.UNCHECKED] += unread.record_count
+        counts[InputCount.EARLIER] = earlier.record_count
         counts[InputCount.BEFORE_START] += early.record_count
         if not judgement.windows.entry.reads_input:
             counts[InputCount.UNCHECKED] += rest.compacted_count
         _add_needs(counts, judgement, self._needs[judgement, log.key])
+        is_due_compared = not counts[InputCount.UNCHECKED]
+        counts[InputCount.UNCHECKED] += unread.record_count
         if judgement.windows.timeline.is_output_cut:
             counts[InputCount.UNCHECKED] += counts.pop(InputCount.BEFORE_START, 0)
         readable_count = sum(header.record_count for header in headers)
         is_known = log.is_intact and all(header.is_exact for header in headers)
         if counts.total() < readable_count and self._may_have_shrunk(judgement, log):
             is_known = False
-        return InputTally(spans.unread.start, readable_count if is_known else None, counts)
+        covered = _find_covered(judgement, log, window)
+        return InputTally(covered, readable_count if is_known else None, counts, is_due_compared)
+
+    def _add_up(self, spans: Sequence[LogSpan]) -> HeaderCount:
+        headers = [self._headers.get(span, HeaderCount()) for span in spans]
+        return HeaderCount(
+            record_count=sum(header.record_count for header in headers),
+            compacted_count=sum(header.compacted_count for header in headers),
+            is_exact=all(header.is_exact for header in headers),
+        )
 
     def _may_have_shrunk(self, judgement: PipelineJudgement, log: Log) -> bool:
         """Whether records can have gone after their headers were read, and before their payloads were."""
@@ -113,16 +136,32 @@ class InputCounter:
         )
 
 
+def _find_covered(judgement: PipelineJudgement, log: Log, window: LogWindow) -> int:
+    return min(log.readable_start, window.read.start) if judgement.is_whole else window.read.start
+
+
+def _list_earlier(judgement: PipelineJudgement, log: Log, window: LogWindow) -> list[ComparedRange]:
+    """Returns the covered offsets that only earlier runs have compared."""
+    ranges = judgement.windows.earlier.get_compared_ranges(log.key)
+    return select_inside(ranges, range(_find_covered(judgement, log, window), window.due.start))
+
+
 def _divide_log(judgement: PipelineJudgement, log: Log, window: LogWindow) -> _Spans:
+    earlier = _list_earlier(judgement, log, window)
+
+    def list_others(start: int, stop: int) -> list[LogSpan]:
+        parts = list_outside(earlier, range(start, stop))
+        return [LogSpan(log.replica_id, part.start, part.stop) for part in parts]
+
     first_read = window.read.start
-    covered = min(log.readable_start, first_read) if judgement.is_whole else first_read
     first_due = window.due.start
     if judgement.windows.selection:
         first_read = first_due = max(first_read, log.readable_start)
     return _Spans(
-        unread=LogSpan(log.replica_id, covered, first_read),
-        early=LogSpan(log.replica_id, first_read, first_due),
-        rest=LogSpan(log.replica_id, first_due, log.end),
+        earlier=[LogSpan(log.replica_id, *offsets) for offsets in earlier],
+        unread=list_others(_find_covered(judgement, log, window), first_read),
+        early=list_others(first_read, first_due),
+        rest=list_others(first_due, log.end),
     )
 
 
@@ -189,9 +228,16 @@ def _count_needs(
     if needs is None:
         return
     bounds = [
-        (number, *window.key, window.read.start, window.due.start, window.due.stop)
+        (
+            number,
+            *window.key,
+            window.read.start,
+            window.due.start,
+            window.due.stop,
+            _list_earlier(judgement, log, window),
+        )
         for number, judgement in enumerate(judgements)
-        for window in judgement.request.inputs
+        for log, window in zip(judgement.windows.inputs, judgement.request.inputs, strict=True)
     ]
     place = ["request", "topic", "partition"]
     zone = (
@@ -200,6 +246,7 @@ def _count_needs(
     totals = (
         needs.join(F.broadcast(make_local_frame(run.spark, bounds, _BOUNDS)), place)
         .where("offset >= read_start")
+        .where("NOT exists(earlier, own -> offset >= own.start_offset AND offset < own.end_offset)")
         .groupBy(*place, "need", F.expr(zone).alias("zone"), "is_tombstone")
         .count()
     )

@@ -11,8 +11,8 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.records.request import MAYBE_DELETED, RESENT
 from pipeline.model.keys import Partition
-from pipeline.tables.kept_rows import keep_records
-from pipeline.tables.spark_reader import make_local_frame
+from pipeline.storage.tables.kept_rows import keep_records
+from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.delivery import MissingCause
 
 
@@ -191,7 +191,4 @@ def count_missing_from(ranges: DataFrame, starts: Sequence[CarriedPart]) -> dict
 def count_faults(ranges: DataFrame) -> dict[FaultKey, int]:
     """Returns the numbers of records."""
     counts = ranges.groupBy(_PLACE).agg(F.sum("record_count").alias("record_count"))
-    return {
-        FaultKey(row.group_id, row.output, row.topic, row.partition, row.effect): row.record_count
-        for row in counts.collect()
-    }
+    return {FaultKey(*place): count for *place, count in counts.collect()}

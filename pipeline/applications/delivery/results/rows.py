@@ -13,6 +13,7 @@ from pipeline.applications.delivery.lake.older_rows import OlderRows
 from pipeline.applications.delivery.lake.stored_causes import CAUSE_VERSION, has_outdated_causes
 from pipeline.applications.delivery.lake.table_zones import TableZones, divide_log
 from pipeline.applications.delivery.lake.tables import find_written_ms
+from pipeline.applications.delivery.results.compared_ranges import add_range
 from pipeline.applications.delivery.results.input_counts import InputCounter, InputTally
 from pipeline.applications.delivery.results.output_counts import count_outputs
 from pipeline.applications.delivery.results.ranges import FaultKey
@@ -23,7 +24,7 @@ from pipeline.applications.records.fates import (
     Recount,
 )
 from pipeline.applications.records.request import LogWindow
-from pipeline.inputs.spark_checkpoint import SparkCheckpoint
+from pipeline.bronze.inputs.spark_checkpoint import SparkCheckpoint
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition
 from pipeline.settings.applications import DeclaredApplication
@@ -44,7 +45,8 @@ _NOT_COVERED: dict[str, Any] = dict.fromkeys(
 
 def describe_pipeline(logs: PipelineLogs, entry: DeclaredApplication) -> Delivery:
     """Returns the columns that all rows of a pipeline share."""
-    return Delivery(*entry.key, entry.format_declaration(), bool(entry.tables), logs.copied_ms)
+    row = Delivery(*entry.key, entry.format_declaration(), bool(entry.tables), logs.copied_ms)
+    return row._replace(is_producer=entry.producer is not None)
 
 
 def list_rows(
@@ -94,13 +96,14 @@ def list_rows(
             row = _add_table_state(judgement, row, log, count(log, InputFate.UNCHECKED))
         if older_rows:
             row = older_rows.add_to(row)
-        row = _add_input_counts(windows, row, log, counter.count(judgement, log, window))
+        tally = counter.count(judgement, log, window)
+        row = _add_input_counts(windows, row, log, tally)
         if wait := waits.get(log.replica_id):
             row = add_wait(windows, row, log, wait)
         if doubt := judgement.doubt or _find_doubt(windows, row, log):
             obstacle, text = doubt
             row = row._replace(obstacle=obstacle, obstacle_text=text, compared_offset=None)
-        compared.append(row)
+        compared.append(_add_compared_ranges(windows, row, log, tally))
     earlier_arrivals = sum(row.arrived_count or 0 for row in compared) - judgement.count_arrived()
     yield _add_output_counts(judgement, compared[0], earlier_arrivals)
     yield from compared[1:]
@@ -133,9 +136,20 @@ def _add_input_counts(
     return row._replace(
         covered_offset=tally.covered_offset,
         readable_count=tally.readable_count,
+        unchecked_count=max(row.unchecked_count or 0, tally.counts[InputCount.UNCHECKED]),
         are_updates_checked=windows.entry.compares_updates if windows.entry.upserts else None,
         **columns,
     )
+
+
+def _add_compared_ranges(
+    windows: PipelineWindows, row: Delivery, log: Log, tally: InputTally
+) -> Delivery:
+    """A run adds nothing if it has a doubt, or could not compare some of its due records."""
+    ranges = windows.earlier.get_compared_ranges(log.key)
+    if row.compared_offset is not None and tally.is_due_compared:
+        ranges = add_range(ranges, range(row.compared_offset, row.due_offset or 0))
+    return row._replace(compared_ranges=ranges)
 
 
 def _add_output_counts(
@@ -161,11 +175,9 @@ def _describe_position(windows: PipelineWindows, log: Log) -> Delivery:
     )
     if earlier and (not progress or earlier.position == progress.position):
         return row._replace(position=earlier.position, position_ms=earlier.position_ms)
-    return (
-        row._replace(position=progress.position, position_ms=progress.position_ms)
-        if progress
-        else row
-    )
+    if progress:
+        return row._replace(position=progress.position, position_ms=progress.position_ms)
+    return row
 
 
 def _add_counts(

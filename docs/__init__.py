@@ -1,1 +1,0 @@
-"""The manual, and the commands that begin with `python -m docs`."""

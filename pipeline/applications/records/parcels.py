@@ -1,0 +1,89 @@
+"""Packs many rows into one value, because Spark takes longer to keep or shuffle a row than Python takes to make it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+from pyspark.sql.pandas.types import from_arrow_schema
+
+from pipeline.spark_compat import collect_arrow
+from pipeline.storage.nodes import watch_task
+
+Batches = Iterator[pa.RecordBatch]
+
+_PACKED_EVENTS = 200_000
+_MAX_WANTED_ROWS = 100_000
+
+
+def pack_events(rows: DataFrame, read: Callable[[Batches], Batches], task_count: int) -> DataFrame:
+    """Returns the events that `read` makes, in parcels. All with one `hash_high` are in the same `share`."""
+    return rows.mapInArrow(watch_task(partial(_pack, read, task_count)), "share int, parcel binary")
+
+
+def _pack(read: Callable[[Batches], Batches], task_count: int, batches: Batches) -> Batches:
+    events = read(batches)
+    while taken := take_batches(events, _PACKED_EVENTS):
+        rows = pa.concat_batches(taken)
+        shares = rows["hash_high"].fill_null(0).to_numpy() % task_count
+        rows = rows.take(np.argsort(shares.astype(np.min_scalar_type(task_count)), kind="stable"))
+        sizes = np.bincount(shares)
+        parcels = []
+        for size in sizes[sizes > 0].tolist():
+            parcels.append(make_parcel(rows[:size]))
+            rows = rows[size:]
+        numbers = np.flatnonzero(sizes).astype(np.int32)
+        yield pa.record_batch({"share": numbers, "parcel": pa.array(parcels, pa.binary())})
+
+
+def make_parcel(rows: pa.RecordBatch) -> bytes:
+    parcel = pa.BufferOutputStream()
+    options = pa.ipc.IpcWriteOptions(compression="lz4", use_threads=False)
+    with pa.ipc.new_stream(parcel, rows.schema, options=options) as writer:
+        writer.write_batch(rows)
+    return bytes(parcel.getvalue())
+
+
+def unpack_rows(parcels: DataFrame, schema: pa.Schema) -> DataFrame:
+    """Gives Spark the single rows."""
+    return parcels.mapInArrow(unpack_parcels, from_arrow_schema(schema))
+
+
+def unpack_candidates(parcels: DataFrame, schema: pa.Schema, wanted: DataFrame) -> DataFrame:
+    """Gives Spark at least the rows that equal a wanted one in its columns. Null equals null."""
+    values = collect_arrow(wanted.distinct().limit(_MAX_WANTED_ROWS))
+    if len(values) == _MAX_WANTED_ROWS:
+        return unpack_rows(parcels, schema)
+    return parcels.mapInArrow(partial(_unpack_candidates, values), from_arrow_schema(schema))
+
+
+def _unpack_candidates(values: pa.Table, batches: Batches) -> Batches:
+    unpacked = unpack_parcels(batches)
+    while taken := take_batches(unpacked, _PACKED_EVENTS):
+        rows = pa.Table.from_batches(taken)
+        for name in values.column_names:
+            rows = rows.filter(pc.is_in(rows[name], values[name].combine_chunks()))
+        yield from rows.combine_chunks().to_batches()
+
+
+def unpack_parcels(batches: Batches) -> Batches:
+    """Yields the rows in the column `parcel`."""
+    options = pa.ipc.IpcReadOptions(use_threads=False)
+    for batch in batches:
+        for parcel in batch["parcel"]:
+            yield from pa.ipc.open_stream(parcel.as_py(), options=options)
+
+
+def take_batches(batches: Batches, row_count: int) -> list[pa.RecordBatch]:
+    """Returns the next batches, until they have `row_count` rows."""
+    taken = []
+    for batch in batches:
+        taken.append(batch)
+        row_count -= len(batch)
+        if row_count <= 0:
+            break
+    return taken

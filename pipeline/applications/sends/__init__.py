@@ -1,0 +1,1 @@
+"""Checks whether each send of a declared producer is in its topic, exactly once."""

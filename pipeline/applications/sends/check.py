@@ -1,0 +1,314 @@
+"""Compares the sends of one declared producer with its topics, and returns its rows of the tables of `delivery`.
+
+    sources.py, hashing.py, topic_records.py        read both sides, and hash their ids
+    sieve.py, matching.py                           join them
+    moments.py, judgement.py, missing_sends.py      lost and stalled sends
+    surplus.py                                      repeated sends, and failed ones that are readable
+    nights.py                                       what earlier runs have decided
+
+Tests: `tests/applications/sends`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
+
+from pipeline.applications.delivery.aborted_outputs import MAX_TRANSACTIONS
+from pipeline.applications.delivery.due.declared_logs import (
+    list_outputs,
+    require_one_copy,
+    require_payloads,
+)
+from pipeline.applications.delivery.due.logs import PipelineLogs
+from pipeline.applications.delivery.earlier import OutputState, find_earlier_run
+from pipeline.applications.delivery.judgement import are_ids_shared
+from pipeline.applications.delivery.results import ranges
+from pipeline.applications.delivery.results.rows import describe_pipeline
+from pipeline.applications.sends import missing_sends, nights, surplus
+from pipeline.applications.sends.judgement import judge_missing
+from pipeline.applications.sends.matching import SendMatch
+from pipeline.applications.sends.moments import find_moments
+from pipeline.applications.sends.sources import open_sends
+from pipeline.applications.sends.states import DOUBTS, SendState
+from pipeline.applications.sends.topic_records import read_topic_records
+from pipeline.model.delivery import AbortedOutput, Delivery
+from pipeline.model.text import format_count, plural
+from pipeline.replay.log_coverage import ALWAYS, NEVER
+from pipeline.settings.applications import DeclaredApplication
+from pipeline.silver.run import ActiveRun
+from pipeline.spark.unions import unite
+from pipeline.storage.tables.kept_rows import keep_rows
+from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, InputCount, OutputCount
+from schemas.gold import Effect
+from schemas.sends import MISSING_SEND, SendCause
+
+_LARGE_OFFSETS = 100_000
+_SETTLED = (SendState.LOST, SendState.CONFIRMED, SendState.MAYBE_REMOVED, SendState.BEFORE_TOPIC)
+"""No later run learns more about these."""
+
+
+class SendResult(NamedTuple):
+    """The rows of one producer. `ranges` has `ranges.COLUMNS`, and `missing` those of `silver.missing_send`."""
+
+    row: Delivery
+    outputs: list[OutputState]
+    ranges: DataFrame | None
+    missing: DataFrame | None
+
+
+class _StateTotal(NamedTuple):
+    send_count: int
+    first_ms: int | None
+    aborted_count: int
+
+
+class SendCheck:
+    """One producer in one run. It opens its logs and its source when it is made.
+
+    Raises:
+        NotComparable, WrongTable
+    """
+
+    def __init__(
+        self, run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplication, hash_key: bytes
+    ) -> None:
+        self.entry = entry
+        self._run = run
+        self._logs = logs
+        self._hash_key = hash_key
+        self._earlier = find_earlier_run(run, logs, entry)
+        self._earlier_row = next(iter(self._earlier.all_inputs.values()), None)
+        require_one_copy(logs)
+        self._outputs = list_outputs(logs, entry.output_topics)
+        require_payloads(self._outputs)
+        self.source = open_sends(run.spark, entry)
+        self._states: dict[SendState, _StateTotal] = {}
+
+    @property
+    def is_large(self) -> bool:
+        """Whether its topics or its file have so many rows that generating code pays off."""
+        offset_count = sum(log.end - log.readable_start for log in self._outputs)
+        return max(offset_count, self.source.row_count or 0) > _LARGE_OFFSETS
+
+    def compare(self) -> SendResult:
+        records = read_topic_records(self._run, self.entry, self._outputs, self._hash_key)
+        match = SendMatch(self._run, self.entry, self.source, records, self._hash_key)
+        moments = find_moments(match, self._logs, self._earlier)
+        row = describe_pipeline(self._logs, self.entry)._replace(
+            table_version=self.source.version, has_shared_ids=_has_shared_ids(match), lost_count=0
+        )
+        missing = None
+        if match.count("missing") or (self._earlier_row and self._earlier_row.lost_count):
+            judged = judge_missing(match, moments, self._logs, self._earlier)
+            row, missing = self._follow_missing(match, row, judged)
+        row, surplus_ranges = self._find_surplus(match, row)
+        row = self._add_counts(match, row)
+        if doubt := next(self._list_doubts(match), None):
+            row = row._replace(obstacle=doubt[0], obstacle_text=doubt[1])
+        decided = range(0)
+        if not doubt:
+            unsettled = [total for state, total in self._states.items() if state not in _SETTLED]
+            ends_ms = [
+                moments.due_ms,
+                max(match.list_times("last_ms"), default=NEVER) + 1,
+                *(total.first_ms for total in unsettled if total.first_ms),
+            ]
+            decided = range(max(moments.clear_ms + 1, moments.begun_ms), min(ends_ms))
+        decided = nights.extend_decided(nights.find_decided_times(self._earlier), decided)
+        if decided:
+            row = row._replace(decided_start_ms=decided.start, decided_end_ms=decided.stop)
+        outputs = list(self._describe_outputs(match, is_complete=not doubt))
+        return SendResult(row, outputs, surplus_ranges, missing)
+
+    def _follow_missing(
+        self, match: SendMatch, row: Delivery, judged: DataFrame
+    ) -> tuple[Delivery, DataFrame | None]:
+        """Adds the losses of earlier runs. Returns the row with the losses, and the rows of `silver.missing_send`."""
+        carried = None
+        if self._earlier_row and self._earlier_row.lost_count:
+            stored = self._earlier.read(self._run, self.entry, MISSING_SEND)
+            carried = keep_rows(nights.carry_losses(match, stored))
+            judged = nights.keep_lost(judged, carried)
+        judged = keep_rows(judged)
+        totals = judged.groupBy("state").agg(
+            F.count("*"),
+            F.min("locator.sent_ms"),
+            F.count_if(F.col("cause") == SendCause.ABORTED.value),
+        )
+        self._states = {SendState(state): _StateTotal(*rest) for state, *rest in totals.collect()}
+        if carried is None and self._states.keys().isdisjoint(missing_sends.LISTED_STATES):
+            return row, None
+        copies = missing_sends.find_aborted_copies(match, judged)
+        missing = keep_rows(missing_sends.tabulate_missing(match, judged, copies, carried))
+        proven = [cause.value for cause in SendCause if cause.is_proven_loss]
+        ((lost_count,),) = (
+            missing.where(F.col("cause").isin(proven)).agg(F.sum("send_count")).collect()
+        )
+        row = row._replace(lost_count=lost_count or 0)
+        if waiting := self._states.get(SendState.WAITING):
+            row = row._replace(waiting_since_ms=waiting.first_ms, is_wait_proven=True)
+        if lost_count:
+            row = row._replace(aborted_outputs=self._list_aborts(match, copies) or None)
+        return row, missing
+
+    def _list_aborts(self, match: SendMatch, copies: DataFrame) -> list[AbortedOutput]:
+        """Keeps those of the earlier run, because retention or the cleaner may have removed them since."""
+        lost = self._states.get(SendState.LOST)
+        found = []
+        if lost and lost.aborted_count:
+            found = missing_sends.list_aborted_outputs(self._run, match, copies)
+        earlier = self._earlier_row.aborted_outputs if self._earlier_row else None
+        markers = {(row.topic, row.partition, row.marker_offset) for row in found}
+        found += [
+            row
+            for row in earlier or ()
+            if (row.topic, row.partition, row.marker_offset) not in markers
+        ]
+        return found[:MAX_TRANSACTIONS]
+
+    def _find_surplus(self, match: SendMatch, row: Delivery) -> tuple[Delivery, DataFrame | None]:
+        """Nothing takes a record out of a topic again, so earlier ranges stay even if the source lacks their rows."""
+        repeated_count = 0 if row.has_shared_ids else match.count("repeated")
+        parts = [surplus.select_repeats(match)] if repeated_count else []
+        if match.count("failed_but_readable"):
+            parts.append(surplus.select_failed(match))
+        earlier = self._earlier_row
+        if earlier and (earlier.repeated_count or earlier.aborted_count):
+            carried = [
+                ranges.CarriedPart(*self.entry.key, *log.key, effect.value, log.start, ALWAYS)
+                for log in match.records.logs
+                if log.key in self._earlier.outputs
+                for effect in (Effect.REPEATED, Effect.ABORTED)
+            ]
+            stored = self._earlier.read(self._run, self.entry, DELIVERY_RANGE)
+            parts.append(ranges.select_carried(stored, carried))
+        if not parts:
+            return row._replace(repeated_count=0, aborted_count=0), None
+        merged = keep_rows(ranges.merge_ranges(unite(parts)))
+        counts: Counter[str] = Counter()
+        for key, count in ranges.count_faults(merged).items():
+            counts[key.effect] += count
+        # A send with three records counts once. Each copy of a send that has left the source counts as one.
+        further_copies = match.count("further_copies") if repeated_count else 0
+        row = row._replace(
+            repeated_count=counts[Effect.REPEATED] - further_copies,
+            aborted_count=counts[Effect.ABORTED],
+        )
+        return row, merged.select(ranges.COLUMNS)
+
+    def _add_counts(self, match: SendMatch, row: Delivery) -> Delivery:
+        rows = match.row_totals
+        counts = Counter(
+            {
+                InputCount.ARRIVED: match.count("arrived"),
+                InputCount.UNACKNOWLEDGED: match.count("unacknowledged"),
+                InputCount.DROPPED: match.count("dropped"),
+                InputCount.UNCHECKED: rows.without_outcome + rows.without_id,
+            }
+        )
+        send_count = counts.total() + match.count("missing")
+        for state, total in self._states.items():
+            counts[state.counted_as] += total.send_count
+        matched_count = match.count("arrived") + match.count("unacknowledged")
+        outputs = Counter(
+            {
+                OutputCount.MATCHED: matched_count,
+                OutputCount.SURPLUS: match.count("own_records") - matched_count,
+                OutputCount.UNMATCHED: match.count("other_records"),
+            }
+        )
+        columns: dict[str, Any] = {name.column: counts[name] for name in InputCount}
+        columns |= {name.column: outputs[name] for name in OutputCount}
+        lost = self._states.get(SendState.LOST)
+        unproven_count = counts[InputCount.MISSING] - (lost.send_count if lost else 0)
+        return row._replace(
+            readable_count=send_count,
+            arrived_count=counts[InputCount.ARRIVED],
+            pending_count=counts[InputCount.PENDING],
+            unchecked_count=counts[InputCount.UNCHECKED] + unproven_count,
+            unexpected_count=0,
+            removed_count=0,
+            **columns,
+        )
+
+    def _list_doubts(self, match: SendMatch) -> Iterator[tuple[DeliveryObstacle, str]]:
+        assert self.entry.sent
+        output = self.entry.output_name
+        source = self.entry.sent.location.name
+        rows = match.row_totals
+        for state, (obstacle, reason) in DOUBTS.items():
+            if total := self._states.get(state):
+                count = total.send_count
+                reason = reason.format(undecoded=match.records.undecoded)
+                sends = f"{format_count(count, 'send')} {plural(count, 'was', 'were')}"
+                yield obstacle, f"{sends} not found in {output}, but {reason}"
+        if rows.without_outcome:
+            yield (
+                DeliveryObstacle.NOT_DECODED,
+                f"the outcome of {format_count(rows.without_outcome, 'row')} of {source} is none of acknowledged, "
+                "failed and unknown. Write a query that converts it",
+            )
+        if rows.without_id:
+            text = f"the id of {format_count(rows.without_id, 'row')} of {source} is null or empty"
+            yield DeliveryObstacle.NOT_DECODED, text
+        if rows.in_other_case:
+            yield (
+                DeliveryObstacle.NO_MATCH,
+                f"the topic of {format_count(rows.in_other_case, 'row')} of {source} differs from {output} only in its "
+                "letter case. Correct these rows, or leave them out with a query",
+            )
+        is_new = not nights.has_ever_matched(self._earlier)
+        if is_new and not rows.all and match.count("other_records"):
+            yield (
+                DeliveryObstacle.NO_MATCH,
+                f"{source} has no rows, although {output} has records. Check that it is the right source, and that "
+                "it keeps each row until an audit has seen it",
+            )
+        if rows.all == rows.of_other_topics > 0:
+            text = (
+                f"{source} has no row of {output}: its column for the topic names only other topics"
+            )
+            yield DeliveryObstacle.NO_MATCH, text
+        if _has_shared_ids(match):
+            yield (
+                DeliveryObstacle.AMBIGUOUS,
+                "many ids have several acknowledged rows, so a repeat proves nothing, and a loss can stay hidden. "
+                "Set by to a unique event id",
+            )
+
+    def _describe_outputs(self, match: SendMatch, *, is_complete: bool) -> Iterator[OutputState]:
+        last_offsets = {total.log: total.last_offset for total in match.totals}
+        for number, log in enumerate(match.records.logs):
+            earlier = self._earlier.outputs.get(log.key)
+            last_offset = last_offsets.get(number) if is_complete else None
+            end = min(log.stable_end, self._logs.find_replicated_end(log))
+            decided = nights.extend_decided(
+                range(earlier.resume_offset, earlier.due_offset) if earlier else range(0),
+                range(0) if last_offset is None else range(log.start, min(last_offset + 1, end)),
+            )
+            cut_ms = self._earlier.date_cut(log, self._logs.copied_ms, None) if log.start else None
+            yield OutputState(
+                group_id=self.entry.name,
+                output=self.entry.output_name,
+                topic=log.topic,
+                partition=log.partition,
+                topic_id=log.topic_id,
+                start_offset=log.start,
+                cut_ms=cut_ms,
+                resume_offset=decided.start,
+                due_offset=decided.stop,
+                end_offset=log.end,
+            )
+
+
+def _has_shared_ids(match: SendMatch) -> bool:
+    """With `deduplicates`, the source may have several rows for one event."""
+    is_shared = are_ids_shared(
+        match.count("shared"), match.count("arrived") + match.count("missing")
+    )
+    return is_shared and not match.entry.deduplicates

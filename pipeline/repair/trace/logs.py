@@ -1,0 +1,229 @@
+"""Reads the ids of records from the logs again. One task reads each partition, in order."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+from pyspark.sql import DataFrame, SparkSession
+
+from pipeline.applications.records.events import choose_decoder
+from pipeline.applications.records.formats import Decoder
+from pipeline.applications.records.identity import Identities
+from pipeline.bronze.ingest.shares import pack_shares, pickle_share, unpack_shares, unpickle_share
+from pipeline.model.affected_range import AffectedRange
+from pipeline.model.text import sanitise
+from pipeline.repair.sources import ReadLog
+from pipeline.replay.columns import Mask
+from pipeline.replay.next_marker import OPEN, BatchHeaders, OutcomeTracker
+from pipeline.wire.arrays import Chunk
+from pipeline.wire.record import decode_records
+from pipeline.wire.record_arrays import RecordArrays, locate_records
+from schemas.codes import ControlType
+
+EventKey = tuple[bytes, ...]
+"""The id of an event, with one value for each part of `by`."""
+MAX_COPIES = 1_000
+"""A value that more records of a partition have is not the id of one event."""
+_NOT_DECODED = "its batch cannot be decoded"
+_ID_COLUMNS = "topic string, partition int, offset bigint, id array<binary>"
+_ID_SCHEMA = pa.schema(
+    {
+        "topic": pa.string(),
+        "partition": pa.int32(),
+        "offset": pa.int64(),
+        "id": pa.list_(pa.binary()),
+    }
+)
+
+
+class IdLog(NamedTuple):
+    """A partition, with each way in which a declaration identifies its records, such as `value.id`."""
+
+    topic: str
+    partition: int
+    read_log: ReadLog
+    identities: Sequence[str]
+    decoders: Sequence[Decoder]
+
+
+class FoundRecord(NamedTuple):
+    """A record that has the wanted id in at least one way.
+
+    Attributes:
+        outcome: As in `BatchOutcomes`. A record outside a transaction counts as committed.
+        ids: Its id by each identity under which it has one.
+    """
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp_ms: int
+    is_transactional: bool
+    outcome: int
+    ids: dict[str, EventKey]
+
+    def __str__(self) -> str:
+        return f"{self.topic}-{self.partition}@{self.offset}"
+
+    def is_in(self, span: AffectedRange) -> bool:
+        is_here = (span.topic, span.partition) == (self.topic, self.partition)
+        return is_here and span.first_offset <= self.offset <= span.last_offset
+
+
+def select_committed(records: Sequence[FoundRecord]) -> list[FoundRecord]:
+    return [record for record in records if record.outcome == ControlType.COMMIT]
+
+
+def format_id(event_key: EventKey) -> str:
+    """Puts a tab between the parts. A byte that is no text, or a control character, becomes an escape."""
+    return "\t".join(sanitise(part.decode(errors="surrogateescape")) for part in event_key)
+
+
+class SearchedLog(NamedTuple):
+    """What a partition holds of an id.
+
+    Attributes:
+        present_count: How many of the offsets below `end_offset` the log still has.
+        unreadable_count: The records, except tombstones, that lack an id. `unreadable_reason` is that of the first.
+    """
+
+    topic: str
+    partition: int
+    records: Sequence[FoundRecord]
+    end_offset: int
+    present_count: int
+    unreadable_count: int
+    unreadable_reason: str
+
+
+def search_logs(spark: SparkSession, logs: Sequence[IdLog], wanted: EventKey) -> list[SearchedLog]:
+    """A search ends early once it has more than `MAX_COPIES` records."""
+    if not logs:
+        return []
+    shares = pack_shares(spark, [(log, wanted) for log in logs])
+    rows = shares.mapInArrow(_search_shares, "packed binary").collect()
+    return sorted((unpickle_share(row.packed) for row in rows), key=lambda log: log[:2])
+
+
+def _search_shares(packed: Any) -> Iterator[pa.RecordBatch]:
+    for log, wanted in unpack_shares(packed):
+        yield pa.record_batch({"packed": [pickle_share(search_log(log, wanted))]})
+
+
+def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
+    found: list[tuple[int, FoundRecord]] = []
+    tracker = OutcomeTracker()
+    outcomes: dict[int, int] = {}
+    end_offset = present_count = unreadable_count = 0
+    unreadable_reason = ""
+    for chunk, is_new in _read_new(log, 0):
+        batches = chunk.arrays
+        is_tracked = is_new & batches.is_control
+        undecoded_count = int(batches.records_count[is_new & ~batches.is_control].clip(0).sum())
+        for records, ids in _read_ids(log, chunk, is_new):
+            undecoded_count -= len(records.batch)
+            columns = {identity: ids.read(identity) for identity in log.identities}
+            reasons = {
+                row: reason
+                for column in columns.values()
+                for row, reason in column.reasons.items()
+                if records.value_size[row] >= 0
+            }
+            unreadable_count += len(reasons)
+            unreadable_reason = unreadable_reason or next(iter(reasons.values()), "")
+            rows = {
+                row
+                for column in columns.values()
+                for row, event_key in enumerate(column.values)
+                if event_key == wanted
+            }
+            for row in sorted(rows)[: MAX_COPIES + 1]:
+                own = {
+                    by: column.values[row]
+                    for by, column in columns.items()
+                    if row not in column.reasons
+                }
+                is_tracked[records.batch[row]] = True
+                found.append(_describe_record(log, chunk, records, row, own))
+        if undecoded_count:
+            unreadable_count += undecoded_count
+            unreadable_reason = unreadable_reason or _NOT_DECODED
+        ended = tracker.add(BatchHeaders.from_arrays(batches).select(is_tracked))
+        outcomes.update(
+            zip(ended.batches.base_offset.tolist(), ended.outcome.tolist(), strict=True)
+        )
+        present_count += int(batches.records_count[is_new].clip(0).sum())
+        end_offset = int(batches.last_offset.max(initial=end_offset - 1)) + 1
+        if len(found) > MAX_COPIES:
+            break
+    return SearchedLog(
+        topic=log.topic,
+        partition=log.partition,
+        records=[record._replace(outcome=outcomes[base_offset]) for base_offset, record in found],
+        end_offset=end_offset,
+        present_count=present_count,
+        unreadable_count=unreadable_count,
+        unreadable_reason=unreadable_reason,
+    )
+
+
+def _describe_record(
+    log: IdLog, chunk: Chunk, records: RecordArrays, row: int, ids: dict[str, EventKey]
+) -> tuple[int, FoundRecord]:
+    """Returns the base offset of its batch too, by which its outcome is found later."""
+    index = int(records.batch[row])
+    base_offset = int(chunk.arrays.base_offset[index])
+    offset = base_offset + int(records.offset_delta[row])
+    times = {
+        record.offset: record.timestamp_ms for record in decode_records(chunk.batch_bytes(index))
+    }
+    return base_offset, FoundRecord(
+        topic=log.topic,
+        partition=log.partition,
+        offset=offset,
+        timestamp_ms=times[offset],
+        is_transactional=bool(chunk.arrays.is_transactional[index]),
+        outcome=OPEN,
+        ids=ids,
+    )
+
+
+def _read_new(log: IdLog, offset: int) -> Iterator[tuple[Chunk, Mask]]:
+    """Yields pieces of the log, and which of their batches no earlier piece had."""
+    for chunk in log.read_log(offset):
+        yield chunk, chunk.arrays.last_offset >= offset
+        offset = int(chunk.arrays.last_offset.max(initial=offset - 1)) + 1
+
+
+def _read_ids(
+    log: IdLog, chunk: Chunk, is_wanted: Mask
+) -> Iterator[tuple[RecordArrays, Identities]]:
+    decoders = {place: choose_decoder(log.decoders, log.topic, place) for place in ("key", "value")}
+    indexes = np.flatnonzero(is_wanted & ~chunk.arrays.is_control).tolist()
+    for records in locate_records((index, chunk.batch_bytes(index)) for index in indexes):
+        yield records, Identities(records, decoders, b"", log.identities)
+
+
+def to_id_frame(spark: SparkSession, windows: Sequence[tuple[IdLog, range]]) -> DataFrame:
+    """Returns the `id` of each record within some offsets, by the log's first identity. It is null if it has none."""
+    return pack_shares(spark, windows).mapInArrow(_read_windows, _ID_COLUMNS)
+
+
+def _read_windows(packed: Any) -> Iterator[pa.RecordBatch]:
+    for log, offsets in unpack_shares(packed):
+        for chunk, is_new in _read_new(log, offsets.start):
+            is_inside = chunk.arrays.base_offset < offsets.stop
+            for records, ids in _read_ids(log, chunk, is_new & is_inside):
+                values, reasons = ids.read(log.identities[0])
+                columns = {
+                    "topic": [log.topic] * len(values),
+                    "partition": [log.partition] * len(values),
+                    "offset": chunk.arrays.base_offset[records.batch] + records.offset_delta,
+                    "id": [None if row in reasons else parts for row, parts in enumerate(values)],
+                }
+                yield pa.RecordBatch.from_pydict(columns, _ID_SCHEMA)
+            if not is_inside.all():
+                break

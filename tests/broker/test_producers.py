@@ -1,0 +1,71 @@
+"""A new life of `tests.lab.producers.life`. The audit reads the running brokers, and the outboxes in PostgreSQL."""
+
+import multiprocessing
+import re
+from concurrent.futures import ProcessPoolExecutor
+
+import pytest
+
+import kafka_transaction_audit as kta
+from pipeline.model.installation import ROOT
+from pipeline.model.verdict import Verdict
+from pipeline.spark import session
+from tests.applications.sends.recorded_producers import (
+    check_damage,
+    declare_producer,
+    read_answer,
+    read_truth,
+)
+from tests.broker.conftest import VERSIONS
+from tests.lab.artifacts import find_cache
+from tests.lab.producers.life import CORRECT, DESIGNS, OUTBOXES, live
+
+pytestmark = [pytest.mark.broker, pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_audit_agrees_with_the_producers_and_a_consumer(version, tmp_path):
+    folder = tmp_path / "recording"
+    with live(version, tmp_path) as life:
+        life.write_results(folder)
+        check_damage(folder)
+        write_catalog(folder / "spark.conf", life.postgres.port)
+        # The shared session lacks the JDBC driver.
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+            answers, verdicts = pool.submit(audit, life.lab.cluster.bootstrap, folder).result()
+
+    assert answers == {name: read_truth(folder, name) for name in DESIGNS}
+    assert verdicts == (Verdict.FAILED, Verdict.PASSED)
+
+
+def write_catalog(file, port):
+    """Takes the settings from the guide."""
+    section = (ROOT / "docs/guides/lake-tables.md").read_text().split("# PostgreSQL\n")[1]
+    properties = re.findall(r"```properties\n(.*?)```", section, re.DOTALL)[0]
+    properties = properties.replace("localhost:5432", f"127.0.0.1:{port}")
+    file.write_text(f"{properties}spark.jars.ivy {find_cache()}/packages\n")
+
+
+def declare(folder, name):
+    entry = declare_producer(folder, name)
+    if name in OUTBOXES:
+        entry["sent"] = {"table": f"db.public.{name}", "time": "created_at"}
+    return entry
+
+
+def audit(bootstrap, folder):
+    """Returns the answer for each producer, and the verdicts for all of them and for the correct ones."""
+    spark = session.build(options=["--properties-file", str(folder / "spark.conf")])
+    of_all, of_correct = (
+        kta.audit(
+            bootstrap_servers=bootstrap,
+            output=folder / scope,
+            settings={"applications": [declare(folder, name) for name in names]},
+            scope=scope,
+            spark=spark,
+        )
+        for names, scope in ((DESIGNS, "cluster"), (CORRECT, "topics"))
+    )
+    answers = {name: read_answer(of_all, name) for name in DESIGNS}
+    session.end(spark)
+    return answers, (of_all.verdict, of_correct.verdict)

@@ -1,0 +1,65 @@
+"""Three of the four laws of proof, which hold for every class of finding. `test_any_clock.py` has the third.
+
+Law 1: Less evidence gives no new proof.
+Law 2: A run that does not pass never passes with less evidence, if the input or an earlier run shows that it is less.
+Law 4: A copy that holds all of a proof's evidence, and more, can end that proof.
+
+`subjects.py` has the whole copies, `losses.py` takes something away from them, and `trials.py` compares the audits.
+Each seed is one loss. AUDIT_LOSSES sets their number for each subject.
+
+Every detector runs on every copy, so a new class needs only its plant, or a subject if it needs a declaration. CI tries
+only `IN_CI`, so run the new subject yourself, with `-k NAME`. If it breaks the first law, its `rests_on` lacks
+a premise, or its detector an assumption. If it breaks the fourth, see `pipeline/gold/proofs/cut_copies.py`.
+"""
+
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from tests.property.laws.subjects import SUBJECTS
+from tests.property.laws.trials import try_laws
+from tests.support.counts import choose_count
+from tests.support.shared_spark import collect_outcomes
+
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
+SEEDS = range(choose_count(usual=2, large=12, variable="AUDIT_LOSSES"))
+IN_CI = (
+    "plant-orphan_producer", "plant-wrong_outcome", "plant-missed_marker", "recording-04a", "recording-06",
+    "recording-19", "recording-23", "recording-54a", "life-0", "life-1", "life-2", "consumers",
+    "plant-index_misplaced", "service-records_wait_in_a_store",
+)  # fmt: skip
+KNOWN_BREAKS = {
+    "kafka-14055-affected": "One broker's copy proves a real hang on its replica. With the other broker, whose replica "
+    "does not hang, the leader is unknown. The whole copy then cannot prove the hang, but it does not end that proof.",
+}
+AT_ONCE = 50
+"""So many subjects share their queries. All of their tables are in memory together."""
+
+
+@pytest.fixture(scope="module")
+def outcomes(request):
+    """The broken laws of each selected subject. It is no shared fixture, because its audits take several turns."""
+    tests = [test for test in request.session.items if test.module is request.module]
+    subjects = [test.callspec.params["subject"] for test in tests]
+    results = {}
+    for first in range(0, len(subjects), AT_ONCE):
+        together = subjects[first : first + AT_ONCE]
+        with TemporaryDirectory() as root:
+            trials = [partial(try_laws, name, Path(root, name), SEEDS) for name in together]
+            results.update(zip(together, collect_outcomes(trials), strict=True))
+    return results
+
+
+def mark_subject(name):
+    marks = [] if name in IN_CI else [pytest.mark.full]
+    if name in KNOWN_BREAKS:
+        marks.append(pytest.mark.xfail(reason=KNOWN_BREAKS[name], strict=True))
+    return pytest.param(name, marks=marks)
+
+
+@pytest.mark.parametrize("subject", [*map(mark_subject, SUBJECTS)])
+def test_the_laws_hold(outcomes, subject):
+    broken = outcomes[subject].result()
+    assert not broken, "\n".join(broken)
