@@ -36,11 +36,13 @@ from pipeline.report.advice import format_question
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import read_identity
 from pipeline.spark_compat import silence_query_log
+from pipeline.storage import commits
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
 
+@commits.remember_listings()
 def run(
     config: Config,
     parts: Sequence[str],

@@ -6,7 +6,7 @@ No message holds a value of the source, because a column that was named by mista
 from __future__ import annotations
 
 import gc
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import StrEnum
 from functools import partial
 from typing import NamedTuple
@@ -18,7 +18,7 @@ from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.applications.delivery.lake import tables
 from pipeline.applications.delivery.obstacles import NotComparable
-from pipeline.applications.records.parcels import make_parcel, pack_events, unpack_rows
+from pipeline.applications.records.parcels import Batches, make_parcel, pack_events, unpack_rows
 from pipeline.applications.sends.files import LINE, UnreadableSends, read_sends_file
 from pipeline.applications.sends.hashing import KEPT_COLUMNS, SEND, SendHasher
 from pipeline.model.text import sanitise
@@ -191,11 +191,24 @@ def hash_sends(rows: DataFrame, entry: DeclaredApplication, hash_key: bytes) -> 
     return rows.mapInArrow(SendHasher.for_producer(entry, hash_key).read_rows, schema)
 
 
+def hash_source(source: OpenedSends, entry: DeclaredApplication, hash_key: bytes) -> DataFrame:
+    """Returns rows of `SEND`."""
+    rows, read = _choose_reader(source, entry, hash_key)
+    return rows.mapInArrow(read, from_arrow_schema(SEND))
+
+
 def pack_sends(
     source: OpenedSends, entry: DeclaredApplication, hash_key: bytes, task_count: int
 ) -> DataFrame:
     """Returns parcels of `SEND`."""
+    return pack_events(*_choose_reader(source, entry, hash_key), task_count)
+
+
+def _choose_reader(
+    source: OpenedSends, entry: DeclaredApplication, hash_key: bytes
+) -> tuple[DataFrame, Callable[[Batches], Batches]]:
+    """Returns the fastest form of the source, and the function that turns it into rows of `SEND`."""
     hasher = SendHasher.for_producer(entry, hash_key)
     if source.parcels is None:
-        return pack_events(source.rows.drop("row"), hasher.read_rows, task_count)
-    return pack_events(source.parcels, hasher.read_parcels, task_count)
+        return source.rows.drop("row"), hasher.read_rows
+    return source.parcels, hasher.read_parcels

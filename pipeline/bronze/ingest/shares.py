@@ -16,7 +16,7 @@ from pipeline.bronze.ingest.tasks import PART_BYTES, Task, balance_tasks, sum_co
 from pipeline.spark_compat import create_frame, repartition_by_id
 from pipeline.storage.tables.job_names import name_subject
 
-_SHARES_PER_CORE = 3
+SHARES_PER_CORE = 3
 """Some bytes take longer to decode than others. With several shares for each core, the cores still finish together."""
 
 
@@ -38,7 +38,7 @@ def send_to_shares(rows: DataFrame, share_count: int) -> DataFrame:
 def divide_tasks(spark: SparkSession, tasks: Sequence[Task]) -> list[list[Task]]:
     """Divides tasks into balanced shares, at least one."""
     cores = count_cores(spark)
-    count = cores * _SHARES_PER_CORE if sum_costs(tasks) > PART_BYTES else cores
+    count = cores * SHARES_PER_CORE if sum_costs(tasks) > PART_BYTES else cores
     return balance_tasks(tasks, count) or [[]]
 
 

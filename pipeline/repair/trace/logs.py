@@ -1,4 +1,4 @@
-"""Reads the ids of records from the logs again. One task reads each partition, in order."""
+"""Reads the ids of records from the logs again. A task reads each of its partitions whole, and in order."""
 
 from __future__ import annotations
 
@@ -12,12 +12,20 @@ from pyspark.sql import DataFrame, SparkSession
 from pipeline.applications.records.events import choose_decoder
 from pipeline.applications.records.formats import Decoder
 from pipeline.applications.records.identity import Identities
-from pipeline.bronze.ingest.shares import pack_shares, pickle_share, unpack_shares, unpickle_share
+from pipeline.bronze.ingest.shares import (
+    SHARES_PER_CORE,
+    count_cores,
+    pack_shares,
+    pickle_share,
+    unpack_shares,
+    unpickle_share,
+)
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.text import sanitise
 from pipeline.repair.sources import ReadLog
 from pipeline.replay.columns import Mask
 from pipeline.replay.next_marker import OPEN, BatchHeaders, OutcomeTracker
+from pipeline.storage import workers
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.record import decode_records
 from pipeline.wire.record_arrays import RecordArrays, locate_records
@@ -27,6 +35,8 @@ EventKey = tuple[bytes, ...]
 """The id of an event, with one value for each part of `by`."""
 MAX_COPIES = 1_000
 """A value that more records of a partition have is not the id of one event."""
+_OFFSETS_PER_TASK = 2_000_000
+"""The size counts too, because executors may be added after the cores were counted."""
 _NOT_DECODED = "its batch cannot be decoded"
 _ID_COLUMNS = "topic string, partition int, offset bigint, id array<binary>"
 _ID_SCHEMA = pa.schema(
@@ -99,18 +109,22 @@ class SearchedLog(NamedTuple):
     unreadable_reason: str
 
 
-def search_logs(spark: SparkSession, logs: Sequence[IdLog], wanted: EventKey) -> list[SearchedLog]:
-    """A search ends early once it has more than `MAX_COPIES` records."""
+def search_logs(
+    spark: SparkSession, logs: Sequence[IdLog], offset_counts: Sequence[int], wanted: EventKey
+) -> list[SearchedLog]:
+    """The counts only balance the tasks. The search of a log ends early once it has more than `MAX_COPIES` records."""
     if not logs:
         return []
-    shares = pack_shares(spark, [(log, wanted) for log in logs])
+    share_count = max(count_cores(spark) * SHARES_PER_CORE, sum(offset_counts) // _OFFSETS_PER_TASK)
+    balanced = workers.balance(logs, offset_counts, share_count)
+    shares = pack_shares(spark, [(own_logs, wanted) for own_logs in balanced])
     rows = shares.mapInArrow(_search_shares, "packed binary").collect()
     return sorted((unpickle_share(row.packed) for row in rows), key=lambda log: log[:2])
 
 
 def _search_shares(packed: Any) -> Iterator[pa.RecordBatch]:
-    for log, wanted in unpack_shares(packed):
-        yield pa.record_batch({"packed": [pickle_share(search_log(log, wanted))]})
+    for logs, wanted in unpack_shares(packed):
+        yield pa.record_batch({"packed": [pickle_share(search_log(log, wanted)) for log in logs]})
 
 
 def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:

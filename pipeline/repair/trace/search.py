@@ -17,7 +17,7 @@ from pipeline.applications.delivery.lake import tables as lake
 from pipeline.applications.delivery.obstacles import NotComparable
 from pipeline.applications.records.formats import load_decoder
 from pipeline.applications.records.identity import hash_columns
-from pipeline.applications.sends.sources import hash_sends, open_sends
+from pipeline.applications.sends.sources import hash_source, open_sends
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import Summary
 from pipeline.repair.sources import AuditedLog, open_cluster, open_copy
@@ -32,9 +32,12 @@ from pipeline.repair.trace.logs import (
 from pipeline.settings.applications import DeclaredApplication, EventId, read_stored_application
 from pipeline.settings.config import Config
 from pipeline.silver.record_reader import make_hash_key
+from pipeline.storage.tables.job_names import JobThreads
 from pipeline.storage.tables.run_tables import RunTables
 
 DEFAULT_IDENTITY = "key"
+_SOURCES_AT_ONCE = 4
+"""The driver reads a producer's file and plans its query, while the executors search the logs."""
 
 
 @dataclass(frozen=True)
@@ -153,18 +156,27 @@ class Sightings(NamedTuple):
 
 def search(spark: SparkSession, sources: Sources, wanted: EventKey) -> Sightings:
     """Reads all declared topics and tables in full. Raises `UsageError` if the value is not the id of one event."""
-    keys = [key for key in sources.copy.partitions if key[0] in sources.identities]
-    logs = search_logs(spark, sources.open_logs(keys, sources.identities), wanted)
+    replicas = {
+        key: row for key, row in sources.copy.partitions.items() if key[0] in sources.identities
+    }
+    offset_counts = [
+        (row["log_end_offset"] or 0) - (row["log_start_offset"] or 0) for row in replicas.values()
+    ]
+    opened = sources.open_logs(replicas, sources.identities)
+    with JobThreads(_SOURCES_AT_ONCE) as pool:
+        sends = {
+            entry.key: pool.submit(_search_sends, spark, entry, wanted)
+            for entry in sources.declarations
+            if entry.producer
+        }
+        logs = search_logs(spark, opened, offset_counts, wanted)
     for log in logs:
         if len(log.records) > MAX_COPIES:
             raise UsageError(
                 f"more than {MAX_COPIES:,} records of {log.topic}-{log.partition} have this id, so it does not "
                 "identify one event. Set by to a unique id."
             )
-    producers = (entry for entry in sources.declarations if entry.producer)
-    found = Sightings(
-        wanted, logs, {}, {entry.key: _search_sends(spark, entry, wanted) for entry in producers}
-    )
+    found = Sightings(wanted, logs, {}, {key: rows.result() for key, rows in sends.items()})
     return found._replace(tables=dict(_search_tables(spark, sources, found)))
 
 
@@ -183,7 +195,7 @@ def _search_sends(spark: SparkSession, entry: DeclaredApplication, wanted: Event
     try:
         source = open_sends(spark, entry)
         with lake.explain_failure(entry.sent.location):
-            hashed = hash_sends(source.rows.drop("row"), entry, hash_key)
+            hashed = hash_source(source, entry, hash_key)
             rows = hashed.where(F.col("is_of_output") & _has_id(entry.by.output, wanted, hash_key))
             first = rows.select(*Send._fields).orderBy("sent_ms", "line").take(MAX_COPIES)
     except (lake.WrongTable, NotComparable) as error:
