@@ -23,10 +23,11 @@ from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
 from pipeline.spark.tuning import override_settings
 from pipeline.spark_compat import PARAMETER_SETTINGS, silence_query_log
-from pipeline.storage import mirror_output, unfinished
+from pipeline.storage import commits, mirror_output, unfinished
 from pipeline.storage.tables import stored
 from pipeline.storage.tables.run_tables import RunTables
 from schemas import TABLES
+from schemas.table import Table
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -50,6 +51,8 @@ _HINTS = {
     "42703": 'To list the columns of a table, run a query such as "describe gold_finding".',
 }
 """By the SQLSTATE of an unknown table and of an unknown column."""
+_OPEN_ENDED = frozenset(("show", "identifier", "execute"))
+"""With one of these words, a query can use a view without naming it."""
 
 
 class ChosenRun(NamedTuple):
@@ -58,6 +61,7 @@ class ChosenRun(NamedTuple):
     warning: str
 
 
+@commits.remember_listings()
 def run(
     question: str, output: str, run_id: str | None = None, spark_options: Sequence[str] = ()
 ) -> int:
@@ -71,7 +75,9 @@ def run(
     from pipeline import catalog
 
     spark = start_spark(spark_options, with_delta="delta" in query.lower())
-    catalog.register_views(spark, chosen.root, chosen.run_id)
+    is_open_ended = not _OPEN_ENDED.isdisjoint(_list_words(query))
+    needed = None if is_open_ended else _list_named_tables(query)
+    catalog.register_views(spark, chosen.root, chosen.run_id, only=needed)
     cells = collect_cells(spark, query, run_id=chosen.run_id, **get_defaults(question))
     print("\n".join(format_to_width(cells, make_console().width)))
     if not cells[1:] and (warning := warn_of_sample_id(question)):
@@ -88,10 +94,18 @@ def list_questions() -> list[str]:
     return [f"{number:>2}  {title}" for number, title in titles]
 
 
+def _list_words(query: str) -> set[str]:
+    return set(re.findall(r"\w+", query.lower()))
+
+
+def _list_named_tables(query: str) -> list[Table]:
+    words = _list_words(query)
+    return [table for table in TABLES if table.view_name in words]
+
+
 def check_views(query: str, tables: RunTables) -> str:
     """Returns a warning if a query names a view whose oldest rows have expired. Raises `LostTable` for a lost one."""
-    words = set(re.findall(r"\w+", query.lower()))
-    named = [table for table in TABLES if table.view_name in words]
+    named = _list_named_tables(query)
     for table in named:
         tables.require(table)
     names = [table.view_name for table in named if tables.history.has_expired(table)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from weakref import WeakKeyDictionary
 
@@ -71,8 +71,13 @@ def has_views(spark: SparkSession, output: str, run_id: str) -> bool:
 
 
 @commits.remember_listings()
-def register_views(spark: SparkSession, output: str, run_id: str | None) -> str | None:
-    """Does what `open_tables` does, without the warning."""
+def register_views(
+    spark: SparkSession,
+    output: str,
+    run_id: str | None,
+    only: Collection[Declaration] | None = None,
+) -> str | None:
+    """Does what `open_tables` does, without the warning. A single query can ask for `only` the views that it needs."""
     mirror_output.refuse(output)
     if not any(stored.exists(table, output) for table in (SEGMENT, *gold.TABLES)):
         raise UsageError(
@@ -85,11 +90,11 @@ def register_views(spark: SparkSession, output: str, run_id: str | None) -> str 
         completed_runs(output, run_id)
     chosen = run_id or newest_run(output)
     tables = RunTables(output, chosen) if chosen else None
-    lost = _list_lost(tables)
     _opened.pop(spark, None)
 
     def register_view(table: Declaration) -> None:
-        if table in lost or (table.layer == "silver" and chosen is None):
+        is_lost = tables is not None and tables.find_loss(table)
+        if is_lost or (table.layer == "silver" and chosen is None):
             spark.catalog.dropTempView(table.view_name)  # It may show another run.
             return
         if tables and table.layer == "silver":
@@ -98,15 +103,17 @@ def register_views(spark: SparkSession, output: str, run_id: str | None) -> str 
             rows = views.view_all_runs(spark, table, output, tables)
         rows.createOrReplaceTempView(table.view_name)
 
+    wanted = [table for table in DOCUMENTED.values() if only is None or table in only]
     with ThreadPoolExecutor(4) as pool:  # Most of the time is spent waiting for the JVM.
-        list(pool.map(register_view, DOCUMENTED.values()))
+        list(pool.map(register_view, wanted))
     pattern = _read_application_pattern(output, chosen)
     spark.udf.register(
         "application",
         lambda transactional_id: application_name(transactional_id or "", pattern) or None,
         "string",
     )
-    _opened[spark] = output, chosen
+    if only is None:
+        _opened[spark] = output, chosen
     return chosen
 
 

@@ -10,6 +10,7 @@ import pytest
 
 import kafka_transaction_audit as kta
 from jobs import cli
+from jobs import sql as sql_job
 from kafka_transaction_audit import runs
 from kafka_transaction_audit.results import convert_rows
 from kafka_transaction_audit.run_session import RunSession
@@ -20,6 +21,7 @@ from pipeline.report.timeline.build import Timeline
 from pipeline.report.timeline.events import Event
 from pipeline.report.words import format_instant
 from pipeline.spark.session import find_delta_jars
+from schemas import DOCUMENTED
 from tests.collect import collecting
 from tests.notebooks.conftest import BEFORE, NOW
 from tests.storage.released import unpack
@@ -196,6 +198,25 @@ def test_the_job_sql(question, code, text, output, capfd):
     printed = capfd.readouterr()
     assert text in (printed.err if code else printed.out)
     assert len(printed.err.splitlines()) == bool(code)
+
+
+@pytest.mark.parametrize(
+    ("query", "has_all"),
+    [
+        ("select count(*) from `GOLD_RUN`", False),
+        ("show views like 'gold_run*'", True),
+        ("select count(*) from identifier('gold' || '_run')", True),
+    ],
+)
+def test_the_job_sql_opens_only_the_views_that_it_needs(query, has_all, spark, output, monkeypatch):
+    session = spark.newSession()
+    monkeypatch.setattr(sql_job, "start_spark", lambda *_, **__: session)
+    assert cli.run(["sql", query, "--output", str(output)]) == 0
+    views = {row.viewName for row in session.sql("show views").collect()}
+    assert views == (
+        {table.view_name for table in DOCUMENTED.values()} if has_all else {"gold_run"}
+    )
+    assert catalog.has_views(session, str(output), catalog.newest_run(str(output))) == has_all
 
 
 @pytest.mark.spark
