@@ -8,13 +8,14 @@ import json
 from pipeline.model.credentials import has_credentials
 from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary
 from pipeline.run.verdict.rejudge import CompletedRun, load
-from pipeline.storage import store
+from pipeline.storage import commits, store
 
 HIDDEN_TARGET = "TARGET"
 """Stands for a target with credentials, and for any target of a redacted run."""
 _FILE = "published.json"
 
 
+@commits.remember_listings()
 def write_receipt(output: str, run_id: str, target: str) -> None:
     """Notes in the folder of the run what a target has received. The caller holds the lock."""
     run = load(output, run_id)

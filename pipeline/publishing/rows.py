@@ -12,6 +12,7 @@ from pipeline.model.errors import UnknownCluster
 from pipeline.model.summary import get_audit_time_ms, parse_summary
 from pipeline.run.verdict import rejudge
 from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary
+from pipeline.storage import commits
 from pipeline.storage.tables import stored
 from pipeline.storage.tables.run_tables import RunTables
 from pipeline.storage.tables.stored import read_runs_ahead
@@ -41,6 +42,7 @@ class Publication(NamedTuple):
         return [self.run[name] for name in names] < [other[name] for name in names]
 
 
+@commits.remember_listings()
 def read_publication(output: str, run_id: str | None) -> Publication:
     """Reads a completed run, by default the newest.
 

@@ -17,6 +17,7 @@ from pipeline.bronze.inputs.plan import build_plan
 from pipeline.gate.profile import build_profile
 from pipeline.model.errors import StorageError
 from pipeline.model.query import Query
+from pipeline.publishing.rows import read_publication
 from pipeline.run import expiry
 from pipeline.storage import cache, clients, commits, data_files, parquet, store
 from pipeline.storage.arrow import build_arrow_schema
@@ -191,6 +192,13 @@ def test_gate_and_expiry_of_a_stored_output(output, traffic, tmp_path, monkeypat
     with commits.remember_listings(), traffic.expect_overlap("PUT (?!.*gold/run/).*json"):
         assert "monday" in expiry.expire_runs(output, keep_runs=1)
     assert stored.list_runs(bronze.ENTRY, output) == {"wednesday"}
+
+
+def test_a_publication_fetches_each_file_once(output, traffic, tmp_path):
+    released.upload(tmp_path, output)
+    assert read_publication(output, None).findings
+    fetched = traffic.find("GET .*part-.*parquet")
+    assert len(fetched) == len(set(fetched)) > 0
 
 
 class Found(NamedTuple):
