@@ -218,15 +218,19 @@ class TimeIndex:
             keys = self._make_keys(session, ms) - low_ms[rest] + slack_ms
             ends = np.minimum(self._keys.searchsorted(keys, "right"), self._starts[session + 1])
             available = ends - self._starts[session]
-            for steps_back in range(min(limit, available.max())):
+            depth = min(limit, available.max())
+            steps_at_once = max(_PAIRS_AT_ONCE // len(rest), 1)
+            for first_step in range(0, depth, steps_at_once):
+                # These arrays have one row for each step, and one column for each marker.
+                steps_back = np.arange(first_step, min(first_step + steps_at_once, depth))[:, None]
                 rows = self._rows.take(ends - 1 - steps_back, mode="clip")
                 early_ms = (expected.prepare_leader_epoch[rows] != sender) * slack_ms
                 late_ms = (expected.complete_leader_epoch[rows] != sender) * slack_ms
                 holds = (steps_back < available) & (is_any or self._may_send(rows, sender))
                 holds &= expected.prepare_ms[rows] - early_ms <= latest_ms
                 holds &= expected.end_ms[rows] + late_ms >= earliest_ms
-                counts[rest[holds]] += 1
-                holders[rest[holds]] = rows[holds]
+                counts[rest] += holds.sum(axis=0)
+                holders[rest[holds.nonzero()[1]]] = rows[holds]
             # If the possible times reach further back than the search, a single holder need not be the only one.
             older = self._rows.take(ends - 1 - limit, mode="clip")
             may_have_more = (available > limit) & (expected.prepare_ms[older] >= earliest_ms)
