@@ -190,6 +190,9 @@ def time_size(folder: Path, services: int, orders: int, delay_s: float) -> None:
         shop.write_shop(lab.cluster.bootstrap, folder, services, orders)
         for service in range(services):
             shop.write_orders(target.bootstrap, service, orders)
+        # This creates `__consumer_offsets`. Without it, `mirror` waits ten seconds for a coordinator.
+        with closing(open_peer(target.bootstrap)) as consumer:
+            consumer.committed([TopicPartition("orders-0", 0)], timeout=60)
         time_running_cluster(lab, target.bootstrap, folder, services)
     logs = lab.cluster.brokers[0].disks["."]
     with print_time("  peer: kafka-dump-log"):

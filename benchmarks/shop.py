@@ -1,8 +1,8 @@
 """Lets real clients write the topics of a shop with many declared services.
 
 Each service has a producer with a file of acknowledgements, and a transactional application that turns its orders into
-invoices. The records are compressed JSON with a header, the segments are small, and the first partition of each topic gets
-half of the records. The first service loses one send, and repeats one invoice.
+invoices. The records are compressed JSON with a header, the segments are small, and the first partition of each topic
+gets half of the records. The first service loses one send, and repeats one invoice.
 """
 
 from __future__ import annotations
