@@ -1,3 +1,3 @@
 """The version, in every output and behind `--version`; `setup.cfg` says the same."""
 
-VERSION = "1.9.0"
+VERSION = "2.0.0"
