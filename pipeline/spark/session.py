@@ -372,7 +372,7 @@ def find_delta_jars() -> list[str]:
 
 
 def _choose_tuning_flags(options: Sequence[str], input_bytes: int) -> list[str]:
-    """Returns the flags that make the JVM faster. `benchmarks/README.md` says what each gains."""
+    """Returns the flags that make the JVM faster. `benchmarks/README.md` says how to measure one."""
     flags = list(_HUGE_PAGES)
     if not names_collector(options):  # A JVM refuses to start with two.
         flags.append("-XX:+UseParallelGC")
