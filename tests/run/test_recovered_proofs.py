@@ -1,7 +1,9 @@
 """A proof that is recovered from an earlier run's finding is still subject to the corrections of later releases."""
 
+import re
 from pathlib import Path
 
+from pipeline.model.installation import ROOT
 from pipeline.model.version import VERSION
 from pipeline.run import recovered_proofs
 from pipeline.storage.tables import stored
@@ -22,5 +24,9 @@ def test_a_recovered_proof_has_the_rule_version_that_its_release_stored(tmp_path
 
 
 def test_the_previous_release_has_its_rule_version():
-    major, minor, _ = map(int, VERSION.split("."))
-    assert (major, minor - 1) in recovered_proofs._RULE_VERSIONS
+    headings = re.findall(r"^## (\d+)\.(\d+)\.", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    current = tuple(map(int, VERSION.split(".")[:2]))
+    releases = ((int(major), int(minor)) for major, minor in headings)
+    assert (
+        max(release for release in releases if release < current) in recovered_proofs._RULE_VERSIONS
+    )

@@ -160,7 +160,7 @@ def search(spark: SparkSession, sources: Sources, wanted: EventKey) -> Sightings
         key: row for key, row in sources.copy.partitions.items() if key[0] in sources.identities
     }
     offset_counts = [
-        (row["log_end_offset"] or 0) - (row["log_start_offset"] or 0) for row in replicas.values()
+        (row["log_end_offset"] or 0) - sources.copy.find_start(row) for row in replicas.values()
     ]
     opened = sources.open_logs(replicas, sources.identities)
     with JobThreads(_SOURCES_AT_ONCE) as pool:
