@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from pipeline.bronze.ingest.tasks import BIN_BYTES
+from pipeline.bronze.ingest.tasks import BIN_BYTES, SHARES_PER_CORE
 from pipeline.storage import workers
 from pipeline.storage.workers import Item, Result
-
-_SHARES_PER_CORE = 3
 
 
 def run_balanced(
@@ -19,7 +17,7 @@ def run_balanced(
     max_tasks: int | None,
 ) -> list[Result]:
     """`sizes` are bytes. They count too, because executors may be added after the cores were counted."""
-    count = max(core_count * _SHARES_PER_CORE, sum(sizes) // BIN_BYTES)
+    count = max(core_count * SHARES_PER_CORE, sum(sizes) // BIN_BYTES)
     shares = workers.balance(items, sizes, max_tasks or count)
     if len(shares) == 1:
         shares.append([])  # A single share would stay in the driver.

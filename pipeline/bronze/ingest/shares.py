@@ -12,12 +12,9 @@ from pyspark import cloudpickle
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from pipeline.bronze.ingest.tasks import PART_BYTES, Task, balance_tasks, sum_costs
+from pipeline.bronze.ingest.tasks import PART_BYTES, SHARES_PER_CORE, Task, balance_tasks, sum_costs
 from pipeline.spark_compat import create_frame, repartition_by_id
 from pipeline.storage.tables.job_names import name_subject
-
-SHARES_PER_CORE = 3
-"""Some bytes take longer to decode than others. With several shares for each core, the cores still finish together."""
 
 
 def count_cores(spark: SparkSession) -> int:

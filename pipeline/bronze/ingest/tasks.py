@@ -30,6 +30,8 @@ _FILE_COST_BYTES = 20_000
 """Opening a file costs as much as reading so many bytes."""
 PART_BYTES = 32 * MIB
 """A segment of at least twice this size is split into parts of about this size."""
+SHARES_PER_CORE = 3
+"""Some bytes take longer to decode than others. With several shares for each core, the cores still finish together."""
 BIN_BYTES = 256 * MIB
 """The work of one Spark task. Executors may register late, so their number says too little about a large input."""
 

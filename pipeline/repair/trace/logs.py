@@ -13,13 +13,13 @@ from pipeline.applications.records.events import choose_decoder
 from pipeline.applications.records.formats import Decoder
 from pipeline.applications.records.identity import Identities
 from pipeline.bronze.ingest.shares import (
-    SHARES_PER_CORE,
     count_cores,
     pack_shares,
     pickle_share,
     unpack_shares,
     unpickle_share,
 )
+from pipeline.bronze.ingest.tasks import SHARES_PER_CORE
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.text import sanitise
 from pipeline.repair.sources import ReadLog
