@@ -43,6 +43,7 @@ class Host:
 
     def __init__(self, name: str, user: str, disk: Path, mounts: Mapping[str, Path]) -> None:
         self.name, self.user, self.disk = name, user, disk
+        self.home = f"/home/{user}"
         self._services: list[subprocess.Popen[bytes]] = []
         namespace = f"audit-{uuid.uuid4().hex[:12]}"
         _set_up("ip", "netns", "add", namespace)
@@ -89,9 +90,8 @@ class Host:
     def build_command(self, *command: object, user: str = "", **variables: str) -> list[str]:
         """Returns what runs a command on this host. It begins in the clone on the driver, and else at home."""
         user = user or self.user
-        home = f"/home/{self.user}"
         environment = {
-            "HOME": home,
+            "HOME": self.home,
             "USER": user,
             "PATH": f"{_find_java_home()}/bin:/usr/bin:/bin:/usr/sbin:/sbin",
             "LANG": "C.UTF-8",
@@ -100,7 +100,7 @@ class Host:
         words = [
             "nsenter", "--target", self.pid, "--mount", "--net", "--uts", "--pid", "--root", "--wd",
             "setpriv", "--reuid", USERS[user], "--regid", USERS[user], "--clear-groups",
-            "env", "--ignore-environment", "--chdir", ROOT if self.name == "driver" else home,
+            "env", "--ignore-environment", "--chdir", ROOT if self.name == "driver" else self.home,
             *(f"{name}={value}" for name, value in (environment | variables).items()),
         ]  # fmt: skip
         return list(map(str, [*words, *command]))

@@ -324,7 +324,7 @@ def store(running_cluster):
     host.check(*java, "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", "kafka.conf")
     host.start_service("Kafka Server started", *java, "kafka.Kafka", "kafka.conf")
     python = partial(running_cluster.driver.check, ".venv/bin/python")
-    python("-m", "tests.e2e.sending_program", BROKER, "/home/audit/sends.csv")
+    python("-m", "tests.e2e.sending_program", BROKER, f"{running_cluster.driver.home}/sends.csv")
     sent_at = time.monotonic()
     host.start_service(
         "Start Seaweed S3 API Server", "/opt/weed/bin/weed", "server", "-dir=/tmp", "-ip=store", "-s3",
@@ -376,7 +376,7 @@ def test_a_file_of_sends_that_only_the_driver_has(cluster, worker2, store):
     }
     settings = json.dumps({"applications": [producer]})
     cluster.driver.check("bash", "-c", 'echo "$0" >~/audit.yaml', settings)
-    result = compare_fetches(cluster, "/audits", "--conf", "/home/audit/audit.yaml")
+    result = compare_fetches(cluster, "/audits", "--conf", f"{cluster.driver.home}/audit.yaml")
     losses = [row for row in result["findings"] if row["code"] == "delivery"]
     assert [(row["class"], row["record_count"]) for row in losses] == [
         ("lost", ORDERS_PER_TRANSACTION)

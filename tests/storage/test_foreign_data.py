@@ -292,7 +292,7 @@ def test_collect(tmp_path, mine):
     assert not (broker / "orders-2").exists()
 
 
-def test_mirror(world, mine):  # noqa: F811
+def test_mirror(world, mine):  # noqa: F811 - an imported fixture
     world.output.mkdir()
     mine.fill(*(world.output / name for name in ("silver", "steps", "runs", "fetching")))
     assert world.compare("--run-id", "first") == 0
@@ -305,7 +305,7 @@ def test_mirror(world, mine):  # noqa: F811
     assert not (world.output / "runs/first/resume/billing.csv").exists()
 
 
-def test_set_up_does_not_clear_a_folder_of_the_user(installs, mine):  # noqa: F811
+def test_set_up_does_not_clear_a_folder_of_the_user(installs, mine):  # noqa: F811 - an imported fixture
     set_up.PYTHON.unlink()
     mine.fill(set_up.VENV)
     assert set_up.main([]) == 2
