@@ -38,6 +38,7 @@ from pipeline.gold.proofs import renewal, repairs
 from pipeline.gold.proofs.cut_copies import ReadLogs, find_superseded
 from pipeline.gold.proofs.endings import (
     find_endings,
+    find_hangs_of_a_replica,
     find_settled_epochs,
     find_settled_markers,
     pair_with_hangs,
@@ -131,7 +132,7 @@ class Comparison:
         memory = memory._replace(proofs=[complete_records(self.logs, proof) for proof in proofs])
         self._memory = memory
         self._fates = find_fates(self.logs, memory.proofs)
-        self._superseded_ids = self._find_superseded()
+        self._superseded = dict.fromkeys(self._find_superseded(), EndReason.REFUTED)
         # The proof of a hang that has ended can prevent an abort, but never allows one.
         usable = (
             proof
@@ -162,7 +163,9 @@ class Comparison:
 
         `complete` gives a finding that arises here its id and its evidence.
         """
-        self._superseded_ids &= self._find_fully_checked()
+        self._superseded = dict.fromkeys(self._find_fully_checked(), EndReason.REFUTED)
+        replaced_ids = find_hangs_of_a_replica(findings, list(self._select_valid().values()))
+        self._superseded |= dict.fromkeys(replaced_ids, EndReason.REPLACED)
         self._add_found(findings)
         self._end_absent(complete)
         self._end_missing_markers()
@@ -188,7 +191,7 @@ class Comparison:
         return {
             proof.finding_id
             for proof in self._memory.proofs
-            if proof.finding_id in self._superseded_ids
+            if proof.finding_id in self._superseded
             and not self._facts.cuts
             and self.logs.list_doubted(proof.finding.code).isdisjoint(
                 (records.topic, records.partition) for records in proof.records
@@ -215,8 +218,7 @@ class Comparison:
             corrected += (proof for proof in absent if _rests_on_kafka(proof.finding))
         for proof in (*corrected, *(state for state, _ in pair_with_hangs(absent, corrected))):
             reasons[proof.finding_id] = EndReason.RULE_CORRECTED
-        for finding_id in self._superseded_ids:
-            reasons.setdefault(finding_id, EndReason.REFUTED)
+        reasons = self._superseded | reasons
         present = (
             proof
             for proof in absent
@@ -389,7 +391,7 @@ class Comparison:
     def _is_valid(self, proof: Proof) -> bool:
         """Whether the proof is about the logs of this run, and under its rules."""
         is_outdated = proof.is_corrected or self._has_other_declaration(proof)
-        if is_outdated or proof.finding_id in self._superseded_ids:
+        if is_outdated or proof.finding_id in self._superseded:
             return False
         return self._fates[proof.finding_id] not in OTHER_LOG
 

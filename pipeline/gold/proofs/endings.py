@@ -13,11 +13,12 @@ from pipeline.detect.common.rows import PartitionTxnRow
 from pipeline.detect.hangs.open_transactions import ENDS_WITH_MARKER
 from pipeline.detect.markers.classes import TORN, WRONG_OUTCOME
 from pipeline.detect.mixed_epochs import SHARED_MARKER
+from pipeline.detect.replicas.classes import MISSED_MARKER
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import Proof
 from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import Finding
+from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, Span
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
@@ -142,6 +143,27 @@ def find_settled_epochs(
                 yield proof, EndReason.REPAIRED
             elif hang.finding.end_reason == EndReason.WRONG_MARKER and is_proven:
                 yield proof, EndReason.REPLACED
+
+
+def find_hangs_of_a_replica(found: Sequence[Finding], earlier: Sequence[Proof]) -> set[str]:
+    """Returns the ids of the earlier hangs that this run sees on only some replicas, and of the states that they cause.
+
+    A copy of one broker takes the hang of its replica for that of the partition. If the detector of hangs has found
+    it again, even without proof, it is that of the leader. A hang of committed records also stays, because only its
+    proof shows the damage of a later abort.
+    """
+    places = {
+        _get_place(row) for row in found if row.is_of(MISSED_MARKER) and row.certainty == PROVEN
+    }
+    places -= {_get_place(row) for row in found if row.code == hanging_transaction.CODE}
+    places -= {_get_place(proof.finding) for proof in earlier if proof.points_to_commit}
+    hangs = [
+        proof
+        for proof in earlier
+        if proof.lifetime == ENDS_WITH_MARKER and _get_place(proof.finding) in places
+    ]
+    caused = (state for state, _ in pair_with_hangs(earlier, hangs))
+    return {proof.finding_id for proof in (*hangs, *caused)}
 
 
 def _find_own_marker(

@@ -28,12 +28,8 @@ SEEDS = range(choose_count(usual=2, large=12, variable="AUDIT_LOSSES"))
 IN_CI = (
     "plant-orphan_producer", "plant-wrong_outcome", "plant-missed_marker", "recording-04a", "recording-06",
     "recording-19", "recording-23", "recording-54a", "life-0", "life-1", "life-2", "consumers",
-    "plant-index_misplaced", "service-records_wait_in_a_store",
+    "plant-index_misplaced", "service-records_wait_in_a_store", "kafka-14055-affected",
 )  # fmt: skip
-KNOWN_BREAKS = {
-    "kafka-14055-affected": "One broker's copy proves a real hang on its replica. With the other broker, whose replica "
-    "does not hang, the leader is unknown. The whole copy then cannot prove the hang, but it does not end that proof.",
-}
 AT_ONCE = 50
 """So many subjects share their queries. All of their tables are in memory together."""
 
@@ -53,10 +49,7 @@ def outcomes(request):
 
 
 def mark_subject(name):
-    marks = [] if name in IN_CI else [pytest.mark.full]
-    if name in KNOWN_BREAKS:
-        marks.append(pytest.mark.xfail(reason=KNOWN_BREAKS[name], strict=True))
-    return pytest.param(name, marks=marks)
+    return pytest.param(name, marks=[] if name in IN_CI else [pytest.mark.full])
 
 
 @pytest.mark.parametrize("subject", [*map(mark_subject, SUBJECTS)])
