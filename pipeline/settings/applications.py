@@ -168,6 +168,7 @@ class TableOutput(WithoutBlanks):
         return self.model_copy(update={"table": table, "query": query})
 
 
+_ONE_TO_ONE = OutputsPerInput(min=1, max=1)
 _TABLES = TypeAdapter(tuple[TableOutput, ...])
 _TOPICS: TypeAdapter[tuple[str, ...]] = TypeAdapter(Topics)
 
@@ -294,9 +295,7 @@ class DeclaredApplication(WithoutBlanks):
     outputs: Annotated[
         TableOutput | tuple[str, ...] | tuple[TableOutput, ...], BeforeValidator(_read_outputs)
     ] = default_to(())
-    outputs_per_input: Annotated[OutputsPerInput, BeforeValidator(_read_limits)] = OutputsPerInput(
-        min=1, max=1
-    )
+    outputs_per_input: Annotated[OutputsPerInput, BeforeValidator(_read_limits)] = _ONE_TO_ONE
     by: EventIds | None = default_to(None)
     max_delay: Milliseconds = default_to(600_000, ge=0, le=MAX_SPAN_MS)
     max_pause: Annotated[Milliseconds, Field(ge=0, le=MAX_SPAN_MS)] | None = default_to(None)
@@ -364,7 +363,7 @@ class DeclaredApplication(WithoutBlanks):
         if others := self.model_fields_set - _OF_PRODUCER:
             hint = ". Select its rows with a query in sent" if "where" in others else ""
             raise ValueError(f"a producer cannot have the setting {min(others)}{hint}")
-        if self.outputs_per_input != OutputsPerInput(min=1, max=1):
+        if self.outputs_per_input != _ONE_TO_ONE:
             raise ValueError("each send is one record, so leave out outputs_per_input")
         if self.tables:
             raise ValueError("the outputs of a producer are topics. Name its table in sent")
@@ -377,18 +376,24 @@ class DeclaredApplication(WithoutBlanks):
     def _check_combination(self) -> Self:
         if self.producer or self.sent:
             self._check_producer()
-            return self
+        else:
+            self._check_required()
+            self._check_design()
+            self._check_comparison()
+        return self
+
+    def _check_required(self) -> None:
         if self.group is None and self.checkpoint is None:
             raise ValueError("the setting group or checkpoint is missing, or else producer")
         if self.group and self.checkpoint:
             raise ValueError("set either group or checkpoint, but not both")
-        has_ratio = self.group and "outputs_per_input" in self.model_fields_set
-        if not self.outputs and (has_ratio or self.by):
+        has_ratio = "outputs_per_input" in self.model_fields_set
+        if not self.outputs and (self.by or (self.group and has_ratio)):
             raise ValueError("the setting outputs is missing")
-        has_limits = self.selects_records or "outputs_per_input" in self.model_fields_set
-        if self.outputs and not has_limits:
+        if self.outputs and not (has_ratio or self.selects_records):
             raise ValueError("the setting outputs_per_input is missing")
-        self._check_design()
+
+    def _check_comparison(self) -> None:
         if not self.upserts and any(
             (table.offset is None) == (self.by is None) for table in self.tables
         ):
@@ -408,7 +413,6 @@ class DeclaredApplication(WithoutBlanks):
             )
         if both := set(self.inputs) & set(self.output_topics):
             raise ValueError(f"{min(both)} is both an input and an output")
-        return self
 
     def _check_design(self) -> None:
         if self.upserts:
@@ -443,7 +447,7 @@ class DeclaredApplication(WithoutBlanks):
             raise ValueError(
                 "with upserts, name the key, a field or a header instead of the whole record"
             )
-        if self.outputs_per_input != OutputsPerInput(min=1, max=1):
+        if self.outputs_per_input != _ONE_TO_ONE:
             raise ValueError("with upserts each key has one row, so leave out outputs_per_input")
 
     @model_serializer(mode="wrap")
@@ -627,14 +631,10 @@ def _refuse_repeats(
             raise ValueError(
                 f"the producer {entry.producer} needs another name than the declared group"
             )
-    pairs = Counter(
-        (
-            f"{'group' if entry.group else 'producer' if entry.producer else 'checkpoint'} {entry.name}",
-            output,
-        )
-        for entry in applications
-        for output in entry.output_names or [""]
-    )
+    pairs: Counter[tuple[str, str]] = Counter()
+    for entry in applications:
+        kind = "group" if entry.group else "producer" if entry.producer else "checkpoint"
+        pairs.update((f"{kind} {entry.name}", output) for output in entry.output_names or [""])
     for (owner, output), count in pairs.items():
         if count > 1:
             subject = f"output {output} of {owner}" if output else owner
