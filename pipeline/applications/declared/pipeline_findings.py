@@ -100,12 +100,9 @@ def _find_stalls(
     stalled = (
         row for row in rows if row.copied_ms - (row.waiting_since_ms or row.copied_ms) > limit_ms
     )
+    has_unmatched_letters = any(row.unmatched_dead_letter_count for row in rows)
     for of_topic in group_rows(stalled, attrgetter("topic")).values():
-        yield _describe_stall(
-            entry,
-            of_topic,
-            has_unmatched_letters=any(row.unmatched_dead_letter_count for row in rows),
-        )
+        yield _describe_stall(entry, of_topic, has_unmatched_letters=has_unmatched_letters)
 
 
 def _name_candidates(
@@ -225,23 +222,22 @@ def _describe_ranges(
     operations = list(dict.fromkeys(row.operations for row in ranges if row.operations))
     count = sum(row.record_count for row in ranges)
     finding = _describe(entry, rows, Effect(first.effect), first.topic, count)
-    restarts = [row for row in events if PipelineEvent[row.event] is PipelineEvent.NEW_CHECKPOINT]
-    title = finding.title
-    if MissingCause.MAYBE_REMOVED in causes:
-        title += "; their rows may have been deleted"
-    if restarts:
-        title += f"; it began with a new checkpoint at {restarts[0].place}"
-    sentences = [finding.explanation, *explain_causes(causes, operations)]
-    sentences += [event.describe() for event in events]
-    sentences += batches.describe()
+    by_event = {PipelineEvent[row.event]: row for row in events}
+    restart = by_event.get(PipelineEvent.NEW_CHECKPOINT)
     is_former = _is_former(first, rows)
     is_plain_loss = first.effect == Effect.LOST and causes == {MissingCause.NEVER_ARRIVED}
     aborted = find_aborted_loss(rows, spans) if is_plain_loss and not is_former else None
-    if aborted:
-        title += f"; {aborted.summarise()}"
-        sentences[:0] = aborted.describe()
-    if summary := batches.summarise():
-        title += f"; {summary}"
+    title_parts = [
+        finding.title,
+        "their rows may have been deleted" if MissingCause.MAYBE_REMOVED in causes else "",
+        f"it began with a new checkpoint at {restart.place}" if restart else "",
+        aborted.summarise() if aborted else "",
+        batches.summarise(),
+    ]
+    sentences = list(aborted.describe()) if aborted else []
+    sentences += [finding.explanation, *explain_causes(causes, operations)]
+    sentences += [event.describe() for event in events]
+    sentences += batches.describe()
     if is_former:
         sentences.append("These are offsets of a former topic of this name.")
         spans = [span._replace(is_readable=False) for span in spans]
@@ -262,22 +258,20 @@ def _describe_ranges(
         finding,
         severity=MINOR if variant.is_minor else finding.severity,
         assumes=[variant.assumption] if variant.assumption else [],
-        title=title,
+        title="; ".join(filter(None, title_parts)),
         explanation=" ".join(sentences),
         advice=advise(
             entry,
             finding.label,
             causes=causes,
-            has_new_checkpoint=bool(restarts),
+            has_new_checkpoint=restart is not None,
             has_merged_updates=any(row.has_merged_updates for row in rows),
             has_history=rows[0].table_written_ms is not None,
             is_former_topic=is_former,
             has_truncate=bool(truncates),
             aborted=aborted,
             batches=batches,
-            has_added_partition=any(
-                row.event == PipelineEvent.ADDED_PARTITION.name for row in events
-            ),
+            has_added_partition=PipelineEvent.ADDED_PARTITION in by_event,
         ),
         places=[Place(first.topic, first.partition, first.first_offset, role)],
         ranges=spans,
