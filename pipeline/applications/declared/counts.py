@@ -287,12 +287,10 @@ class DeclaredCount(NamedTuple):
         tally = self.tally
         if tally is None or self.is_made_up:
             return 0
-        limits = self.declaration.outputs_per_input
         consumed = (tally.input_records or 0) - tally.looped_records
         written = tally.output_records or 0
-        is_enough = written >= consumed * limits.min
-        is_too_much = limits.max is not None and written > consumed * limits.max
-        if tally.looped_records and is_enough and not is_too_much:
+        deviation = measure_deviation(self.declaration, consumed, written, looped=0)
+        if tally.looped_records and not deviation:
             return 0
         return tally.missing_records or 0
 

@@ -14,6 +14,7 @@ from pipeline.applications.counting.balance import DeviatingTxn
 from pipeline.applications.counting.imbalances import Imbalance, Occasion
 from pipeline.applications.declared.count_proofs import CheckedCount
 from pipeline.applications.declared.counts import list_absent_outputs
+from pipeline.applications.declared.stretch_counts import measure_deviation
 from pipeline.applications.inferred.output_without_offsets import OutputWithoutOffsets
 from pipeline.model.query import Query
 from pipeline.settings.applications import DeclaredApplication
@@ -117,8 +118,7 @@ def _is_refuted(checked: CheckedCount, imbalance: Imbalance) -> bool:
         written = sum(
             part.record_count for part in txn.outputs if part.topic in declaration.outputs
         )
-        is_too_much = limits.max is not None and written > txn.input_records * limits.max
-        return written >= txn.input_records * limits.min and not is_too_much
+        return not measure_deviation(declaration, txn.input_records, written, looped=0)
 
     return all(map(fits, imbalance.transactions))
 
