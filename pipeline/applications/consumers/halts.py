@@ -21,6 +21,7 @@ from pipeline.applications.consumers.waits import (
     MIN_ADVANCES,
     POLL_MS,
     USUAL_PAUSES,
+    locate_advance,
     locate_record,
 )
 from pipeline.detect.common.declarations import assume_position
@@ -81,12 +82,7 @@ class Halts:
         return Offsets(log.replica_id, first, log.end_offset, row.since_ms - FRESH_MS)
 
     def _locate_advances(self, row: GroupIncident) -> list[Offsets]:
-        return [
-            locate_record(
-                self._logs.get((row.copy, advance.topic, advance.partition)), advance.offset
-            )
-            for advance in row.advances
-        ]
+        return [locate_advance(self._logs, row.copy, advance) for advance in row.advances]
 
     def _measure_wait(self, row: GroupIncident) -> int:
         """Returns how long records have waited for the present owner.

@@ -318,10 +318,10 @@ def _explain_reset(row: GroupIncident) -> str:
 
 
 def _describe_skip(
-    row: GroupIncident, end: int, log: LedgerLog | None, assumes: Sequence[Assumption]
+    row: GroupIncident, end: int, log: LedgerLog, assumes: Sequence[Assumption]
 ) -> Finding:
     first = row.offset or 0
-    division = divide_offsets(first, end, log.start_offset if log else None)
+    division = divide_offsets(first, end, log.start_offset)
     return row.describe(
         row.since_ms,
         label=SKIPPED.name,

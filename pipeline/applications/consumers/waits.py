@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
-from typing import NamedTuple
 
 from pipeline.applications.consumers.classes import NO_COMMIT, REBALANCE_LOOP, STUCK_PARTITION
 from pipeline.applications.consumers.incidents import GroupIncident
+from pipeline.applications.inferred.assigned_topics import GroupInput
 from pipeline.detect.common.declarations import assume_position
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
@@ -42,19 +42,12 @@ _LOOK_AHEAD = 100
 WAIT_KINDS = (IncidentKind.NO_COMMIT, IncidentKind.STANDSTILL, IncidentKind.LOST_OWNERS)
 
 
-class _OwnTopic(NamedTuple):
-    """A topic that a group writes and never commits. Some frameworks subscribe to their changelogs."""
-
-    copy: int
-    group_id: str
-    topic: str
-
-
 _OWN_TOPICS = Query(
-    _OwnTopic,
+    GroupInput,
     "SELECT copy, group_id, topic FROM {group_topic} GROUP BY ALL HAVING every(role = 'output')",
     needs=("transaction_ledger",),
 )
+"""The topics that a group writes and never commits. Some frameworks subscribe to their changelogs."""
 
 
 def locate_record(log: LedgerLog | None, offset: int) -> Offsets:
@@ -62,6 +55,11 @@ def locate_record(log: LedgerLog | None, offset: int) -> Offsets:
     if log is None:
         return NO_OFFSETS
     return Offsets(log.replica_id, offset, min(offset + _LOOK_AHEAD, log.end_offset))
+
+
+def locate_advance(logs: Mapping[Key, LedgerLog], copy: int, advance: Advance) -> Offsets:
+    """Returns where to look for the record from which a commit went on."""
+    return locate_record(logs.get((copy, advance.topic, advance.partition)), advance.offset)
 
 
 class Waits:
@@ -75,7 +73,9 @@ class Waits:
         self._incidents = incidents
         wanted = [self._locate(row) for row in incidents]
         wanted += [self._locate(row, 1) for row in incidents if row.kind == IncidentKind.STANDSTILL]
-        wanted += [self._locate_advance(row, step) for row in incidents for step in row.advances]
+        wanted += [
+            locate_advance(logs, row.copy, step) for row in incidents for step in row.advances
+        ]
         self._readable = count_readable(facts, wanted)
         self._read_own_topics = cache(lambda: set(facts.select(_OWN_TOPICS)))
 
@@ -101,13 +101,9 @@ class Waits:
         end = log.end_offset if row.next_offset is None else row.next_offset
         return Offsets(log.replica_id, first, end, row.since_ms)
 
-    def _locate_advance(self, row: GroupIncident, advance: Advance) -> Offsets:
-        log = self._logs.get((row.copy, advance.topic, advance.partition))
-        return locate_record(log, advance.offset)
-
     def _is_fresh(self, row: GroupIncident, advance: Advance, after_ms: int) -> bool:
         """Whether a commit passed a record that had just arrived, and later than some time."""
-        written_ms = self._readable[self._locate_advance(row, advance)].first_ms
+        written_ms = self._readable[locate_advance(self._logs, row.copy, advance)].first_ms
         latest_ms = advance.time_ms + self._facts.config.clock_skew_ms
         return max(after_ms, advance.time_ms - FRESH_MS) < written_ms <= latest_ms
 
@@ -144,7 +140,7 @@ class Waits:
         has_waited = new_ms is not None and new_ms < row.turns[-1].start_ms
         if row.next_offset is not None and not has_waited:
             return
-        if _OwnTopic(row.copy, row.group_id, row.topic) in self._read_own_topics():
+        if GroupInput(row.copy, row.group_id, row.topic) in self._read_own_topics():
             return
         is_passed = new_ms is not None and (
             any(self._has_passed_over(row, turn, new_ms) for turn in row.turns)
