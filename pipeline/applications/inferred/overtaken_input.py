@@ -113,7 +113,6 @@ class _FormerInput(NamedTuple):
     """The same for a topic that the group has stopped reading."""
 
     profile: Profile
-    topic: str
     commit: _Behind
 
 
@@ -156,7 +155,7 @@ def _judge_commits(
     for key, commits in overtaken.items():
         profile = profiles[GroupKey(key.copy, key.group_id)]
         if is_assigned.get(key) is False:
-            yield _FormerInput(profile, key.topic, commits[0])
+            yield _FormerInput(profile, commits[0])
             continue
         has_gone_on = (profile.last_ms or 0) > (commits[0].topic_commit_ms or 0)
         is_left_out = any(_is_left_out(commit, facts) for commit in commits)

@@ -130,7 +130,6 @@ class SkippedInput(NamedTuple):
     """A jump that is too long for markers or a filter."""
 
     profile: Profile
-    topic: str
     jump: _Jump
     offsets: TopicOffsets
     is_declared: bool
@@ -230,9 +229,7 @@ def _judge_jump(
         *Assumption.OFFSETS_WERE_RECORDS.unless(offsets.are_records),
         *Assumption.OUTPUT_FOLLOWS_INPUT.unless(is_output_complete),
     ]
-    return SkippedInput(
-        profile, jump.topic, jump, offsets, is_declared=is_declared, assumes=assumes
-    )
+    return SkippedInput(profile, jump, offsets, is_declared=is_declared, assumes=assumes)
 
 
 def _writes_with_offsets(count: DeclaredCount) -> bool:

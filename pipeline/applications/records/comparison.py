@@ -280,7 +280,6 @@ def _classify_events(events: DataFrame) -> DataFrame:
             "is_target AS is_output",
             *("topic", "partition", "offset AS first_offset", "offset AS last_offset"),
             f"IF(hash_high IS NULL, IF(fate = '{OFFSETS}', -weight, weight), 1) AS record_count",
-            f"IF(fate = '{RecordFault.REPEATED}', IF(is_target, 1, surplus), 0) AS surplus_count",
             f"{_IS_EXACT} AS is_exact",
             f"{_REMARK} AS remark",
             "offset < started_by AS is_early",
@@ -297,7 +296,6 @@ def _classify_copies(ranges: DataFrame) -> DataFrame:
             "false AS is_output",
             *("fate", "topic", "partition", "first_offset", "last_offset"),
             f"{_COUNT_OF_RANGE} AS record_count",
-            f"IF(fate = '{RecordFault.REPEATED}', (copies - most) * record_count, 0) AS surplus_count",
             "is_exact",
             f"IF(state = 'deletable' AND fate = '{RecordFault.LOST}', '{MAYBE_DELETED}', NULL) AS remark",
         )
@@ -319,7 +317,6 @@ def _form_runs(ranges: DataFrame) -> DataFrame:
         "min(first_offset) AS first_offset",
         "max(last_offset) AS last_offset",
         "sum(record_count) AS record_count",
-        "coalesce(sum(surplus_count), 0) AS surplus_count",
         "coalesce(bool_and(is_exact), true) AS is_exact",
         f"IF(fate = '{OFFSETS}', '{NOT_READ}', min_by(remark, coalesce(first_offset, 0))) AS remark",
     )

@@ -85,12 +85,12 @@ MAYBE_DELETED = "maybe_deleted"
 
 RESULT = (
     "request int, fate string, is_output boolean, topic string, partition int, first_offset bigint, "
-    "last_offset bigint, record_count bigint, surplus_count bigint, is_exact boolean, remark string"
+    "last_offset bigint, record_count bigint, is_exact boolean, remark string"
 )
 """A row for each run of consecutive offsets with a `RecordFault` or a `FaultCandidate`, and one for each partition
 and other fate (`fates.py`).
 
 `request` is the position in the list of requests. Rows of a table that is compared by id have no topic or offsets.
-`surplus_count` is the number of outputs too many. `is_exact` is false if other records with the same id may be the
-affected ones. `remark` says why the first undecoded record has no id, or is `RESENT` or `MAYBE_DELETED`.
+`is_exact` is false if other records with the same id may be the affected ones. `remark` says why the first undecoded
+record has no id, or is `RESENT` or `MAYBE_DELETED`.
 """
